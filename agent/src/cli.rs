@@ -57,9 +57,8 @@ fn parse<'a>(program: &str, words: &'a [String]) -> Choice<'a> {
         return Choice::Output(Output::success(usage(program)));
     }
     let wants_help = is_help_first || words.iter().take_while(|word| *word != "--").any(|word| is_help(word));
-    let agent = |arguments| match wants_help {
-        true => Choice::Output(Output::success(agent_config::help())),
-        false => Choice::Agent(arguments),
+    let agent = |arguments| {
+        if wants_help { Choice::Output(Output::success(agent_config::help())) } else { Choice::Agent(arguments) }
     };
     let Some(first) = words.first() else { return agent(words) };
     match first.as_str() {
@@ -170,7 +169,8 @@ mod tests {
 
     #[test]
     fn help_can_be_requested_before_and_after_a_command() {
-        let (members, get) = ("0 Usage: agent members [options]", "0 Usage: agent kv get [options] [KEY_OR_PREFIX]");
+        let members = "0 Usage: agent members [options]";
+        let get = "0 Usage: agent kv get [options] [KEY_OR_PREFIX]";
         for help in ["-h", "-help", "--help", "help"] {
             check(&format!("{help} members"), members);
             check(&format!("{help} kv get"), get);

@@ -362,8 +362,10 @@ mod tests {
 
     #[test]
     fn a_lost_node_id_is_not_replaced_if_there_is_raft_data() {
-        let (found, other) = (Uuid::from_u128(1), Uuid::from_u128(2));
-        let (text, other_text) = (found.to_string(), other.to_string());
+        let found = Uuid::from_u128(1);
+        let other = Uuid::from_u128(2);
+        let text = found.to_string();
+        let other_text = other.to_string();
         let asked = format!("-node-id={found}");
         refuses(&[("server-id", &text)], None, &asked);
         refuses(&[("server-id", &text), ("raft/log/1.log", "log")], None, &asked);

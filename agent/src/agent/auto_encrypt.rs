@@ -36,14 +36,18 @@ const FAILURES_MAX: u32 = 3;
 const OFFER_ATTEMPTS_MAX: usize = 3;
 
 pub(super) fn start(start: &StartContext, pool: &agent_rpc::Pool, lan: &Gossip, backend: &Backend, tasks: &Tasks) {
-    let (config, end) = (&start.config, tasks.token());
-    let (certificates, backend, settings) = (start.certificates.clone(), backend.clone(), &config.tls.auto_encrypt);
+    let config = &start.config;
+    let end = tasks.token();
+    let certificates = start.certificates.clone();
+    let backend = backend.clone();
+    let settings = &config.tls.auto_encrypt;
     if settings.allow_tls {
         tasks.spawn("trust the CA", async move {
             end.run_until_cancelled(trust_roots(&backend, &certificates)).await;
         });
     } else if settings.tls {
-        let (datacenter, name) = (config.datacenter.clone(), config.node_name.clone());
+        let datacenter = config.datacenter.clone();
+        let name = config.node_name.clone();
         let loopback: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
         let client = Client {
             // Consul's stand-in, which servers replace.
@@ -64,7 +68,8 @@ pub(super) fn start(start: &StartContext, pool: &agent_rpc::Pool, lan: &Gossip, 
 }
 
 async fn trust_roots(backend: &Backend, certificates: &Certificates) {
-    let (mut min_index, mut failures) = (0, 0);
+    let mut min_index = 0;
+    let mut failures = 0;
     loop {
         let trusted = match agent_ca::roots(backend, ReadOptions { min_index, ..ReadOptions::STALE }).await {
             Ok(reply) => certificates.trust(&reply.answer).map(|()| reply.index).map_err(Failure::from),
@@ -225,7 +230,8 @@ impl Client {
         let due = ca::renewal_time(&signed.issued_cert, clock::wall());
         let left =
             |due: WallTime| Duration::from_micros(u64::try_from(due.micros() - clock::wall().micros()).unwrap_or(0));
-        let (mut min_index, mut failures) = (0, 0);
+        let mut min_index = 0;
+        let mut failures = 0;
         while !left(due).is_zero() && failures < FAILURES_MAX {
             let wait = left(due).min(WAIT_MAX);
             match timeout(left(due), self.is_rotated(&signed.roots.active_root_id, &mut min_index, wait)).await {

@@ -93,7 +93,8 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
     let (serf_events, from_pool) = mpsc::channel(NOTICES_MAX);
     let (user_told, user_events) = mpsc::channel(NOTICES_MAX);
     let (local_notices, from_local) = mpsc::channel(STATE_NOTICES_MAX);
-    let (stream, logs) = (tasks.child(), start.logs.clone());
+    let stream = tasks.child();
+    let logs = start.logs.clone();
     let sources = Sources { members, raft: raft_events, agent: from_agent, user: user_events, local: from_local, logs };
     stream.spawn("events", pump::run(bus.clone(), sources, stream.token()));
 
@@ -112,7 +113,8 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
     auto_encrypt::start(start, &pool, &lan, &backend, &workers);
     let bootstrap = raft.as_ref().map(|raft| bootstrap_coordinator(start, raft, pool.clone(), &lan, &workers));
     relay(start, &bus, pool, &lan, &backend).start(&workers);
-    let ((control, requests), edges) = (Control::new(), tasks.child());
+    let (control, requests) = Control::new();
+    let edges = tasks.child();
     if config.auto_reload {
         auto_reload::start(start, control.clone(), &edges);
     }
@@ -167,10 +169,7 @@ async fn bind(start: &StartContext) -> Result<(Option<TcpListener>, edges::Socke
     if let Some(error) = certificates::server_refusal(config, &start.certificates) {
         return Err(StartError::NotServerCertificate(error));
     }
-    let rpc = match config.server {
-        true => Some(listen(config.listen.rpc_bind).map_err(StartError::ListenRpc)?),
-        false => None,
-    };
+    let rpc = if config.server { Some(listen(config.listen.rpc_bind).map_err(StartError::ListenRpc)?) } else { None };
     let mut dns = Vec::new();
     for address in sockets::without_redundant(&config.listen.dns) {
         let bound = agent_dns::Sockets::bind(address).await;
@@ -288,7 +287,8 @@ async fn open_pool(
             rejoin_after_leave: config.rejoin_after_leave,
         }),
     };
-    let (role, pool) = (role(config), if wan { "WAN" } else { "LAN" });
+    let role = role(config);
+    let pool = if wan { "WAN" } else { "LAN" };
     Gossip::open(options, engines, notices).await.map_err(|cause| StartError::Gossip { role, pool, cause })
 }
 
@@ -299,9 +299,10 @@ fn role(config: &Config) -> &'static str {
 
 /// The timing of a gossip pool: its defaults, overridden by the configuration.
 fn timing(config: &Config, wan: bool) -> Timing {
-    let (configured, reconnect_timeout, defaults) = match wan {
-        true => (&config.gossip_wan, config.reconnect_timeout_wan, Timing::wan()),
-        false => (&config.gossip_lan, config.reconnect_timeout_lan, Timing::lan()),
+    let (configured, reconnect_timeout, defaults) = if wan {
+        (&config.gossip_wan, config.reconnect_timeout_wan, Timing::wan())
+    } else {
+        (&config.gossip_lan, config.reconnect_timeout_lan, Timing::lan())
     };
     Timing {
         gossip_interval: configured.gossip_interval,
@@ -330,7 +331,8 @@ fn open_keyring(start: &StartContext, wan: bool) -> Result<(Arc<Keyring>, Option
         Some(path) => {
             let keys = agent_gossip::keyring_file::open(path, given.clone()).map_err(StartError::Keyring)?;
             if given.is_some_and(|given| !keys.contains(&given)) {
-                let (keyring, file) = (if wan { "WAN" } else { "LAN" }, path.display());
+                let keyring = if wan { "WAN" } else { "LAN" };
+                let file = path.display();
                 tracing::warn!(target: "agent", keyring, %file, "keyring doesn't include key provided with -encrypt, using keyring");
             }
             keys
@@ -355,7 +357,9 @@ fn start_workers(
         workers.spawn("wan servers", servers::log_changes(wan.members(), LogStyle::ServerWan, workers.token()));
     }
     if !config.server && !config.disable_coordinates {
-        let (lan, backend, node) = (lan.clone(), backend.clone(), config.node_name.clone());
+        let lan = lan.clone();
+        let backend = backend.clone();
+        let node = config.node_name.clone();
         workers.spawn("coordinate updates", coordinate_updates::run(lan, backend, node, workers.token()));
     }
     if let Some(raft) = raft {
@@ -388,7 +392,8 @@ fn user_event_settings(
     backend: &Backend,
     watchers: &Tasks,
 ) -> agent_user_events::Settings {
-    let (config, local) = (&start.config, local.clone());
+    let config = &start.config;
+    let local = local.clone();
     let remote_exec = (!config.disable_remote_exec).then(|| {
         remote_exec::start(
             remote_exec::Settings {

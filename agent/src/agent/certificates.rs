@@ -112,7 +112,9 @@ fn measure(certificates: &Certificates, backend: &Backend) {
 fn warn(certificates: &Certificates) {
     let now = clock::wall().micros();
     for one in certificates.expiries() {
-        let (file, until, left) = (one.file, one.until, one.until.micros() - now);
+        let file = one.file;
+        let until = one.until;
+        let left = one.until.micros() - now;
         if left < 0 && one.is_ca {
             let text =
                 "CA certificate has expired: Quorate's agents still trust it, Consul and other programs refuse it";

@@ -9,7 +9,8 @@ use agent_runtime::tasks::Tasks;
 use crate::datadir;
 
 pub(super) fn stop_when_found(raft: Raft, data_dir: PathBuf, tasks: &Tasks) {
-    let (end, group) = (tasks.token(), tasks.clone());
+    let end = tasks.token();
+    let group = tasks.clone();
     tasks.spawn("copied-server", async move {
         let Some(has_original_answered) = end.run_until_cancelled(raft.until_copy()).await else { return };
         if has_original_answered {

@@ -77,7 +77,8 @@ fn start_dns(
 
 /// Executes queries for DNS, which has no tokens. The HTTP API gives it the token of each request.
 fn prepared_queries(config: &Config, backend: &Backend, lan: &Gossip) -> PreparedQueries {
-    let (backend, lan) = (backend.for_dns(), Some(lan.clone()));
+    let backend = backend.for_dns();
+    let lan = Some(lan.clone());
     PreparedQueries { backend, lan, node_name: config.node_name.clone() }
 }
 

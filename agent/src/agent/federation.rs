@@ -25,12 +25,14 @@ pub(super) fn start(
     tasks: &Tasks,
 ) -> Backend {
     if config.server && config.primary_datacenter != config.datacenter {
-        let (name, replicates_tokens) = (config.primary_datacenter.clone(), config.acl.enable_token_replication);
+        let name = config.primary_datacenter.clone();
+        let replicates_tokens = config.acl.enable_token_replication;
         backend = backend.with_primary(Primary { name, replicates_tokens });
     }
     let Some(wan) = wan else { return backend };
     pool.follow_wan(wan.members());
-    let (flooding, end) = (flood(lan.clone(), wan.clone()), tasks.token());
+    let flooding = flood(lan.clone(), wan.clone());
+    let end = tasks.token();
     tasks.spawn("flood join", async move {
         end.run_until_cancelled(flooding).await;
     });
@@ -39,7 +41,8 @@ pub(super) fn start(
 
 /// So one `join -wan` federates all servers of two datacenters.
 async fn flood(lan: Gossip, wan: Gossip) {
-    let (mut changes, mut tried) = (lan.members(), Vec::new());
+    let mut changes = lan.members();
+    let mut tried = Vec::new();
     loop {
         let (here, there) = (changes.borrow_and_update().clone(), wan.members().borrow().clone());
         let joined: HashSet<&str> = there

@@ -53,10 +53,12 @@ pub(super) fn check(config: &Config) -> Result<(), TooOld> {
 /// Keeps the time in the file current, if there is a limit.
 pub(super) fn keep_current(config: &Config, tasks: &Tasks) {
     let Some(file) = file(config).filter(|_| !config.server_rejoin_age_max.is_zero()) else { return };
-    let (pause, end) = ((config.server_rejoin_age_max / NOTES_PER_AGE).max(Duration::from_secs(1)), tasks.token());
+    let pause = (config.server_rejoin_age_max / NOTES_PER_AGE).max(Duration::from_secs(1));
+    let end = tasks.token();
     tasks.spawn("note the last run", async move {
         loop {
-            let (file, text) = (file.clone(), json!({ FIELD: now_seconds() }).to_string());
+            let file = file.clone();
+            let text = json!({ FIELD: now_seconds() }).to_string();
             let written = tokio::task::spawn_blocking(move || atomic_file::replace(&file, text.as_bytes())).await;
             if let Ok(Err(error)) = written {
                 tracing::error!(target: "agent", %error, "failed to write server metadata");
@@ -78,7 +80,8 @@ mod tests {
         let starts = |down_hours: i64, limit_hours: u64| {
             let text = json!({ FIELD: now_seconds() - down_hours * 3_600 }).to_string();
             std::fs::write(dir.path().join(FILE), text).expect("written");
-            let (data_dir, server_rejoin_age_max) = (Some(dir.path().into()), Duration::from_secs(limit_hours * 3_600));
+            let data_dir = Some(dir.path().into());
+            let server_rejoin_age_max = Duration::from_secs(limit_hours * 3_600);
             check(&Config { server: true, data_dir, server_rejoin_age_max, ..crate::agent::dev_config() }).is_ok()
         };
         assert_eq!([starts(9, 8), starts(7, 8), starts(-9, 8), starts(999, 0)], [false, true, true, true]);

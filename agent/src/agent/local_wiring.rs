@@ -42,7 +42,8 @@ fn local(start: &StartContext, notices: mpsc::Sender<Body>) -> Local {
 
 /// Creates the check runner. It reports results to `local`, which starts and stops the checks.
 fn connect_checks(start: &StartContext, local: &Local, backend: &Backend, workers: &Tasks) -> Checks {
-    let (report, look) = (local.clone(), local.clone());
+    let report = local.clone();
+    let look = local.clone();
     let settings = agent_checks::Settings {
         output_max: start.config.checks.output_max_size,
         script_descriptors: start.descriptors,
@@ -83,7 +84,8 @@ impl CheckRunner for Runner {
 /// The catalog entry of this node, with the metadata of the latest configuration.
 pub(super) fn node(start: &StartContext, meta: &BTreeMap<String, String>) -> NodeFields {
     let config = &start.config;
-    let (lan, wan) = (config.advertise_addr, config.advertise_addr_wan);
+    let lan = config.advertise_addr;
+    let wan = config.advertise_addr_wan;
     let id = start.node_id.to_string();
     let mut node = agent_local::node_fields(&config.node_name, &id, &config.datacenter, lan, wan);
     node.tagged_addresses.extend(config.tagged_addresses.clone());

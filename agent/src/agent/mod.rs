@@ -146,9 +146,10 @@ fn log_notices(loaded: &agent_config::Loaded) {
         }
     }
     for notice in &loaded.notices {
-        match notice.is_warning {
-            true => tracing::warn!(target: "agent", "{notice}"),
-            false => tracing::info!(target: "agent", "{notice}"),
+        if notice.is_warning {
+            tracing::warn!(target: "agent", "{notice}")
+        } else {
+            tracing::info!(target: "agent", "{notice}")
         }
     }
 }
@@ -267,7 +268,9 @@ fn start_retry_join(config: &Config, running: &Running) {
         if join.retry.is_empty() {
             continue;
         }
-        let (entries, interval_max, attempts_max) = (join.retry.clone(), join.retry_interval, join.retry_max);
+        let entries = join.retry.clone();
+        let interval_max = join.retry_interval;
+        let attempts_max = join.retry_max;
         let retry_join = RetryJoin { pool, entries, interval_max, attempts_max };
         retry_join.start(gossip.clone(), &running.workers);
     }
@@ -314,7 +317,8 @@ async fn reload(
     if config.dns != loaded.config.dns {
         let recursors = agent_dns::recursors(&loaded.config.dns.recursors).await.map_err(ReloadError::Dns)?;
         running.names.iter().for_each(|names| names.reload(&loaded.config.dns, recursors.clone()));
-        let (domain, alt_domain) = (config.dns.domain.clone(), config.dns.alt_domain.clone());
+        let domain = config.dns.domain.clone();
+        let alt_domain = config.dns.alt_domain.clone();
         config.dns = agent_config::Dns { domain, alt_domain, ..loaded.config.dns.clone() };
     }
     if config.limits != loaded.config.limits {

@@ -38,7 +38,8 @@ pub fn leave_impact(voters: Voters) -> LeaveImpact {
     if voters.total <= 1 {
         return LeaveImpact::OnlyVoter;
     }
-    let (remain, up) = (voters.total - 1, voters.up.saturating_sub(1));
+    let remain = voters.total - 1;
+    let up = voters.up.saturating_sub(1);
     // Removing this server is committed by a quorum of the new configuration.
     let need = quorum_size(remain);
     if up >= need {

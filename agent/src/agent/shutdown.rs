@@ -55,9 +55,10 @@ pub(super) enum Decision {
 /// Decides what SIGINT (`interrupt`) or SIGTERM does. Pure.
 pub(super) fn decide(config: &Config, interrupt: bool, impact: LeaveImpact) -> Decision {
     if !interrupt {
-        return match config.leave_on_terminate {
-            true => leave_if_safe(config, impact, "leave_on_terminate is true"),
-            false => Decision::Stop("leave_on_terminate is false".to_owned()),
+        return if config.leave_on_terminate {
+            leave_if_safe(config, impact, "leave_on_terminate is true")
+        } else {
+            Decision::Stop("leave_on_terminate is false".to_owned())
         };
     }
     match config.skip_leave_on_interrupt {

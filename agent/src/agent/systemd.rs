@@ -79,7 +79,9 @@ impl Systemd {
     /// Sends `READY=1` once the agent takes part in its cluster, and feeds the watchdog from now on.
     pub(super) fn start(&self, lan: &Gossip, raft: Option<watch::Receiver<RaftState>>, tasks: &Tasks) {
         let Some(inner) = self.0.clone() else { return };
-        let (end, this, lan) = (tasks.token(), self.clone(), lan.clone());
+        let end = tasks.token();
+        let this = self.clone();
+        let lan = lan.clone();
         tasks.spawn("systemd", async move {
             let start = async {
                 match raft {

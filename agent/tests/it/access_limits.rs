@@ -27,7 +27,8 @@ fn members(address: &str) -> Result<String, String> {
 fn commands_reach_an_agent_by_its_unix_socket() {
     let dir = scratch();
     let socket = dir.path().join("http.sock");
-    let (address, at) = (format!("unix://{}", socket.display()), own_address());
+    let address = format!("unix://{}", socket.display());
+    let at = own_address();
     let text = format!("addresses {{ http = \"{address} {at}\" }}\nunix_sockets {{ mode = \"0600\" }}\n");
     let config = configured(dir.path(), "agent.hcl", &text);
     let mut agent = Agent::launch_at(at, None, dir.path(), &["-dev", "-node=one", &config]);
@@ -38,7 +39,8 @@ fn commands_reach_an_agent_by_its_unix_socket() {
     assert!(agent.log().contains(&started), "{}", agent.log());
     // Another agent does not take it over.
     let other = own_address();
-    let (bind, client) = (format!("-bind={other}"), format!("-client={other}"));
+    let bind = format!("-bind={other}");
+    let client = format!("-client={other}");
     let config = configured(dir.path(), "other.hcl", &format!("addresses {{ http = \"{address}\" }}\n"));
     let refused = Agent::refused(&["-dev", &bind, &client, &config]);
     let reason = format!("listen unix {}: bind: address already in use", socket.display());
@@ -56,8 +58,10 @@ fn commands_reach_an_agent_by_its_unix_socket() {
 
 #[test]
 fn members_of_other_networks_are_refused_and_logged() {
-    let (dir, other) = (scratch(), scratch());
-    let (at, its_at) = (own_address(), own_address());
+    let dir = scratch();
+    let other = scratch();
+    let at = own_address();
+    let its_at = own_address();
     let config = configured(dir.path(), "agent.hcl", &format!("serf_lan_allowed_cidrs = [\"{at}/32\"]"));
     let agent = Agent::launch_at(at.clone(), None, dir.path(), &["-dev", "-node=one", &config]);
     agent.wait_for_http();
@@ -71,7 +75,8 @@ fn members_of_other_networks_are_refused_and_logged() {
 
 #[test]
 fn a_client_sends_no_more_requests_than_it_may() {
-    let (dir, other) = (scratch(), scratch());
+    let dir = scratch();
+    let other = scratch();
     let server = Agent::server(dir.path());
     let config = configured(other.path(), "agent.hcl", "limits { rpc_rate = 0.001 rpc_max_burst = 20 }");
     let data = format!("-data-dir={}", other.path().join("data").display());

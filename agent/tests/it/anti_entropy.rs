@@ -50,7 +50,8 @@ impl World {
         let client = Agent::start(dir.path(), &arguments);
         let datacenters = || client.get("/v1/catalog/datacenters").body;
         eventually("the client knows servers", datacenters, |body| body.trim() == r#"["dc1"]"#);
-        let (dice, acknowledged) = (SmallRng::seed_from_u64(seed), vec![Rows::new(); SERVERS + 1]);
+        let dice = SmallRng::seed_from_u64(seed);
+        let acknowledged = vec![Rows::new(); SERVERS + 1];
         Self { cluster, client, _dir: dir, dice, down: None, acknowledged }
     }
 
@@ -118,7 +119,8 @@ impl World {
     }
 
     fn agrees(&self, at: usize) {
-        let (node, agent) = (format!("n{at}"), self.agent(at));
+        let node = format!("n{at}");
+        let agent = self.agent(at);
         let services = of(values(&agent.get("/v1/agent/services").json()), "ID", &["Port"]);
         assert_eq!(services, self.acknowledged[at], "what was acknowledged by {node}");
         let checks = of(values(&agent.get("/v1/agent/checks").json()), "CheckID", &["ServiceID", "Status"]);

@@ -20,7 +20,8 @@ const RENEWAL_MAX: Duration = Duration::from_secs(60);
 /// Writes the files of servers and clients, and returns their paths.
 fn configure(dir: &Path, for_servers: &str) -> (PathBuf, String) {
     make_certificates(dir);
-    let (server, client) = (dir.join("server.hcl"), dir.join("client.hcl"));
+    let server = dir.join("server.hcl");
+    let client = dir.join("client.hcl");
     let more = format!("{STRICT}auto_encrypt {{ allow_tls = true }}\n{for_servers}");
     std::fs::write(&server, settings(dir, "server", &more)).unwrap();
     let ca = dir.join("consul-agent-ca.pem");
@@ -135,7 +136,8 @@ fn our_client_gets_its_certificates_from_a_genuine_server() {
     let server = RealConsul::start_with(&program(), &[&format!("-config-file={}", config.display())]);
     let home = dir.path().join("ours");
     std::fs::create_dir(&home).unwrap();
-    let (data, join) = (format!("-data-dir={}", home.join("data").display()), format!("-retry-join={}", server.ip));
+    let data = format!("-data-dir={}", home.join("data").display());
+    let join = format!("-retry-join={}", server.ip);
     let client = Agent::start(&home, &["-node=ours", &of_client, &data, &join]);
     wait_until_served(&client.http());
     assert_eq!(ask(&client.http(), "GET /v1/agent/connect/ca/leaf/web", "")["Service"], "web");
@@ -147,7 +149,8 @@ fn our_client_gets_its_certificates_from_a_genuine_server() {
 #[test]
 #[ignore = "needs a real Consul"]
 fn snapshots_carry_the_roots_and_their_key_in_both_directions() {
-    let (dir, consul) = (scratch(), program());
+    let dir = scratch();
+    let consul = program();
     let copy = |from: &str, to: &str, name: &str| {
         let file = dir.path().join(name).display().to_string();
         for (verb, address) in [("save", from), ("restore", to)] {
@@ -158,7 +161,9 @@ fn snapshots_carry_the_roots_and_their_key_in_both_directions() {
         let roots = ask(address, "GET /v1/connect/ca/roots", "");
         json!([roots["ActiveRootID"], roots["TrustDomain"], roots["Roots"].as_array().unwrap().len()])
     };
-    let (old, ours, new) = (RealConsul::start(&consul), Agent::server(dir.path()), RealConsul::start(&consul));
+    let old = RealConsul::start(&consul);
+    let ours = Agent::server(dir.path());
+    let new = RealConsul::start(&consul);
     rotate(&old.address());
     copy(&old.address(), &ours.http(), "in.snap");
     assert_eq!(roots(&ours.http()), roots(&old.address()));

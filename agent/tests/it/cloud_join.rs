@@ -21,7 +21,8 @@ fn elects(cloud: &Cloud<'_>) {
 
 #[track_caller]
 fn elects_at(addresses: [String; 3], cloud: &Cloud<'_>) {
-    let (mock, dir) = (Mock::start(cloud, &addresses, &[]), scratch());
+    let mock = Mock::start(cloud, &addresses, &[]);
+    let dir = scratch();
     let environment = mock.environment(cloud);
     let launch = |address: &String| {
         let folder = dir.path().join(address);

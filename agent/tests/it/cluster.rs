@@ -34,7 +34,8 @@ impl Cluster {
     /// Starts servers with their addresses, hosts and `bootstrap_expect`.
     fn launch_at(places: Vec<(String, Option<&Arc<Host>>, u32)>, more: &[&str]) -> Self {
         let addresses: Vec<String> = places.iter().map(|(address, ..)| address.clone()).collect();
-        let (mut servers, mut dirs) = (Vec::new(), Vec::new());
+        let mut servers = Vec::new();
+        let mut dirs = Vec::new();
         for (at, (address, host, expect)) in places.into_iter().enumerate() {
             let dir = scratch();
             let mut arguments = vec![
@@ -86,7 +87,8 @@ fn write(servers: &[Agent], writer: usize, stop: &AtomicBool, acknowledged: &Ack
         if stop.load(Ordering::Relaxed) {
             return;
         }
-        let (key, value) = (format!("{writer}/{n}"), format!("{writer}-{n}"));
+        let key = format!("{writer}/{n}");
+        let value = format!("{writer}-{n}");
         // A killed server does not answer: the next key goes to another one.
         let server = &servers[usize::try_from(n).expect("small") % servers.len()];
         if server.try_put(&format!("/v1/kv/{key}"), &value).is_ok_and(|a| a.status == 200 && a.body.trim() == "true") {
@@ -107,7 +109,9 @@ fn three_servers_lose_their_leaders_and_nothing_that_was_acknowledged() {
         let count = || acknowledged.lock().expect("whole").len();
         std::thread::scope(|scope| {
             for writer in 0..2 {
-                let (servers, acknowledged, stop) = (&cluster.servers, &acknowledged, &stop);
+                let servers = &cluster.servers;
+                let acknowledged = &acknowledged;
+                let stop = &stop;
                 scope.spawn(move || write(servers, round * 2 + writer, stop, acknowledged));
             }
             let before = count();
@@ -195,7 +199,8 @@ fn a_leave_with_one_of_three_down_is_refused_unless_the_quorum_may_be_lost() {
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
-    let (down, stays) = ((leader + 1) % 3, (leader + 2) % 3);
+    let down = (leader + 1) % 3;
+    let stays = (leader + 2) % 3;
     cluster.servers[down].signal(Signal::KILL);
     cluster.servers[down].ended();
     let refused = "leave refused: 2 voters would remain, 1 of them up, 2 needed: no quorum; ?lose-quorum=yes insists";
@@ -249,7 +254,8 @@ fn servers_with_different_expectations_are_told_so_by_name() {
 
 #[test]
 fn a_server_that_waits_for_others_says_which_hosts_are_missing_and_why() {
-    let (dir, absent) = (scratch(), own_address());
+    let dir = scratch();
+    let absent = own_address();
     let data = format!("-data-dir={}", dir.path().join("data").display());
     let join = format!("-retry-join={absent}:8301");
     let server = Agent::start(dir.path(), &["-server", "-node=n0", "-bootstrap-expect=2", &data, &join]);
@@ -263,7 +269,8 @@ fn an_election_is_heard_at_every_agent_as_each_server_saw_it() {
     let leader = cluster.leader(None);
     cluster.wait_for_voters(0, 3);
     let dir = scratch();
-    let (data, join) = (dir.path().join("data"), format!("-retry-join={}", cluster.servers[0].address));
+    let data = dir.path().join("data");
+    let join = format!("-retry-join={}", cluster.servers[0].address);
     let client = Agent::start(dir.path(), &["-node=c", &join, &format!("-data-dir={}", data.display())]);
     let bystander = (0..3).find(|at| *at != leader).expect("three");
     let asked = [&client, &cluster.servers[bystander]];
@@ -285,7 +292,8 @@ fn an_election_is_heard_at_every_agent_as_each_server_saw_it() {
     let is_won = |data: &serde_json::Value| data["Result"] == "won" && data["Candidate"] != old.as_str();
     // If the client's server died, the election is in the snapshot of its next server.
     streams[0].until(|_, data| (data["Type"] == "ended" || data["Type"] == "past") && is_won(data));
-    let (mut won, mut granted) = (None, None);
+    let mut won = None;
+    let mut granted = None;
     streams[1].until(|_, data| {
         let from = data["Origin"]["Node"].as_str().map(str::to_owned);
         if data["Type"] == "ended" && is_won(data) {
@@ -338,7 +346,8 @@ fn the_longest_value_is_written_through_a_follower_and_survives_a_restart_of_all
 fn last_contact_counts_from_the_last_message_of_the_leader() {
     let cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
-    let (cut_off, other) = (&cluster.servers[(leader + 1) % 3], &cluster.servers[(leader + 2) % 3]);
+    let cut_off = &cluster.servers[(leader + 1) % 3];
+    let other = &cluster.servers[(leader + 2) % 3];
     // Nothing is read meanwhile.
     let idle = std::time::Duration::from_secs(4);
     std::thread::sleep(idle);

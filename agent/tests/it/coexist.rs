@@ -35,12 +35,13 @@ fn a_newcomer_stops_before_it_names_itself() {
 #[ignore = "needs a real Consul"]
 fn a_newcomer_waits_until_gossip_has_failed_the_dead_servers() {
     let consul = program();
-    let (mut real, dir) = (RealConsul::start(&consul), scratch());
+    let mut real = RealConsul::start(&consul);
+    let dir = scratch();
     let client = RealConsul::client(&consul, &dir.path().join("client"), &["-node=c1", &format!("-join={}", real.ip)]);
     eventually("the server", || client.http("/v1/agent/members"), |members| members.contains("\"one\""));
     real.kill();
-    let (data, join) =
-        (format!("-data-dir={}", dir.path().join("data").display()), format!("-retry-join={}", client.ip));
+    let data = format!("-data-dir={}", dir.path().join("data").display());
+    let join = format!("-retry-join={}", client.ip);
     let newcomer = Agent::start(dir.path(), &["-server", "-node=newcomer", &data, &join, "-retry-interval=1s"]);
     eventually("the pool", || seen_by(&newcomer), |members| members.contains_key("c1"));
 }
@@ -49,7 +50,8 @@ fn a_newcomer_waits_until_gossip_has_failed_the_dead_servers() {
 #[ignore = "needs a real Consul"]
 fn a_pool_of_ours_keeps_a_hashicorp_server_out_and_goes_on() {
     let consul = program();
-    let (dir, real) = (scratch(), RealConsul::start(&consul));
+    let dir = scratch();
+    let real = RealConsul::start(&consul);
     let ours = Agent::server(dir.path());
     let (_, mut stream) = Stream::open(&ours.http(), "/v1/agent/events?kind=member", None).expect("a stream");
     stream.until(|event, _| event == "snapshot-end");
@@ -67,9 +69,11 @@ fn a_pool_of_ours_keeps_a_hashicorp_server_out_and_goes_on() {
 #[ignore = "needs a real Consul"]
 fn the_data_directory_of_a_hashicorp_client_is_taken_over() {
     let consul = program();
-    let (servers, dir) = (scratch(), scratch());
+    let servers = scratch();
+    let dir = scratch();
     let server = Agent::server(servers.path());
-    let (data, join) = (dir.path().join("data"), format!("-retry-join={}", server.address));
+    let data = dir.path().join("data");
+    let join = format!("-retry-join={}", server.address);
     let mut real = RealConsul::client(&consul, &data, &["-node=c1", &join]);
 
     let http = json!({"HTTP": "http://127.0.0.1:1/", "Interval": "1h", "Header": {"X": ["1"]}});

@@ -47,7 +47,8 @@ impl Beside<'_> {
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         // The programs print their own names.
         let itself = program.file_name().expect("a name").to_string_lossy();
-        let (out, err) = (text(stdout), text(stderr).replace(&format!("Usage: {itself} "), "Usage: "));
+        let out = text(stdout);
+        let err = text(stderr).replace(&format!("Usage: {itself} "), "Usage: ");
         // Columns of Consul 1.16.
         let later = regex_lite::Regex::new(r"(?m)(RaftProtocol|true   3) +(Commit Index  Trails Leader By|\d+ +-)$");
         let out = later.expect("a pattern").replace_all(&out, "$1").into_owned();

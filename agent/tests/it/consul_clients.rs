@@ -12,7 +12,8 @@ use crate::support::{Agent, eventually, scratch};
 #[ignore = "needs a real Consul"]
 fn a_genuine_client_registers_reads_and_locks() {
     let consul = program();
-    let (servers, dir) = (scratch(), scratch());
+    let servers = scratch();
+    let dir = scratch();
     let server = Agent::server(servers.path());
     let join = format!("-retry-join={}", server.address);
     let real = RealConsul::client(&consul, &dir.path().join("data"), &["-node=c1", &join]);
@@ -54,7 +55,9 @@ fn nodes(server: &Agent) -> (Vec<String>, Vec<String>) {
 #[ignore = "needs a real Consul"]
 fn a_genuine_client_registers_again_with_new_servers() {
     let consul = program();
-    let (old, new, dir) = (scratch(), scratch(), scratch());
+    let old = scratch();
+    let new = scratch();
+    let dir = scratch();
     let mut server = Agent::server(old.path());
     let join = format!("-retry-join={}", server.address);
     let real = RealConsul::client(&consul, &dir.path().join("data"), &["-node=c1", &join]);

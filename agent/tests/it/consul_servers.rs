@@ -17,9 +17,10 @@ fn json_of(text: &str) -> Value {
 #[ignore = "needs a real Consul"]
 fn our_client_registers_reads_and_locks_on_a_genuine_server() {
     let consul = program();
-    let (server, dir) = (RealConsul::start(&consul), scratch());
-    let (data, join) =
-        (format!("-data-dir={}", dir.path().join("data").display()), format!("-retry-join={}", server.ip));
+    let server = RealConsul::start(&consul);
+    let dir = scratch();
+    let data = format!("-data-dir={}", dir.path().join("data").display());
+    let join = format!("-retry-join={}", server.ip);
     let client = Agent::start(dir.path(), &["-node=c1", &data, &join]);
 
     let web = json!({"Name": "web", "Tags": ["a"], "Port": 80, "Check": {"TTL": "1h", "Status": "passing"}});
@@ -70,9 +71,11 @@ fn our_client_registers_reads_and_locks_on_a_genuine_server() {
 #[ignore = "needs a real Consul"]
 fn our_client_stays_when_ours_replace_genuine_servers() {
     let consul = program();
-    let (theirs, servers, dir) = (RealConsul::start(&consul), scratch(), scratch());
-    let (data, join) =
-        (format!("-data-dir={}", dir.path().join("data").display()), format!("-retry-join={}", theirs.ip));
+    let theirs = RealConsul::start(&consul);
+    let servers = scratch();
+    let dir = scratch();
+    let data = format!("-data-dir={}", dir.path().join("data").display());
+    let join = format!("-retry-join={}", theirs.ip);
     let client = Agent::start(dir.path(), &["-node=c1", &data, &join]);
     assert_eq!(client.put("/v1/agent/service/register", r#"{"Name": "web", "Port": 80}"#).status, 200);
     let found = || theirs.http("/v1/catalog/service/web");
@@ -92,9 +95,10 @@ fn our_client_stays_when_ours_replace_genuine_servers() {
 #[ignore = "needs a real Consul"]
 fn a_bootstrap_through_our_client_returns_the_secret_that_the_server_chose() {
     let acl = "-hcl=acl { enabled = true }";
-    let (server, dir) = (RealConsul::start_with(&program(), &[acl]), scratch());
-    let (data, join) =
-        (format!("-data-dir={}", dir.path().join("data").display()), format!("-retry-join={}", server.ip));
+    let server = RealConsul::start_with(&program(), &[acl]);
+    let dir = scratch();
+    let data = format!("-data-dir={}", dir.path().join("data").display());
+    let join = format!("-retry-join={}", server.ip);
     let client = Agent::start(dir.path(), &["-node=c1", &data, &join, acl]);
     let token = eventually("a first token", || json_of(&client.put("/v1/acl/bootstrap", "").body), Value::is_object);
     assert_eq!(token["ID"], token["SecretID"]);

@@ -525,7 +525,8 @@ async fn answers_are_those_of_the_real_consul() {
     let reference = Reference::start(&[]);
     let mut differences = Vec::new();
     for asked in questions(QUESTIONS) {
-        let (ours, mut theirs) = (lines(&asked.of(served.addr)), lines(&asked.of(reference.dns)));
+        let ours = lines(&asked.of(served.addr));
+        let mut theirs = lines(&asked.of(reference.dns));
         // Names with names below them exist here: see `compat.md`.
         let parents = ["", "dc1.", "node.", "node.dc1.", "ns.", "service.", "_web.service.", "_web._tcp."];
         if asked.name.strip_suffix("consul").is_some_and(|name| parents.contains(&name)) {
@@ -539,7 +540,8 @@ async fn answers_are_those_of_the_real_consul() {
         let count = |bytes: &[u8]| {
             lines(bytes).iter().map(|line| line.split(' ').next().map(str::to_owned)).collect::<Vec<_>>()
         };
-        let (ours, theirs) = (count(&asked.of(served.addr)), count(&asked.of(reference.dns)));
+        let ours = count(&asked.of(served.addr));
+        let theirs = count(&asked.of(reference.dns));
         if ours != theirs {
             differences.push(format!("{asked:?}: {} records, Consul {}", ours.len() - 1, theirs.len() - 1));
         }

@@ -31,7 +31,8 @@ fn certificates() -> Certificates {
         assert!(made.status.success(), "{made:?}");
     }
     let path = |name: &str| directory.path().join(name).display().to_string();
-    let (certificate, key) = (path("dc1-server-consul-0.pem"), path("dc1-server-consul-0-key.pem"));
+    let certificate = path("dc1-server-consul-0.pem");
+    let key = path("dc1-server-consul-0-key.pem");
     std::fs::write(path("tls.hcl"), format!("cert_file = {certificate:?}\nkey_file = {key:?}\n")).unwrap();
     let arguments = ["-dev", "-config-file", &path("tls.hcl")].map(str::to_owned);
     let loaded = agent_config::load(&arguments, &agent_config::host()).unwrap();
@@ -73,7 +74,8 @@ async fn answers_over_tls_and_https_are_those_over_tcp() {
     let (over_https, _) = served.encrypted(Encrypted::Https, &certificates).await;
     let http = reqwest::Client::builder().tls_backend_preconfigured(client("h2")).no_proxy().build().unwrap();
     let url = format!("https://{over_https}/dns-query");
-    let (mut tcp, mut tls) = (plain(served.addr), connect(over_tls, "dot"));
+    let mut tcp = plain(served.addr);
+    let mut tls = connect(over_tls, "dot");
     for asked in questions(QUESTIONS) {
         let expected = lines(&over(&mut tcp, &asked.bytes()));
         assert_eq!(lines(&over(&mut tls, &asked.bytes())), expected, "{asked:?} over TLS");

@@ -235,7 +235,8 @@ async fn a_connection_answers_in_order_what_it_may_and_nothing_is_lost_at_its_en
     stream.write_all(&all).unwrap();
     let mut rest = Vec::new();
     stream.read_to_end(&mut rest).unwrap();
-    let (mut ids, mut rest) = (Vec::new(), &rest[..]);
+    let mut ids = Vec::new();
+    let mut rest = &rest[..];
     while let [high, low, after @ ..] = rest {
         let (answer, after) = after.split_at(usize::from(u16::from_be_bytes([*high, *low])));
         ids.push(u16::from_be_bytes([answer[0], answer[1]]));

@@ -264,7 +264,8 @@ async fn answers_with_recursors_are_those_of_the_real_consul() {
     let reference = Reference::start(&theirs);
     let mut differences = Vec::new();
     for asked in questions(QUESTIONS) {
-        let (ours, theirs) = (lines(&asked.of(served.addr)), lines(&asked.of(reference.dns)));
+        let ours = lines(&asked.of(served.addr));
+        let theirs = lines(&asked.of(reference.dns));
         if ours != theirs {
             differences.push(format!("{asked:?}\n  ours   {ours:#?}\n  theirs {theirs:#?}"));
         }

@@ -34,7 +34,8 @@ fn a_command_in_a_container_is_a_check_where_scripts_are_allowed() {
     let file = dir.path().join("config.json");
     std::fs::write(&file, json!({ "enable_local_script_checks": true, "check": check }).to_string()).expect("written");
     let environment = vec![("DOCKER_HOST", format!("unix://{}", socket.display()))];
-    let (data, file) = (dir.path().join("data"), file.to_string_lossy().into_owned());
+    let data = dir.path().join("data");
+    let file = file.to_string_lossy().into_owned();
     let arguments = ["-node=one", "-data-dir", &data.to_string_lossy(), "-config-file", &file];
     let agent = Agent::launch_in(environment, own_address(), None, dir.path(), &arguments);
     agent.wait_for_http();

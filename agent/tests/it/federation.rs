@@ -31,7 +31,8 @@ fn arguments(dir: &Path, datacenter: &str, primary: Option<&str>) -> Vec<String>
 }
 
 fn ours(dir: &Path, datacenter: &str, primary: Option<&str>) -> Agent {
-    let (home, mut more) = (dir.join(datacenter), arguments(dir, datacenter, primary));
+    let home = dir.join(datacenter);
+    let mut more = arguments(dir, datacenter, primary);
     std::fs::create_dir(&home).unwrap();
     more.extend(
         ["-server", "-ui", "-bootstrap", "-node=one", &format!("-data-dir={}", home.join("data").display())]
@@ -268,7 +269,8 @@ fn a_secondary_serves_without_its_primary_and_is_not_emptied_by_an_empty_one() {
     let dir = scratch();
     let mut primary = ours(dir.path(), "dc1", None);
     let mut secondary = ours(dir.path(), "dc2", Some(&primary.address));
-    let (address, token) = (secondary.http(), writer(&secondary.http()));
+    let address = secondary.http();
+    let token = writer(&secondary.http());
     primary.stop(Signal::KILL);
     secondary.stop(Signal::KILL);
     secondary.restart();
@@ -305,8 +307,8 @@ fn a_logout_in_a_secondary_ends_a_global_token_everywhere() {
 fn two_datacenters_that_name_each_other_as_primary_refuse_changes() {
     let dir = scratch();
     let start = |own: &str, other: &str, more: &str| {
-        let (home, acl) =
-            (dir.path().join(own), format!(r#"-hcl=primary_datacenter = "{other}" acl {{ enabled = true }}"#));
+        let home = dir.path().join(own);
+        let acl = format!(r#"-hcl=primary_datacenter = "{other}" acl {{ enabled = true }}"#);
         std::fs::create_dir(&home).unwrap();
         Agent::start(&home, &["-dev", &format!("-datacenter={own}"), &acl, more])
     };

@@ -20,7 +20,8 @@ const CLUSTER_DISK_MIB: u32 = 320;
 fn arguments(dir: &Path, data: &Path, name: &str) -> Vec<String> {
     let config = dir.join("config.json");
     std::fs::write(&config, format!(r#"{{"limits": {{"kv_max_value_size": {VALUE_BYTES}}}}}"#)).expect("a file");
-    let (data, config) = (data.display(), config.display());
+    let data = data.display();
+    let config = config.display();
     vec!["-server".to_owned(), format!("-node={name}"), format!("-data-dir={data}"), format!("-config-file={config}")]
 }
 

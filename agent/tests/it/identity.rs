@@ -71,7 +71,8 @@ fn a_server_whose_data_is_an_older_copy_catches_up_and_counts_again() {
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
-    let (restored, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let restored = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     let data = cluster.dirs[restored].path().join("data");
     let backup = cluster.dirs[restored].path().join("backup");
     kill(&mut cluster, &[restored]);
@@ -91,7 +92,8 @@ fn a_server_whose_data_is_an_older_copy_catches_up_and_counts_again() {
         let answer = cluster.servers[leader].get("/v1/operator/autopilot/health").json();
         let servers = answer["Servers"].as_array().cloned().unwrap_or_default();
         let of = |id: &str| servers.iter().find(|server| server["ID"] == id.trim()).cloned().unwrap_or_default();
-        let (one, all) = (of(&restored_id), of(&id(&cluster, leader)));
+        let one = of(&restored_id);
+        let all = of(&id(&cluster, leader));
         (one["Healthy"] == true, one["LastIndex"] == all["LastIndex"])
     };
     eventually("its health, with all entries", health, |seen| *seen == (true, true));
@@ -134,8 +136,10 @@ fn a_server_that_has_just_been_killed_can_be_forced_out_and_is_handed_no_leaders
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
-    let (dead, other) = ((leader + 1) % 3, (leader + 2) % 3);
-    let (dead_id, name) = (id(&cluster, dead), format!("n{dead}"));
+    let dead = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
+    let dead_id = id(&cluster, dead);
+    let name = format!("n{dead}");
     let force = format!("/v1/agent/force-leave/{name}");
     let status = |cluster: &Cluster| {
         let members = cluster.servers[other].get("/v1/agent/members").json();

@@ -35,7 +35,9 @@ fn every_acknowledged_write_survives_a_hundred_kills() {
         let before = acknowledged.lock().expect("whole").len();
         std::thread::scope(|scope| {
             for writer in 0..WRITERS {
-                let (agent, acknowledged, stop) = (&agent, &acknowledged, &stop);
+                let agent = &agent;
+                let acknowledged = &acknowledged;
+                let stop = &stop;
                 scope.spawn(move || write(agent, acknowledged, stop, round, writer));
             }
             // Kill only after some writes; otherwise the round tests nothing.

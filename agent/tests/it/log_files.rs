@@ -64,14 +64,16 @@ fn log_files_follow_each_other_without_a_gap() {
     let dir = scratch();
     let logs = dir.path().join("logs");
     fs::create_dir(&logs).unwrap();
-    let (folder, bytes) = (format!("-log-file={}/", logs.display()), format!("-log-rotate-bytes={FILE_BYTES}"));
+    let folder = format!("-log-file={}/", logs.display());
+    let bytes = format!("-log-rotate-bytes={FILE_BYTES}");
     let count = format!("-log-rotate-max-files={OLDER_FILES}");
     let agent = Agent::start(dir.path(), &["-dev", "-log-level=debug", &folder, &bytes, &count]);
     let address = agent.http();
     let writer = thread::spawn(move || write_lines(&address, Duration::from_secs(seconds)));
 
     // The time in its name makes a later file greater.
-    let (mut next, mut last_read) = (0, PathBuf::new());
+    let mut next = 0;
+    let mut last_read = PathBuf::new();
     while !writer.is_finished() {
         thread::sleep(Duration::from_millis(500));
         let files = files(&logs);

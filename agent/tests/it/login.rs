@@ -19,8 +19,8 @@ fn acl() -> String {
 }
 
 pub(crate) fn ask(address: &str, token: &str, line: &str, body: &Value) -> (u16, Value) {
-    let (header, body) =
-        (format!("X-Consul-Token: {token}\r\n"), if body.is_null() { String::new() } else { body.to_string() });
+    let header = format!("X-Consul-Token: {token}\r\n");
+    let body = if body.is_null() { String::new() } else { body.to_string() };
     let answer = http_request_with(address, line, &header, &body, Duration::from_secs(30)).unwrap();
     (answer.status, serde_json::from_str(&answer.body).unwrap_or(answer.body.into()))
 }
@@ -116,7 +116,8 @@ pub(crate) fn whole_life(address: &str) -> String {
 
 #[test]
 fn a_login_through_a_client_gets_what_its_rules_bind_and_is_never_logged() {
-    let (of_server, of_client) = (scratch(), scratch());
+    let of_server = scratch();
+    let of_client = scratch();
     let server = start_server(of_server.path());
     let client = start(of_client.path(), &["-node=two", &format!("-retry-join={}", server.address)]);
     let bearer = whole_life(&client.http());
@@ -127,7 +128,8 @@ fn a_login_through_a_client_gets_what_its_rules_bind_and_is_never_logged() {
 #[test]
 fn the_commands_set_a_method_up_and_log_in_and_out() {
     let dir = scratch();
-    let (server, issuer) = (start_server(dir.path()), Issuer::new("first"));
+    let server = start_server(dir.path());
+    let issuer = Issuer::new("first");
     let run = |line: &str, token: &str| {
         succeeds(dir.path(), line, &[("CONSUL_HTTP_ADDR", &server.http()), ("CONSUL_HTTP_TOKEN", token)])
     };
@@ -151,7 +153,8 @@ fn the_commands_set_a_method_up_and_log_in_and_out() {
 #[test]
 #[ignore = "needs a real Consul"]
 fn a_genuine_client_logs_in_at_our_server() {
-    let (of_server, of_client) = (scratch(), scratch());
+    let of_server = scratch();
+    let of_client = scratch();
     let server = start_server(of_server.path());
     let client =
         RealConsul::client(&program(), of_client.path(), &[&acl(), &format!("-retry-join={}", server.address)]);
@@ -171,7 +174,9 @@ fn our_client_logs_in_at_a_genuine_server() {
 fn snapshots_carry_methods_rules_and_tokens_in_both_directions() {
     let dir = scratch();
     let start_real = || RealConsul::start_with(&program(), &[&acl()]);
-    let (old, ours, new) = (start_real(), start_server(dir.path()), start_real());
+    let old = start_real();
+    let ours = start_server(dir.path());
+    let new = start_real();
     let bearer = bearer(&set_up(&old.address()), "a");
     wait_for_access_control(&new.address());
     assert_eq!(log_in(&old.address(), &bearer).0, 200);

@@ -98,7 +98,8 @@ fn no_request_takes_a_server_over_its_memory_limit() {
     let idle = agent.peak_memory_mib();
     agent.limit_memory(LIMIT_MIB);
     let check = |line: &str| {
-        let (peak, line) = (agent.peak_memory_mib(), line.get(..60).unwrap_or(line));
+        let peak = agent.peak_memory_mib();
+        let line = line.get(..60).unwrap_or(line);
         assert!(agent.try_get("/v1/status/leader").is_ok(), "{line} ended the server");
         assert!(peak <= idle + GROWTH_MIB_MAX, "{line}: from {idle} to {peak} MiB");
     };

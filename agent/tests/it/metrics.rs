@@ -51,9 +51,11 @@ fn missing(text: &str) -> Vec<&'static str> {
 
 #[test]
 fn series_of_dashboards_and_alerts_have_consuls_names() {
-    let (dir, client_dir) = (scratch(), scratch());
+    let dir = scratch();
+    let client_dir = scratch();
     let server = Agent::server(dir.path());
-    let (data, join) = (client_dir.path().join("data"), format!("-join={}", server.address));
+    let data = client_dir.path().join("data");
+    let join = format!("-join={}", server.address);
     let client = Agent::start(client_dir.path(), &["-node=two", "-data-dir", &data.to_string_lossy(), &join]);
     eventually("a write through the client", || client.put("/v1/kv/a", "1").status, |status| *status == 200);
     assert_eq!(server.get("/v1/kv/a?consistent").status, 200);
@@ -108,7 +110,8 @@ fn statsd_gets_consuls_series_and_a_reload_changes_the_filter() {
         std::fs::write(&file, json!({ "telemetry": telemetry }).to_string()).expect("written");
     };
     configure(&[]);
-    let (data, config) = (dir.path().join("data"), file.to_string_lossy().into_owned());
+    let data = dir.path().join("data");
+    let config = file.to_string_lossy().into_owned();
     let arguments =
         ["-server", "-bootstrap", "-node=one", "-data-dir", &data.to_string_lossy(), "-config-file", &config];
     let agent = Agent::start(dir.path(), &arguments);

@@ -22,7 +22,8 @@ struct Mixed {
 impl Mixed {
     /// Starts all agents and joins them to our first one.
     fn new(more: &[&str]) -> Self {
-        let (serf, consul) = (real_serf::program(), real_consul::program());
+        let serf = real_serf::program();
+        let consul = real_consul::program();
         let dir = scratch();
         let ours = PoolOf::joined(5, &[], more);
         let first = &ours.agents[0].1.address;

@@ -88,7 +88,8 @@ fn the_last_of_three_is_recovered_leads_with_all_writes_and_another_joins() {
     write(&cluster.servers[survivor], "after", 5);
     wait_for_list(&cluster, survivor, 1);
 
-    let (dir, address) = (scratch(), own_address());
+    let dir = scratch();
+    let address = own_address();
     let data = format!("-data-dir={}", dir.path().join("data").display());
     let join = format!("-retry-join={}", cluster.servers[survivor].address);
     let joins = Agent::launch_at(address, None, dir.path(), &["-server", "-node=new", &data, &join]);

@@ -56,7 +56,8 @@ fn one_that_left_comes_back_only_when_it_is_told_to() {
     pool.at(1).put("/v1/agent/leave", "");
     assert_eq!(pool.at(1).ended().code, Some(0));
     assert!(snapshot(&data).contains("\nleave\n"), "{}", snapshot(&data));
-    let (address, arguments) = (own_address(), [String::from("-node=n2"), format!("-data-dir={}", data.display())]);
+    let address = own_address();
+    let arguments = [String::from("-node=n2"), format!("-data-dir={}", data.display())];
     let dir = scratch();
     let faithful = Agent::launch_at(address, None, dir.path(), &[&*arguments[0], &*arguments[1], "-rejoin"]);
     sees(&faithful, 2);
@@ -81,7 +82,9 @@ fn one_that_left_comes_back_only_when_it_is_told_to() {
 
 #[test]
 fn rejoin_finds_a_pool_that_was_left_right_after_the_join() {
-    let (dir, other, address) = (scratch(), scratch(), own_address());
+    let dir = scratch();
+    let other = scratch();
+    let address = own_address();
     let server = Agent::server(other.path());
     for joins in [true, false] {
         let mut client = client_at(address.clone(), dir.path(), &["-node=n2"]);
@@ -106,7 +109,8 @@ fn a_file_that_cannot_be_written_is_told_and_the_agent_goes_on() {
 
 #[test]
 fn members_are_found_in_a_file_that_is_written_later() {
-    let (dir, other) = (scratch(), scratch());
+    let dir = scratch();
+    let other = scratch();
     let list = dir.path().join("servers");
     let server = Agent::server(other.path());
     let data = format!("-data-dir={}", dir.path().join("data").display());
@@ -121,7 +125,8 @@ fn members_are_found_in_a_file_that_is_written_later() {
 #[test]
 fn our_own_address_counts_and_is_not_the_success_that_ends_the_search() {
     let dir = scratch();
-    let (address, data) = (own_address(), format!("-data-dir={}", dir.path().join("data").display()));
+    let address = own_address();
+    let data = format!("-data-dir={}", dir.path().join("data").display());
     let retry = format!("-retry-join={address}");
     let more = ["-node=n1", &data, &retry, "-retry-interval=100ms", "-retry-max=2"];
     let mut alone = Agent::launch_at(address, None, dir.path(), &more);
@@ -134,7 +139,10 @@ fn our_own_address_counts_and_is_not_the_success_that_ends_the_search() {
 
 #[test]
 fn an_agent_at_the_former_address_of_another_does_not_rejoin_itself() {
-    let (dir, other, own, late) = (scratch(), scratch(), own_address(), own_address());
+    let dir = scratch();
+    let other = scratch();
+    let own = own_address();
+    let late = own_address();
     std::fs::create_dir(dir.path().join("serf")).expect("a directory");
     let known = format!("alive: n2 {own}:8301\nalive: n3 {late}:8301\n");
     std::fs::write(dir.path().join("serf/local.snapshot"), known).expect("written");
@@ -145,7 +153,8 @@ fn an_agent_at_the_former_address_of_another_does_not_rejoin_itself() {
 
 #[test]
 fn retry_join_goes_on_when_another_agent_has_joined_this_one() {
-    let (dirs, late) = ([scratch(), scratch(), scratch()], own_address());
+    let dirs = [scratch(), scratch(), scratch()];
+    let late = own_address();
     let middle = client_at(own_address(), dirs[0].path(), &["-node=n1", "-retry-join", &late, "-retry-interval=100ms"]);
     let _last = client_at(own_address(), dirs[1].path(), &["-node=n2", "-retry-join", &middle.address]);
     sees(&middle, 2);

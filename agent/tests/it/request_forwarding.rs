@@ -31,7 +31,8 @@ fn servers(dir: &Path) -> Vec<Agent> {
 fn client(dir: &Path, of: &Agent, more: &[&str]) -> Agent {
     let home = dir.join("client");
     std::fs::create_dir_all(&home).expect("a directory");
-    let (data, join) = (format!("-data-dir={}", home.join("data").display()), format!("-retry-join={}", of.address));
+    let data = format!("-data-dir={}", home.join("data").display());
+    let join = format!("-retry-join={}", of.address);
     let client = Agent::start(&home, &[&["-node=client", "-retry-interval=1s", &data, &join], more].concat());
     eventually("a server", || client.get("/v1/status/leader").body, |body| body.contains(":8300"));
     client

@@ -75,7 +75,8 @@ fn a_hang_up_reads_the_configuration_again() {
     let file = dir.path().join("level.json");
     std::fs::write(&file, r#"{"log_level": "ERR"}"#).expect("written");
     let data = dir.path().join("data");
-    let (file_flag, data) = (format!("-config-file={}", file.display()), data.to_string_lossy().into_owned());
+    let file_flag = format!("-config-file={}", file.display());
+    let data = data.to_string_lossy().into_owned();
     let agent = Agent::start(dir.path(), &["-server", "-bootstrap", "-node=one", "-data-dir", &data, &file_flag]);
     std::fs::write(&file, r#"{"log_level": "INFO", "datacenter": "dc2"}"#).expect("written");
     agent.signal(Signal::HUP);
@@ -92,7 +93,8 @@ fn a_hang_up_reads_the_configuration_again() {
 fn only_allowed_networks_write() {
     let dir = scratch();
     let restricted = |network: &str| {
-        let (data, flag) = (dir.path().join(&network[..2]), format!("-allow-write-http-from={network}"));
+        let data = dir.path().join(&network[..2]);
+        let flag = format!("-allow-write-http-from={network}");
         let agent = Agent::start(
             dir.path(),
             &["-server", "-bootstrap", "-node=one", "-data-dir", &data.to_string_lossy(), &flag],

@@ -46,7 +46,8 @@ fn addresses(agent: &Agent, name: &str) -> usize {
 fn server(dir: &Path, config: &Value) -> Agent {
     let file = dir.join("config.json");
     std::fs::write(&file, config.to_string()).expect("written");
-    let (data, file) = (dir.join("data"), file.to_string_lossy().into_owned());
+    let data = dir.join("data");
+    let file = file.to_string_lossy().into_owned();
     let data = data.to_string_lossy().into_owned();
     let agent = Agent::start(dir, &["-server", "-bootstrap", "-node=one", "-data-dir", &data, "-config-file", &file]);
     agent.wait_for_leader();
@@ -184,7 +185,8 @@ fn what_was_acknowledged_survives_a_kill_in_the_middle_of_many() {
     });
     agent.stop(Signal::KILL);
     agent.restart();
-    let (services, checks) = (agent.get("/v1/agent/services").json(), agent.get("/v1/agent/checks").json());
+    let services = agent.get("/v1/agent/services").json();
+    let checks = agent.get("/v1/agent/checks").json();
     for id in &acknowledged {
         assert_eq!(services[id]["ID"], json!(id), "of {} acknowledged", acknowledged.len());
     }
@@ -239,7 +241,8 @@ fn a_reload_applies_node_metadata_and_limits() {
     assert_eq!(agent.get("/v1/agent/checks").json()["up"]["Output"], "");
     reload(2);
     let connect = || std::net::TcpStream::connect(agent.http()).expect("connected");
-    let (_held, mut third) = ([connect(), connect()], connect());
+    let _held = [connect(), connect()];
+    let mut third = connect();
     third.set_read_timeout(Some(std::time::Duration::from_secs(30))).expect("set");
     assert_eq!(std::io::Read::read(&mut third, &mut [0]).ok(), Some(0), "the third connection is closed");
     assert!(!agent.log().contains("takes effect after a restart"), "{}", agent.log());
@@ -335,7 +338,8 @@ fn the_stream_tells_what_happens_to_services_and_checks() {
     register(&agent, &json!({"Name": "web", "Port": 80, "Check": {"TTL": "1h"}}));
     let (_, mut stream) = Stream::open(&agent.http(), "/v1/agent/events?kind=service,check", None).expect("a stream");
     let told = |(_, kind, data): (String, String, Value)| {
-        let (kind, typ) = (kind, data["Type"].as_str().unwrap_or("-").to_owned());
+        let kind = kind;
+        let typ = data["Type"].as_str().unwrap_or("-").to_owned();
         let id = if kind == "service" { &data["ServiceID"] } else { &data["CheckID"] };
         let text = |field: &str| data[field].as_str().unwrap_or_default();
         let from = data["From"].as_str().map(|from| format!("{from}>")).unwrap_or_default();
@@ -399,7 +403,8 @@ fn scripts_are_run_bounded_and_ended_as_a_group() {
 
 #[test]
 fn a_change_is_in_the_catalog_when_the_agent_answers() {
-    let (dir, other) = (scratch(), scratch());
+    let dir = scratch();
+    let other = scratch();
     let server = Agent::server(dir.path());
     let client =
         Agent::start(other.path(), &["-node=two", &format!("-data-dir={}", other.path().join("data").display())]);

@@ -20,7 +20,8 @@ fn snapshot(program: &PathBuf, address: &str, action: &str, file: &Path) -> (Str
     let words = ["snapshot".to_owned(), action.to_owned(), file.to_string_lossy().into_owned()];
     let output = run(program, &words, &[("CONSUL_HTTP_ADDR", address)], "");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let (out, err) = (text(&output.stdout), text(&output.stderr));
+    let out = text(&output.stdout);
+    let err = text(&output.stderr);
     assert_eq!(output.status.code(), Some(0), "{action}: {out}{err}");
     (out, err)
 }
@@ -32,7 +33,8 @@ fn a_client_restores_and_saves_the_state_of_its_servers() {
     let start = |name: &str, address: &str, more: &[&str]| {
         let home = dir.path().join(name);
         std::fs::create_dir(&home).expect("a directory");
-        let (node, data) = (format!("-node={name}"), format!("-data-dir={}", home.join("data").display()));
+        let node = format!("-node={name}");
+        let data = format!("-data-dir={}", home.join("data").display());
         let join = format!("-retry-join={}", addresses[0]);
         let arguments = [&[&*node, &data, &join, "-retry-interval=1s"], more].concat();
         Agent::launch_at(address.to_owned(), None, &home, &arguments)
@@ -100,7 +102,8 @@ fn shown(get: impl Fn(&str) -> String) -> Vec<Value> {
 fn a_consul_cluster_moves_here_and_back() {
     let theirs = real_consul::program();
     let dir = scratch();
-    let (there, back) = (dir.path().join("there.snap"), dir.path().join("back.snap"));
+    let there = dir.path().join("there.snap");
+    let back = dir.path().join("back.snap");
     let old = RealConsul::start(&theirs);
     let session = fill(&old);
     let before = shown(|path| old.http(path));

@@ -13,7 +13,8 @@ use crate::support::{Agent, eventually, http_request, scratch};
 #[ignore = "needs root"]
 fn the_unspecified_address_serves_all_addresses_of_the_host() {
     let lan = Lan::new(1);
-    let (host, dir) = (&lan.hosts[0], scratch());
+    let host = &lan.hosts[0];
+    let dir = scratch();
     let data = dir.path().join("data");
     let arguments = [
         "-server",

@@ -59,7 +59,8 @@ fn a_server_is_ready_when_it_leads_and_tells_of_reload_and_stop() {
 
 #[test]
 fn a_client_is_ready_once_it_has_joined() {
-    let (dir, server_dir) = (scratch(), scratch());
+    let dir = scratch();
+    let server_dir = scratch();
     let name = format!("quorate-test-{}", std::process::id());
     let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).expect("a name"));
     let systemd = Socket(socket.expect("a socket"));

@@ -99,7 +99,8 @@ pub(crate) fn start_client(dir: &Path, name: &str, server: &Agent, more: &str) -
     let home = dir.join(name);
     std::fs::create_dir(&home).expect("a directory");
     let data = format!("-data-dir={}", home.join("data").display());
-    let (node, join) = (format!("-node={name}"), format!("-retry-join={}", server.address));
+    let node = format!("-node={name}");
+    let join = format!("-retry-join={}", server.address);
     Agent::start(&home, &[&node, "-retry-interval=1s", more, &data, &join])
 }
 
@@ -215,12 +216,14 @@ async fn https_speaks_http_2_and_http_1() {
             std::sync::Arc::new(shared_x509::verifier::Verifier::insecure()).into_config().with_no_client_auth();
         tls.alpn_protocols = vec![protocol.into()];
         let client = reqwest::Client::builder().no_proxy().use_preconfigured_tls(tls).build().expect("a client");
-        let (key, value) = (url(&format!("kv/{protocol}")), "x".repeat(400 << 10));
+        let key = url(&format!("kv/{protocol}"));
+        let value = "x".repeat(400 << 10);
         let first = client.get(&key).send().await.expect("answered");
         assert_eq!((first.version(), first.status().as_u16()), (version, 404));
         let index = first.headers()["x-consul-index"].to_str().expect("a number");
         // With HTTP/2 both share one connection.
-        let (blocking, write) = (client.get(format!("{key}?raw&index={index}")), client.put(&key).body(value.clone()));
+        let blocking = client.get(format!("{key}?raw&index={index}"));
+        let write = client.put(&key).body(value.clone());
         let (read, written) = tokio::join!(blocking.send(), write.send());
         assert_eq!(written.expect("answered").text().await.expect("a body").trim(), "true");
         assert!(read.expect("answered").text().await.expect("a body") == value, "{protocol}");
@@ -268,7 +271,8 @@ fn a_client_gets_the_lock_events_that_the_tokens_of_its_readers_may_read() {
 fn a_server_with_the_certificate_of_a_client_does_not_start() {
     let dir = scratch();
     make_certificates(dir.path());
-    let (config, data) = (format!("-hcl={}", settings(dir.path(), "client", STRICT)), dir.path().join("data"));
+    let config = format!("-hcl={}", settings(dir.path(), "client", STRICT));
+    let data = dir.path().join("data");
     let ended = Agent::launch(dir.path(), &["-server", &format!("-data-dir={}", data.display()), &config]).ended();
     assert!(ended.code == Some(1) && ended.output.contains("is not a server's certificate"), "{ended:?}");
 }

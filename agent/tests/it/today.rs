@@ -21,7 +21,8 @@ pub(crate) fn server(dir: &Path, more: &[&str]) -> Agent {
 }
 
 pub(crate) fn client(dir: &Path, server: &Agent, more: &[&str]) -> Agent {
-    let (data, join) = (format!("-data-dir={}", dir.join("data").display()), format!("-retry-join={}", server.address));
+    let data = format!("-data-dir={}", dir.join("data").display());
+    let join = format!("-retry-join={}", server.address);
     let client = Agent::start(dir, &[&["-node=two", &data, &join], more].concat());
     eventually("the server", || client.get("/v1/status/leader").body, |body| body.contains(&server.address));
     client
@@ -44,7 +45,8 @@ pub(crate) fn run(agent: &Agent, line: &str) -> String {
 
 #[test]
 fn a_client_answers_from_its_cache_while_the_token_exists_and_without_servers() {
-    let (dir, other) = (scratch(), scratch());
+    let dir = scratch();
+    let other = scratch();
     let mut server = server_with_acls(dir.path());
     let client = client(other.path(), &server, &[ACL, r#"-hcl=performance { rpc_hold_timeout = "100ms" }"#]);
     run(&server, &format!("acl token create -accessor={ACCESSOR} -secret={SECRET} -service-identity=web"));
@@ -65,7 +67,8 @@ fn a_client_answers_from_its_cache_while_the_token_exists_and_without_servers() 
 
 #[test]
 fn a_server_refuses_requests_beyond_its_limits() {
-    let (dir, other) = (scratch(), scratch());
+    let dir = scratch();
+    let other = scratch();
     let limits = r#"-hcl=limits { request_limits { mode = "enforcing" read_rate = 0.001 write_rate = 0.001 } }"#;
     let server = server(dir.path(), &[limits]);
     let client = client(other.path(), &server, &[]);
@@ -78,7 +81,8 @@ fn a_server_refuses_requests_beyond_its_limits() {
 
 #[test]
 fn services_of_files_are_registered_with_the_token_for_them() {
-    let (dir, other) = (scratch(), scratch());
+    let dir = scratch();
+    let other = scratch();
     let server = server_with_acls(dir.path());
     let service = r#"-hcl=service { name = "web" check { tcp = "127.0.0.1:1" interval = "1m" } }"#;
     let client = client(other.path(), &server, &[ACL, service, r#"-hcl=acl { tokens { agent = "root" } }"#]);

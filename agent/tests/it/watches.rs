@@ -14,8 +14,10 @@ use crate::support::{Agent, eventually, own_address, scratch};
 /// Starts a server with these watches.
 fn server(dir: &Path, watches: &Value) -> Agent {
     configure(dir, watches);
-    let (data, config) = (dir.join("data"), dir.join("watches.json"));
-    let (data, config) = (data.to_string_lossy(), config.to_string_lossy());
+    let data = dir.join("data");
+    let config = dir.join("watches.json");
+    let data = data.to_string_lossy();
+    let config = config.to_string_lossy();
     Agent::start(dir, &["-server", "-bootstrap", "-node=one", "-data-dir", &data, "-config-file", &config])
 }
 
@@ -53,7 +55,9 @@ fn receive(listener: &TcpListener) -> (String, String) {
 #[test]
 fn handlers_get_each_new_value_and_a_reload_replaces_them() {
     let dir = scratch();
-    let (key, services, other) = (dir.path().join("key"), dir.path().join("services"), dir.path().join("other"));
+    let key = dir.path().join("key");
+    let services = dir.path().join("services");
+    let other = dir.path().join("other");
     let listener = TcpListener::bind((own_address(), 0)).expect("a listener");
     let url = format!("http://{}/hook?x=1", listener.local_addr().expect("an address"));
     let agent = server(
@@ -136,7 +140,8 @@ fn the_real_exec_runs_on_the_nodes_that_permit_it() {
 }
 
 fn check_exec(program: &std::path::PathBuf) {
-    let (dir, other) = (scratch(), scratch());
+    let dir = scratch();
+    let other = scratch();
     let (data, data_of_other) = (dir.path().join("data"), other.path().join("data"));
     let permitted = "-hcl=disable_remote_exec=false";
     let one =
@@ -267,7 +272,8 @@ fn the_real_command_takes_turns_at_our_agent() {
 #[ignore = "needs a real Consul"]
 fn both_programs_compete_for_one_lock() {
     let theirs = real_consul::program();
-    let (real, dir) = (RealConsul::start(&theirs), scratch());
+    let real = RealConsul::start(&theirs);
+    let dir = scratch();
     let ours = Path::new(env!("CARGO_BIN_EXE_agent"));
     let start = |program: &Path, name: &str, arguments: &[&str]| {
         Contender::start(program, &real.address(), dir.path(), name, arguments)

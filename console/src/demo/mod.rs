@@ -124,7 +124,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     terminal::check()?;
     let configuration = Configuration::load(options.config.as_deref())?;
     let mut demo = Demo::start(options.datacenters.unwrap_or(1))?;
-    let (mut wanted, mut fault) = (options.datacenter.clone(), configuration.fault.clone());
+    let mut wanted = options.datacenter.clone();
+    let mut fault = configuration.fault.clone();
     loop {
         match wanted {
             Some(name) if demo.nodes.iter().any(|node| node.datacenter == name) => demo.shown = name,
@@ -173,7 +174,8 @@ impl Demo {
         let all = Ports::find_free(datacenters * (SERVERS + CLIENTS))?;
         let wan = if datacenters > 1 { &all[..usize::from(SERVERS)] } else { &[] };
         for (number, ports) in (1..).zip(all.chunks(usize::from(SERVERS + CLIENTS))) {
-            let (datacenter, (servers, clients)) = (format!("dc{number}"), ports.split_at(usize::from(SERVERS)));
+            let datacenter = format!("dc{number}");
+            let (servers, clients) = ports.split_at(usize::from(SERVERS));
             for (number, ports) in (1..).zip(servers) {
                 demo.add(&datacenter, &format!("srv-{number}"), *ports, servers, wan)?;
             }
@@ -188,7 +190,9 @@ impl Demo {
                     bail!("start {}: {}; its log ends with:\n{}", node.name, describe(status), last_lines(&node.log));
                 }
                 if clock::now() > deadline {
-                    let (name, http, log) = (&node.name, node.ports.http(), last_lines(&node.log));
+                    let name = &node.name;
+                    let http = node.ports.http();
+                    let log = last_lines(&node.log);
                     bail!("start {name}: {http} is not open after {START_TIMEOUT:?}; its log ends with:\n{log}");
                 }
                 std::thread::sleep(POLL_INTERVAL);
@@ -223,7 +227,8 @@ impl Demo {
         }
         let log = self.directory.join(format!("{stem}.log"));
         let process = spawn(name, &arguments, &log, &self.directory)?;
-        let (name, datacenter) = (name.to_owned(), datacenter.to_owned());
+        let name = name.to_owned();
+        let datacenter = datacenter.to_owned();
         self.nodes.push(Node {
             name,
             datacenter,
@@ -370,9 +375,10 @@ impl DemoControl for Demo {
             DemoAction::Start if !is_running => match spawn(&node.name, &node.arguments, &node.log, &self.directory) {
                 Ok(process) => {
                     node.process = process;
-                    let done = match node.is_isolated {
-                        true => t!("was started again, and is still isolated: C reconnects it"),
-                        false => t!("was started again"),
+                    let done = if node.is_isolated {
+                        t!("was started again, and is still isolated: C reconnects it")
+                    } else {
+                        t!("was started again")
                     };
                     self.send_partitions()?;
                     Ok(done.to_owned())

@@ -29,7 +29,8 @@ const SOURCE_ADDRESS: u32 = (-0x10_0000_i32 + 12).cast_unsigned();
 pub(super) fn follow_orders(orders: impl Read + Send + 'static) -> io::Result<()> {
     let (sender, received) = mpsc::sync_channel(1);
     let read = move || {
-        let (mut orders, mut line) = (BufReader::new(orders), String::new());
+        let mut orders = BufReader::new(orders);
+        let mut line = String::new();
         while matches!(orders.by_ref().take(ORDER_BYTES_MAX).read_line(&mut line), Ok(1..)) {
             let _ = addresses(&std::mem::take(&mut line)).map(|blocked| sender.send(blocked));
         }
@@ -97,7 +98,9 @@ mod tests {
     #[test]
     fn packets_of_blocked_addresses_are_dropped_until_the_next_order() {
         let bind = |last| UdpSocket::bind((Ipv4Addr::new(127, 0, 0, last), 0)).expect("bound");
-        let (receiver, blocked, other) = (bind(1), bind(2), bind(3));
+        let receiver = bind(1);
+        let blocked = bind(2);
+        let other = bind(3);
         let first_received = || {
             for sender in [&blocked, &other] {
                 sender.send_to(b"x", receiver.local_addr().expect("an address")).expect("sent");

@@ -24,7 +24,8 @@ impl Ports {
         let mut rng = SmallRng::from_os_rng();
         let attempts = if cfg!(target_os = "linux") { 16 } else { 0 };
         for _ in 0..attempts {
-            let (second, third) = (rng.random_range(64..=254), rng.random_range(1..=254));
+            let second = rng.random_range(64..=254);
+            let third = rng.random_range(1..=254);
             let nodes: Vec<Self> =
                 (1..=count).map(|last| Self::default_on(Ipv4Addr::new(127, second, third, last))).collect();
             if nodes.iter().all(Self::are_free) {

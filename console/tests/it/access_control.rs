@@ -54,9 +54,8 @@ fn screen_shows_an_unknown_token_and_the_key_for_another_one() {
 async fn token_that_is_deleted_meanwhile_ends_the_connection() {
     let is_deleted = Arc::new(AtomicBool::new(false));
     let flag = is_deleted.clone();
-    let fake = FakeAgent::new(move |request| match flag.load(Ordering::Relaxed) {
-        true => rejecting(request, UNKNOWN_TOKEN[1], false),
-        false => hashicorp(request),
+    let fake = FakeAgent::new(move |request| {
+        if flag.load(Ordering::Relaxed) { rejecting(request, UNKNOWN_TOKEN[1], false) } else { hashicorp(request) }
     });
     let mut client = TestClient::new(&[&fake.address]);
     client.wait_for_link("a connection", |state| matches!(state, ConnectionState::Live { .. })).await;

@@ -245,7 +245,9 @@ fn data_hidden_from_the_token_are_shown_as_unknown() {
 #[test]
 fn checks_stay_visible_when_one_request_fails() {
     let mut scenario = fixture::three();
-    let (agent, source, error) = (fixture::AGENT, Source::Checks, PollError::Failed);
+    let agent = fixture::AGENT;
+    let source = Source::Checks;
+    let error = PollError::Failed;
     scenario.send(Msg::PollFailed { agent, at: t(61_000), source, error });
     assert_shows(&mut scenario, &["no answer: showing old data"]);
 }

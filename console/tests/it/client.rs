@@ -324,7 +324,8 @@ async fn another_agent_is_used_until_the_operator_switches_back() {
 
 #[tokio::test]
 async fn stream_is_closed_when_nobody_reads_its_messages() {
-    let (flood, closed) = (leader_confirmed(1).repeat(64), Arc::new(Notify::new()));
+    let flood = leader_confirmed(1).repeat(64);
+    let closed = Arc::new(Notify::new());
     let notifier = closed.clone();
     let fake = FakeAgent::new(move |request| match request.path() {
         "/v1/agent/events" => Reply::Flood(flood.clone(), notifier.clone()),
@@ -341,7 +342,8 @@ async fn stream_is_closed_when_nobody_reads_its_messages() {
 
 #[tokio::test]
 async fn elections_of_a_hashicorp_server_that_is_not_in_use_are_read() {
-    let (first, second) = (FakeAgent::new(hashicorp), FakeAgent::new(hashicorp));
+    let first = FakeAgent::new(hashicorp);
+    let second = FakeAgent::new(hashicorp);
     let mut client = TestClient::new(&[&first.address, &second.address]);
     let other = AgentId(1);
     let is_observed = |link: &ConnectionState| *link == ConnectionState::Observed { kind: AgentKind::HashiCorp };
@@ -355,7 +357,8 @@ async fn elections_of_a_hashicorp_server_that_is_not_in_use_are_read() {
 
 #[tokio::test]
 async fn agent_that_is_added_later_is_observed() {
-    let (first, second) = (FakeAgent::new(hashicorp), FakeAgent::new(hashicorp));
+    let first = FakeAgent::new(hashicorp);
+    let second = FakeAgent::new(hashicorp);
     let mut client = TestClient::new(&[&first.address]);
     let address = second.address.clone();
     client.client.perform(Effect::Connect { agent: AgentId(1), like: AGENT, address, with_token: false });

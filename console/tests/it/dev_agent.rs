@@ -57,11 +57,13 @@ impl DevAgent {
         let (path, query) = path.split_once('?').map_or((path, None), |(path, query)| (path, query.split_once('=')));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
-            let (client, path) = (Client::new(&settings).expect("valid settings"), format!("/v1/{path}"));
+            let client = Client::new(&settings).expect("valid settings");
+            let path = format!("/v1/{path}");
             let request =
                 body.map_or_else(|| client.get(&path), |body| client.put(&path).body(body.as_bytes().to_vec()));
             let request = query.into_iter().fold(request, |request, (name, value)| request.query(name, value));
-            let (mut answer, mut bytes) = (request.send().await.ok()?, Vec::new());
+            let mut answer = request.send().await.ok()?;
+            let mut bytes = Vec::new();
             while let Some(chunk) = answer.chunk().await.ok()? {
                 bytes.extend_from_slice(&chunk);
             }
@@ -90,7 +92,8 @@ impl DevAgent {
 
     /// Opens the screen with the token.
     pub(crate) fn console(&self) -> Console {
-        let (arguments, environment) = (&["--addr", &self.address], &[("CONSUL_HTTP_TOKEN", TOKEN)]);
+        let arguments = &["--addr", &self.address];
+        let environment = &[("CONSUL_HTTP_TOKEN", TOKEN)];
         let console = Launch { arguments, environment, star_width: 1, directory: self.directory.path() }.run();
         console.wait_for_text("QUORUM OK");
         console

@@ -77,10 +77,12 @@ impl FakeAgent {
         let listener = TcpListener::bind("127.0.0.1:0").expect("bind a port");
         let address = listener.local_addr().expect("the bound address").to_string();
         let requests = Arc::new(Mutex::new(Vec::new()));
-        let (script, log) = (Arc::new(script), requests.clone());
+        let script = Arc::new(script);
+        let log = requests.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (script, log) = (script.clone(), log.clone());
+                let script = script.clone();
+                let log = log.clone();
                 std::thread::spawn(move || serve(stream, &*script, &log));
             }
         });

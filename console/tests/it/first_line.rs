@@ -45,7 +45,9 @@ fn voter_without_raft_contact_is_not_up() {
 fn three_polled() -> Scenario {
     let mut scenario = Scenario::new(&["127.0.1.2:8500"]);
     scenario.link(0, ConnectionState::Live { kind: AgentKind::HashiCorp });
-    let (node, node_id, datacenter) = ("hc-2".into(), IDS[1].into(), "dc1".into());
+    let node = "hc-2".into();
+    let node_id = IDS[1].into();
+    let datacenter = "dc1".into();
     scenario.polled(0, Polled::Identity(Identity { node, node_id, datacenter, server: true, ..Identity::default() }));
     scenario.polled(0, Polled::ElectionTimeout(5_000));
     poll_self(&mut scenario, 10, "Follower", "31.5ms");
@@ -176,7 +178,8 @@ fn change_leader(scenario: &mut Scenario, ms: i64) -> ElectionRecord {
     let mut record = ElectionRecord { no_writes_ms: None, ..won(42, ms, "srv-2", &["srv-2", "srv-3"], 2) };
     record.votes.insert("srv-1".into(), VoteAnswer::Silent);
     scenario.event(ms, "srv-2", Body::Election(ElectionEvent::Ended(record.clone())));
-    let (leader_id, leader) = (IDS[1].to_owned(), "srv-2".to_owned());
+    let leader_id = IDS[1].to_owned();
+    let leader = "srv-2".to_owned();
     let elected = RaftEvent::LeaderElected { term: 42, leader_id, leader, leaderless_ms: 2 };
     scenario.event(ms + 1, "srv-1", Body::Raft(elected));
     let state = raft_state(3, Role::Follower, 42, Some(1), Some(ms));

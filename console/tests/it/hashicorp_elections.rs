@@ -300,7 +300,9 @@ fn discovery_connects_to_the_servers_that_answer() {
         let effects = refresh_derived(&mut scenario.model);
         effects.into_iter().filter(|effect| matches!(effect, Effect::Connect { .. })).collect::<Vec<_>>()
     };
-    let (agent, like, address) = (AgentId(1), AgentId(0), "172.20.20.11:8500".to_owned());
+    let agent = AgentId(1);
+    let like = AgentId(0);
+    let address = "172.20.20.11:8500".to_owned();
     assert_eq!(connects(&mut scenario), [Effect::Connect { agent, like, address, with_token: false }]);
     assert_eq!(connects(&mut scenario), []);
 }

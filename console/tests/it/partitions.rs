@@ -27,7 +27,8 @@ fn event_of(scenario: &mut Scenario, server: usize, ms: i64, body: Body) {
     if server == 0 {
         return scenario.event(ms, "srv-1", body);
     }
-    let (boot, seq) = (format!("b{server}"), ms.unsigned_abs());
+    let boot = format!("b{server}");
+    let seq = ms.unsigned_abs();
     let origin = Origin { node: name(server), boot: boot.clone(), seq };
     let event = Box::new(Event { id: EventId { boot, seq }, origin, time: t(ms), node: name(server), body });
     scenario.send(Msg::Event { agent: AgentId(server as u8), at: t(ms), event });
@@ -63,9 +64,11 @@ fn cluster(connected: usize, leader: usize) -> Scenario {
     scenario.frame(12, StreamFrame::SnapshotEnd);
     scenario.polled(13, Polled::ElectionTimeout(300));
     for (server, id) in IDS.iter().enumerate().take(connected).skip(1) {
-        let (agent, state_of_link) = (AgentId(server as u8), ConnectionState::Observed { kind: AgentKind::Quorate });
+        let agent = AgentId(server as u8);
+        let state_of_link = ConnectionState::Observed { kind: AgentKind::Quorate };
         scenario.send(Msg::Connection { agent, at: t(20), state: state_of_link });
-        let (node, node_id) = (name(server), (*id).to_owned());
+        let node = name(server);
+        let node_id = (*id).to_owned();
         let identity = Identity { node, node_id, datacenter: "dc1".into(), server: true, ..Identity::default() };
         scenario.send(Msg::Polled { agent, at: t(21), polled: Polled::Identity(identity) });
         state(&mut scenario, server, 22, 41, Some(leader), ELECTED);
@@ -260,7 +263,9 @@ fn servers_are_searched_for_without_a_key_and_without_the_token() {
     scenario.model.setup.discover = Discover::WithoutToken;
     assert_eq!(searches(&mut scenario), [(name(1), false), (name(2), false)]);
     for (server, address) in ADDRESSES.iter().enumerate().skip(1) {
-        let (node, address, error) = (name(server), (*address).to_owned(), Some(ConnectionError::Forbidden));
+        let node = name(server);
+        let address = (*address).to_owned();
+        let error = Some(ConnectionError::Forbidden);
         let servers = vec![DiscoveredServer { node, address, error }];
         scenario.send(Msg::Discovered { at: t(1_100), with_token: false, servers });
     }

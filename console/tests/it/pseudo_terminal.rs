@@ -78,7 +78,9 @@ impl Launch<'_> {
             Arc::new(TerminalScreen { parser: Mutex::new(vt100::Parser::new(36, 120, 0)), changed: Condvar::new() });
         let keys = Arc::new(Mutex::new(pair.master.take_writer().expect("a keyboard")));
         let mut reader = pair.master.try_clone_reader().expect("a screen");
-        let (shared_screen, answers, star_width) = (screen.clone(), keys.clone(), self.star_width);
+        let shared_screen = screen.clone();
+        let answers = keys.clone();
+        let star_width = self.star_width;
         std::thread::spawn(move || {
             let mut buffer = [0; 65_536];
             let mut pending = Vec::new();

@@ -332,7 +332,8 @@ fn missing_terminal_is_reported() {
         (Some(1), "console: standard input or output is not a terminal; use `console status` in scripts\n")
     );
     for (term, why) in [("", "TERM is not set"), ("dumb", "TERM=dumb cannot draw a screen")] {
-        let (environment, directory) = ([("TERM", term)], std::env::temp_dir());
+        let environment = [("TERM", term)];
+        let directory = std::env::temp_dir();
         let mut console =
             Launch { arguments: &[], environment: &environment, star_width: 1, directory: &directory }.run();
         assert_eq!(console.wait_for_exit(), 1);
@@ -428,9 +429,11 @@ fn real_consul_agent_is_shown() {
 
 #[test]
 fn contexts_of_the_configuration_are_opened_and_changed() {
-    let (lab, prod) = (FakeAgent::new(hashicorp), FakeAgent::new(hashicorp));
+    let lab = FakeAgent::new(hashicorp);
+    let prod = FakeAgent::new(hashicorp);
     let directory = tempfile::tempdir().expect("a directory");
-    let (file, token) = (directory.path().join("console.toml"), directory.path().join("token"));
+    let file = directory.path().join("console.toml");
+    let token = directory.path().join("token");
     std::fs::write(&token, "secret").expect("write the token");
     let text = format!(
         "[contexts.lab]\naddresses = [\"{}\"]\n[contexts.prod]\naddresses = [\"{}\"]\nread_only = true\ntoken_file = {:?}\n",

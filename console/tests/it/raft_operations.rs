@@ -34,7 +34,8 @@ fn healthy() -> Scenario {
 
 /// Server `at` becomes the leader.
 fn send_leader(scenario: &mut Scenario, ms: i64, term: u64, at: usize) {
-    let (leader_id, leader) = (IDS[at].to_owned(), format!("srv-{}", at + 1));
+    let leader_id = IDS[at].to_owned();
+    let leader = format!("srv-{}", at + 1);
     let record = fixture::won(term, ms, &leader, &["srv-2", "srv-3"], 12);
     scenario.event(ms, &leader, Body::Election(ElectionEvent::FirstCommit(record)));
     scenario.event(ms, "srv-1", Body::Raft(RaftEvent::LeaderElected { term, leader_id, leader, leaderless_ms: 12 }));

@@ -113,7 +113,8 @@ fn recorded_session_is_replayed_with_the_same_screens() {
             let screen = scenario.screen(120, 36);
             screen.lines().filter(|line| line.contains("srv-")).skip(1).take(3).map(str::to_owned).collect::<Vec<_>>()
         };
-        let (live, past) = (lines(&mut live), lines(&mut past));
+        let live = lines(&mut live);
+        let past = lines(&mut past);
         let names =
             |lines: &[String]| lines.iter().map(|line| line.chars().take(40).collect()).collect::<Vec<String>>();
         assert_eq!(names(&live), names(&past), "screen {keys}");
@@ -498,10 +499,11 @@ fn format_1_is_still_read() {
 
 #[test]
 fn the_recorder_keeps_the_fields_of_checks_that_no_screen_shows() {
-    let (agent, directory) = (DevAgent::start(""), tempfile::tempdir().expect("a directory"));
+    let agent = DevAgent::start("");
+    let directory = tempfile::tempdir().expect("a directory");
     agent.put("catalog/register", r#"{"Node":"db","Address":"10.0.0.9","Check":{"Name":"disk","Notes":"ask Ada"}}"#);
-    let (arguments, environment) =
-        (&["record", "--addr", &agent.address, "--recording", "."], &[("CONSUL_HTTP_TOKEN", TOKEN)]);
+    let arguments = &["record", "--addr", &agent.address, "--recording", "."];
+    let environment = &[("CONSUL_HTTP_TOKEN", TOKEN)];
     let _recorder = Launch { arguments, environment, star_width: 0, directory: directory.path() }.run();
     let has_notes = |line: &str| line.contains(r#""polled":{"Checks":["#) && line.contains(r#""Notes":"ask Ada""#);
     eventually("the check is recorded", || content(directory.path()).lines().any(has_notes));

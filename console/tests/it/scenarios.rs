@@ -29,7 +29,8 @@ pub(crate) fn assert_hides(scenario: &mut Scenario, unexpected: &[&str]) {
 fn leader_failure_and_election_are_shown() {
     let mut scenario = fixture::no_leader();
     assert_shows(&mut scenario, &["NO LEADER 6.1s", "term 42"]);
-    let (candidate, voter) = ("srv-3".to_owned(), "srv-2".to_owned());
+    let candidate = "srv-3".to_owned();
+    let voter = "srv-2".to_owned();
     scenario.event(
         36_400,
         "srv-3",

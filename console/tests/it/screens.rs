@@ -232,7 +232,8 @@ fn no_color_mode_uses_attributes_only() {
 
 #[test]
 fn outdated_screen_is_dimmed_and_dated() {
-    let (live, old) = (fixture::three().buffer(120, 36), fixture::disconnected().buffer(120, 36));
+    let live = fixture::three().buffer(120, 36);
+    let old = fixture::disconnected().buffer(120, 36);
     let node = position(&live, "srv-2 ");
     assert!(!live[node].modifier.contains(Modifier::DIM));
     assert!(old[position(&old, "srv-2 ")].modifier.contains(Modifier::DIM));
@@ -262,7 +263,8 @@ pub(crate) fn working_day() -> Scenario {
     client.tags.insert("acls".into(), "1".into());
     scenario.event(60_200, "srv-1", Body::Member(MemberEvent::Present(client.into())));
     for step in 0..12 {
-        let (load, ms) = (f64::from(step % 5 + 1), 70_000 + i64::from(step) * 10_000);
+        let load = f64::from(step % 5 + 1);
+        let ms = 70_000 + i64::from(step) * 10_000;
         let sample = Sample {
             commit_ms: Some(load * 2.0),
             sync_ms: Some(load),

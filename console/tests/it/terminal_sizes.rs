@@ -120,7 +120,8 @@ fn terminal_with_another_size_than_the_model_can_be_drawn() {
     };
     for (name, scenario) in &mut states() {
         for _ in 0..12 {
-            let ((width, height), (real_width, real_height)) = (size(), size());
+            let (width, height) = size();
+            let (real_width, real_height) = size();
             scenario.send(Msg::Resize { width, height });
             let description = format!("{name} told {width}x{height}, is {real_width}x{real_height}, SIZES_SEED={seed}");
             check_drawing(&description, || draw(scenario, real_width, real_height));

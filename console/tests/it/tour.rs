@@ -77,11 +77,13 @@ impl Demo {
             DemoAction::Isolate => FaultKind::Isolated,
         };
         let fault = DemoFault { node: node.clone(), kind };
-        match self.faults.contains(&fault) {
-            true => self.faults.retain(|other| *other != fault),
-            false => self.faults.push(fault),
+        if self.faults.contains(&fault) {
+            self.faults.retain(|other| *other != fault)
+        } else {
+            self.faults.push(fault)
         }
-        let (node, faults) = (node.clone(), self.faults.clone());
+        let node = node.clone();
+        let faults = self.faults.clone();
         self.scenario.send(Msg::DemoDone { at: t(self.ms), node, result: Ok("changed".into()), faults });
     }
 

@@ -33,7 +33,8 @@ enum Step<'a> {
 }
 
 fn steps(page: &str) -> Vec<Step<'_>> {
-    let (mut steps, mut block) = (Vec::new(), None);
+    let mut steps = Vec::new();
+    let mut block = None;
     for line in page.lines() {
         match (block, line.split_at_checked(2).unwrap_or((line, "")), steps.last_mut()) {
             (None, ..) if line.starts_with("```") => block = Some(&line[3..]),

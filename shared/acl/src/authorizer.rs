@@ -146,7 +146,8 @@ impl Authorizer {
 
     /// The rules for a kind of resource as Consul before 1.4 has them: exact names count as prefixes.
     pub fn as_prefixes(&self, resource: Resource) -> BTreeMap<&str, Access> {
-        let (rules, mut all) = (&self.named[resource as usize], BTreeMap::new());
+        let rules = &self.named[resource as usize];
+        let mut all = BTreeMap::new();
         for (name, access) in rules.prefixes.iter().chain(&rules.exact) {
             all.insert(name.as_str(), combine(all.get(name.as_str()).copied(), *access));
         }

@@ -146,7 +146,8 @@ impl Rules {
                 let policy = policy.and_then(|(_, policy)| policy.as_str()).unwrap_or_default();
                 let is_known = |access: &Access| *access != Access::List || resource == Resource::Key;
                 let Some(access) = Access::of(policy).filter(is_known) else {
-                    let (name, policy) = (name.clone(), policy.to_owned());
+                    let name = name.clone();
+                    let policy = policy.to_owned();
                     return Err(RulesError::InvalidNamed { resource: resource.name(), name, policy });
                 };
                 self.named.push(NamedRule::new(resource, name, is_prefix, access));

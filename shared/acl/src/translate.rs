@@ -8,10 +8,8 @@ use super::{Resource, SyntaxError};
 /// Returns the rules in the present syntax. Comments are dropped.
 pub fn translate(text: &str) -> Result<String, SyntaxError> {
     let text = text.trim_start_matches('\u{feff}');
-    let rules: Map<String, Value> = match text.trim_start().starts_with('{') {
-        true => parse_json(text)?,
-        false => shared_hcl::parse(text)?,
-    };
+    let rules: Map<String, Value> =
+        if text.trim_start().starts_with('{') { parse_json(text)? } else { shared_hcl::parse(text)? };
     let mut blocks = Vec::new();
     for (kind, value) in &rules {
         if let Some(access) = value.as_str() {

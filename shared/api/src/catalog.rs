@@ -131,7 +131,8 @@ impl ServiceNode {
 
     /// The node gets the indexes of the service, since the row has no others.
     pub fn split(self) -> (Node, NodeService) {
-        let (create_index, modify_index) = (self.create_index, self.modify_index);
+        let create_index = self.create_index;
+        let modify_index = self.modify_index;
         let node = Node {
             id: self.id,
             node: self.node,

@@ -145,7 +145,8 @@ mod tests {
     fn check(text: &str, expected: &[Item]) {
         let bytes = text.as_bytes();
         let parse = |chunks: &[&[u8]]| {
-            let (mut parser, mut items) = (Parser::new(64), Vec::new());
+            let mut parser = Parser::new(64);
+            let mut items = Vec::new();
             for chunk in chunks {
                 parser.feed(chunk, &mut items);
             }

@@ -51,7 +51,8 @@ fn a_request_carries_its_token_and_sorted_parameters() {
 fn a_large_list_is_decoded_while_it_arrives_or_refused_with_its_fault() {
     let rows: Vec<String> = (0..200_000).map(|row| format!("row \"{row}\" é")).collect();
     let whole = serde_json::to_string(&rows).expect("JSON");
-    let (cut, wrong) = (&whole[..whole.len() - 1], whole.replacen(']', ",7]", 1));
+    let cut = &whole[..whole.len() - 1];
+    let wrong = whole.replacen(']', ",7]", 1);
     let response =
         |body: &str, length: usize| &*format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{body}").leak();
     let mut scripts = [&whole, "null", cut, &wrong].map(|body| response(body, body.len())).to_vec();
@@ -77,7 +78,8 @@ fn a_file_without_certificates_is_refused_with_its_encoding() {
         let settings = Settings { ca_file: Some(path.clone()), ..Settings::default() };
         let error = Client::new(&settings).expect_err("no certificate").to_string();
         assert_eq!(error, format!("Error loading CA File: Couldn't parse PEM in: {shown}{encoding}"));
-        let (client_cert, client_key) = (Some(path.clone()), Some(path.clone()));
+        let client_cert = Some(path.clone());
+        let client_key = Some(path.clone());
         let settings = Settings { is_tls: true, client_cert, client_key, ..Settings::default() };
         let error = Client::new(&settings).expect_err("no certificate").to_string();
         assert!(error.starts_with(&format!("load client certificate: Couldn't parse PEM in: {shown}")), "{error}");

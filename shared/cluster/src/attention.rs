@@ -26,7 +26,8 @@ pub struct Concern {
 impl Concern {
     /// A problem that only a front end can have, such as lost events.
     pub fn warning(what: &str, subject: &str, text: String, since: Option<WallTime>) -> Self {
-        let (what, subject) = (what.to_owned(), subject.to_owned());
+        let what = what.to_owned();
+        let subject = subject.to_owned();
         Self { mark: Mark::Warning, what, subject, text, fix: String::new(), since, member: None }
     }
 

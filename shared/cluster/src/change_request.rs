@@ -179,10 +179,8 @@ impl ChangeRequest {
             Self::Maintain { service, enable, reason } => {
                 let what = if *enable { "-enable" } else { "-disable" };
                 let service = service.as_ref().map_or(String::new(), |id| format!(" -service={}", quoted(id)));
-                let reason = match *enable && !reason.is_empty() {
-                    true => format!(" -reason={}", quoted(reason)),
-                    false => String::new(),
-                };
+                let reason =
+                    if *enable && !reason.is_empty() { format!(" -reason={}", quoted(reason)) } else { String::new() };
                 format!("{program} maint {what} {place}{service}{reason}")
             }
             Self::WriteKey { key, flags, index, .. } => {
@@ -236,9 +234,10 @@ pub fn join_addresses(text: &str) -> Result<Vec<&str>, JoinError> {
 /// Quotes a text for a POSIX shell where necessary.
 pub fn quoted(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@%+,".contains(c);
-    match !text.is_empty() && text.chars().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', "'\\''")),
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', "'\\''"))
     }
 }
 
@@ -262,7 +261,8 @@ mod tests {
 
     #[test]
     fn change_requests_have_a_request_line_and_a_shell_command() {
-        let (address, node) = ("10.0.0.2".to_owned(), "srv-3".to_owned());
+        let address = "10.0.0.2".to_owned();
+        let node = "srv-3".to_owned();
         check(
             &ChangeRequest::Join { address: address.clone(), wan: false },
             "PUT /v1/agent/join/10.0.0.2",

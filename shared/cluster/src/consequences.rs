@@ -188,14 +188,11 @@ pub fn maintenance(node: &str, service: Option<&str>, enables: bool) -> Vec<Sent
         Some(service) => t!("{service} on {node}", service, node),
         None => t!("every service on {node}, and {node} itself,", node),
     };
-    match enables {
-        true => {
-            let text =
-                t!("{what} becomes critical: DNS and health queries exclude it until maintenance is disabled.", what);
-            vec![marked(Mark::Warning, text), marked(Mark::Good, t!("It keeps running, and so do its checks."))]
-        }
-        false => {
-            vec![marked(Mark::Good, t!("{what} is returned by queries again if its other checks pass.", what))]
-        }
+    if enables {
+        let text =
+            t!("{what} becomes critical: DNS and health queries exclude it until maintenance is disabled.", what);
+        vec![marked(Mark::Warning, text), marked(Mark::Good, t!("It keeps running, and so do its checks."))]
+    } else {
+        vec![marked(Mark::Good, t!("{what} is returned by queries again if its other checks pass.", what))]
     }
 }

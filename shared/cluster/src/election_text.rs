@@ -43,23 +43,24 @@ pub fn tally(votes: Option<u32>, need: Option<u32>) -> String {
 /// `srv-1 is a candidate in term 3, needs 2 of 3: heartbeat timeout`
 pub fn candidacy(candidate: &str, term: u64, (need, voters): (u32, u32), pre_vote: bool, cause: &str) -> String {
     let why = if cause.is_empty() { String::new() } else { format!(": {cause}") };
-    match pre_vote {
-        true => t!(
+    if pre_vote {
+        t!(
             "{candidate} requests pre-votes in term {term}, needs {need} of {voters}{why}",
             candidate,
             term,
             need,
             voters,
             why
-        ),
-        false => t!(
+        )
+    } else {
+        t!(
             "{candidate} is a candidate in term {term}, needs {need} of {voters}{why}",
             candidate,
             term,
             need,
             voters,
             why
-        ),
+        )
     }
 }
 
@@ -141,7 +142,8 @@ mod tests {
     fn a_tally_above_the_majority_is_no_fraction() {
         assert_eq!(tally(Some(1), Some(2)), "1 vote, 2 needed");
         assert_eq!(tally(None, None), "? votes");
-        let (candidate, voter) = ("one".to_owned(), "two".to_owned());
+        let candidate = "one".to_owned();
+        let voter = "two".to_owned();
         let late = ElectionEvent::VoteGranted { term: 4, candidate, voter, tally: 3, need: 2, pre_vote: false };
         assert_eq!(line(&late).1, "vote granted by two: term 4, 3 votes, 2 needed");
     }

@@ -99,9 +99,10 @@ pub fn snapshot_restored(index: u64) -> String {
 
 pub fn service(event: &ServiceEvent) -> Option<(Mark, String)> {
     let state = event.state();
-    let name = match state.service_id == state.service {
-        true => state.service.clone(),
-        false => format!("{} ({})", state.service, state.service_id),
+    let name = if state.service_id == state.service {
+        state.service.clone()
+    } else {
+        format!("{} ({})", state.service, state.service_id)
     };
     match event {
         ServiceEvent::Present(_) => None,
@@ -118,7 +119,8 @@ fn check(event: &CheckEvent) -> Option<(Mark, String)> {
         CheckStatus::Critical => "critical",
     };
     let subject = if state.service.is_empty() { &state.name } else { &state.service };
-    let (before, status) = (word(*from), word(state.status));
+    let before = word(*from);
+    let status = word(state.status);
     let output = state.output.split_whitespace().collect::<Vec<_>>().join(" ");
     let output = if output.is_empty() { output } else { format!(", {output}") };
     let text = format!("{subject}: {before} → {status}{output}");
@@ -136,7 +138,8 @@ fn session(event: &SessionEvent) -> (Mark, String) {
             (Mark::Good, t!("session created: {name}", name = session_name(session)))
         }
         SessionEvent::Ended { session, cause, check } => {
-            let (name, check) = (session_name(session), check.as_deref().unwrap_or_default());
+            let name = session_name(session);
+            let check = check.as_deref().unwrap_or_default();
             match cause {
                 SessionEnd::Destroyed => (Mark::Quiet, t!("session ended: {name}", name)),
                 SessionEnd::Expired => (Mark::Warning, t!("session ended, not renewed in time: {name}", name)),
@@ -163,7 +166,8 @@ fn lock(event: &LockEvent) -> (Mark, String) {
             (Mark::Quiet, t!("lock released: {key} by {name}", key, name = session_name(session)))
         }
         LockEvent::Invalidated { key, session, delay_ms, .. } => {
-            let (name, delay) = (session_name(session), format::millis(*delay_ms));
+            let name = session_name(session);
+            let delay = format::millis(*delay_ms);
             (Mark::Warning, t!("lock lost: {key} by {name}, free after {delay}", key, name, delay))
         }
     }

@@ -84,7 +84,9 @@ fn hex(at: usize, part: &[u8]) -> String {
 /// Indents valid JSON. Numbers and strings stay as they are written, which a parser does not guarantee.
 fn indent(json: &str) -> String {
     let mut out = String::with_capacity(json.len() * 2);
-    let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
+    let mut depth = 0_usize;
+    let mut in_string = false;
+    let mut is_escaped = false;
     let mut chars = json.chars().filter(|c| !c.is_ascii_control()).peekable();
     let new_line = |out: &mut String, depth: usize| {
         out.push('\n');

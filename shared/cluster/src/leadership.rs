@@ -30,9 +30,10 @@ impl Leadership {
             0 => raft.reports.iter().any(|report| !report.id.is_empty()),
             count => voters.iter().filter(is_unknown).count() <= count / 2,
         };
-        match is_seen {
-            true => Self::None { claimant: claim.filter(|claim| claim.confirmed == Some(false)) },
-            false => Self::Unseen,
+        if is_seen {
+            Self::None { claimant: claim.filter(|claim| claim.confirmed == Some(false)) }
+        } else {
+            Self::Unseen
         }
     }
 }

@@ -81,7 +81,8 @@ impl LostVoters {
         let voters = |peers: &[Peer]| peers.iter().filter(|peer| peer.voter == Some(true)).count();
         let is_gone = |old: &&Peer| old.voter == Some(true) && !after.iter().any(|new| new.id == old.id);
         let removed = before.iter().filter(is_gone).find(|old| was_dead(old));
-        let (left, count) = (voters(after), known.map_or_else(|| voters(before), |lost| lost.before));
+        let left = voters(after);
+        let count = known.map_or_else(|| voters(before), |lost| lost.before);
         match removed {
             _ if left >= count => None,
             Some(peer) if left > 0 => Some(Self { node: peer.node.clone(), before: count, since: at }),

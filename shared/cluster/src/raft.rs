@@ -69,7 +69,9 @@ pub struct LeaderInfo {
 impl LeaderInfo {
     /// The leader that one of Quorate's servers names.
     pub fn of(state: &RaftState) -> Option<Self> {
-        let (since, confirmed, term) = (state.leader_since, Some(state.confirmed), Some(state.term));
+        let since = state.leader_since;
+        let confirmed = Some(state.confirmed);
+        let term = Some(state.term);
         Some(Self { id: Some(state.leader_id.clone()?), since, confirmed, term, ..Self::default() })
     }
 

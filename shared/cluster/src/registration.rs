@@ -39,7 +39,8 @@ impl Unregistered {
         now: WallTime,
         is_missing: impl Fn(&str) -> bool,
     ) -> Self {
-        let (mut names, mut clients) = (Vec::new(), 0);
+        let mut names = Vec::new();
+        let mut clients = 0;
         for (member, since) in members.filter(|(member, _)| is_expected(member)) {
             clients += 1;
             let is_new = since.is_some_and(|since| now.micros_since(since) < JOINING_US);
@@ -102,7 +103,8 @@ mod tests {
     fn only_clients_that_are_up_for_a_while_are_reported() {
         use MemberStatus::{Alive, Failed, Left, Suspect};
         let all = ["a", "b", "c", "d", "e"];
-        let (new, old) = (("d", "node", Alive, Some(5)), ("e", "node", Alive, Some(31)));
+        let new = ("d", "node", Alive, Some(5));
+        let old = ("e", "node", Alive, Some(31));
         check(&[old, ("b", "node", Alive, None)], &[], "");
         check(&[old, ("b", "node", Suspect, None)], &all, "2 of 2 not registered yet: b, e");
         let others = [("a", "node", Failed, None), ("b", "node", Left, None), ("c", "consul", Alive, None), new];

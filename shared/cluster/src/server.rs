@@ -164,9 +164,10 @@ fn row(raft: &ObservedRaft, elections: &ElectionLog, peer: &Peer, members: &[Lan
     let is_alive = status.map(is_up).or(progress.serf_alive.filter(|_| !raft.is_view_partial()));
     let failed_at = member.and_then(|member| member.since).filter(|_| is_alive == Some(false));
     let server = Observations { raft, peer, report, progress: &progress, is_alive, failed_at };
-    let (role, evidence) = match raft.has_leader() {
-        true => server.role_with_leader(),
-        false => server.role_without_leader(is_candidate(elections, &node)),
+    let (role, evidence) = if raft.has_leader() {
+        server.role_with_leader()
+    } else {
+        server.role_without_leader(is_candidate(elections, &node))
     };
     let up = match role {
         ServerRole::CutOff | ServerRole::Silent | ServerRole::Down => Some(false),
@@ -321,7 +322,8 @@ fn outsiders(raft: &ObservedRaft, members: &[LanMember<'_>]) -> Vec<ServerRow> {
 }
 
 fn outsider(raft: &ObservedRaft, member: &LanMember<'_>) -> ServerRow {
-    let (peer, status) = (member.to_peer(), member.state.status);
+    let peer = member.to_peer();
+    let status = member.state.status;
     let report = raft.report_of(&peer);
     // Autopilot removes a server that is cut off, which cannot learn of it.
     let is_cut_off = |report: &Report| {

@@ -69,10 +69,8 @@ impl Span {
     /// Zooms one level in or out. `all` is the length of the whole timeline.
     pub fn zoom(&mut self, closer: bool, all: u64) {
         let now = self.us(all);
-        let next = match closer {
-            true => SPANS_US.iter().rev().find(|us| **us < now),
-            false => SPANS_US.iter().find(|us| **us > now),
-        };
+        let next =
+            if closer { SPANS_US.iter().rev().find(|us| **us < now) } else { SPANS_US.iter().find(|us| **us > now) };
         self.0 = next.copied().or(self.0).filter(|us| *us < all);
     }
 
@@ -355,7 +353,8 @@ mod tests {
 
     #[test]
     fn zooming_out_shows_the_whole_timeline_again() {
-        let (mut span, all) = (Span::default(), 400_000_000);
+        let mut span = Span::default();
+        let all = 400_000_000;
         let mut seen = Vec::new();
         for closer in [true, true, true, true, true, true, false, false, false, false, false, false] {
             span.zoom(closer, all);

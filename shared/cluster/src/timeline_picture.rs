@@ -47,7 +47,10 @@ pub fn svg(timeline: &Timeline, start: WallTime, end: WallTime) -> Markup {
     let span = end.micros_since(start).max(1) as f64;
     let x = |at: WallTime| (LABELS + (WIDTH - LABELS - 2.0) * at.min(end).micros_since(start) as f64 / span).round();
     let middle = |row: usize| ROW * (row as f64 + 0.5);
-    let (outages, terms, axis, legend) = (timeline.len(), timeline.len() + 1, timeline.len() + 2, timeline.len() + 3);
+    let outages = timeline.len();
+    let terms = timeline.len() + 1;
+    let axis = timeline.len() + 2;
+    let legend = timeline.len() + 3;
     let mut labelled = f64::MIN;
     let mut has_room = |at: f64| (at - labelled >= TERM_GAP).then(|| labelled = at).is_some();
     let tick = |part: i64| WallTime::from_micros(start.micros() + end.micros_since(start).cast_signed() / 4 * part);
@@ -88,7 +91,8 @@ mod tests {
 
     #[test]
     fn phases_are_cut_to_the_span_and_names_stay_text() {
-        let (mut timeline, at) = (Timeline::default(), WallTime::from_micros);
+        let mut timeline = Timeline::default();
+        let at = WallTime::from_micros;
         timeline.record("<b>", at(0), Phase::Down);
         timeline.record("<b>", at(50), Phase::Follower);
         timeline.record_leader("<b>", 7, at(150), false);

@@ -215,9 +215,10 @@ pub fn point_of_view(raft: &ObservedRaft) -> String {
 /// `as srv-1 sees it: no leader · the other servers may have one`
 fn unseen(facts: Facts<'_>, form: Form) -> Vec<Phrase> {
     let view = point_of_view(facts.raft);
-    let words = match facts.servers.iter().any(|row| row.role == ServerRole::Unconfirmed) {
-        true => t!("{view}: no quorum answers", view),
-        false => t!("{view}: no leader", view),
+    let words = if facts.servers.iter().any(|row| row.role == ServerRole::Unconfirmed) {
+        t!("{view}: no quorum answers", view)
+    } else {
+        t!("{view}: no leader", view)
     };
     let mut phrases = vec![phrase(Join::Gap, words)];
     if form == Form::Long {

@@ -114,7 +114,8 @@ pub fn format(duration: Duration) -> String {
 
 /// `value / unit` without trailing zeros.
 fn decimal(value: u128, unit: u128) -> String {
-    let (whole, rest) = (value / unit, value % unit);
+    let whole = value / unit;
+    let rest = value % unit;
     if rest == 0 {
         return whole.to_string();
     }

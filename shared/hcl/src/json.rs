@@ -40,7 +40,8 @@ pub fn parse_json(text: &str) -> Result<Map<String, Value>, SyntaxError> {
 impl Parser<'_> {
     /// Parses the rest of an object.
     fn json_object(&mut self) -> Result<Map<String, Value>, SyntaxError> {
-        let (mut object, depth) = (Map::new(), self.depth);
+        let mut object = Map::new();
+        let depth = self.depth;
         loop {
             let item = self.json_item();
             self.depth = depth;

@@ -143,7 +143,9 @@ fn read_files<T, E: std::error::Error + Send + Sync + 'static>(
     state_bytes_max: u64,
     read_state: impl FnOnce(&mut dyn Read) -> Result<T, E>,
 ) -> Result<(Metadata, T), Error> {
-    let (mut metadata, mut sums, mut state) = (None, None, None);
+    let mut metadata = None;
+    let mut sums = None;
+    let mut state = None;
     let mut read_state = Some(read_state);
     let mut archive = tar::Archive::new(&mut *input);
     for entry in archive.entries().map_err(Error::Tar)?.raw(true) {

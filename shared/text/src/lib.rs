@@ -118,7 +118,8 @@ mod tests {
 
     #[test]
     fn a_reader_has_another_language_than_the_process() {
-        let (english, chinese) = (t!("NO QUORUM"), with_language(Language::Chinese, || t!("NO QUORUM")));
+        let english = t!("NO QUORUM");
+        let chinese = with_language(Language::Chinese, || t!("NO QUORUM"));
         assert_eq!((english, chinese), ("NO QUORUM", "不足法定人数"));
         let nested = with_language(Language::Chinese, || {
             let inner = with_language(Language::English, || t!("NO QUORUM"));

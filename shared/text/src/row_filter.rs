@@ -80,7 +80,8 @@ impl RowFilter {
             let error = Some(t!("the filter is longer than {limit} bytes", limit = TEXT_MAX));
             return Self { text, alternatives: Vec::new(), error };
         }
-        let (mut alternatives, mut error) = (Vec::new(), None);
+        let mut alternatives = Vec::new();
+        let mut error = None;
         let mut terms = Vec::new();
         for word in text.split_whitespace() {
             if word.eq_ignore_ascii_case("or") {
@@ -109,9 +110,10 @@ impl RowFilter {
             let (first, others) = terms.iter().cloned().partition(|term| is_first(term.field.as_deref()));
             (of(first), of(others))
         };
-        match self.alternatives.is_empty() {
-            true => vec![<(Self, Self)>::default()],
-            false => self.alternatives.iter().map(pair).collect(),
+        if self.alternatives.is_empty() {
+            vec![<(Self, Self)>::default()]
+        } else {
+            self.alternatives.iter().map(pair).collect()
         }
     }
 
@@ -214,7 +216,8 @@ fn contains(text: &str, needle: &str) -> bool {
 }
 
 fn positions<'a>(text: &'a str, needle: &'a str) -> impl Iterator<Item = usize> + 'a {
-    let (text, needle) = (text.as_bytes(), needle.as_bytes());
+    let text = text.as_bytes();
+    let needle = needle.as_bytes();
     // Digits and punctuation are rarer than letters, so they have fewer places to compare.
     let rare = needle.iter().position(|byte| !byte.is_ascii_alphabetic()).unwrap_or(0);
     let byte = needle.get(rare).copied().unwrap_or_default();

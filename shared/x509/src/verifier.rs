@@ -450,7 +450,8 @@ mod tests {
             // No byte can be changed, also none that the copy for webpki lacks.
             for link in 0..chain.len() {
                 for at in 0..chain[link].len() {
-                    let (mut changed, mut der) = (chain.clone(), chain[link].to_vec());
+                    let mut changed = chain.clone();
+                    let mut der = chain[link].to_vec();
                     der[at] ^= 1;
                     changed[link] = der.into();
                     assert!(!judge(trusted, &changed, NOW).contains(&String::new()), "byte {at} of {link}: {shown}");

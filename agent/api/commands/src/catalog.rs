@@ -150,7 +150,8 @@ fn detailed(nodes: &[Node]) -> String {
     for node in nodes {
         let map =
             |map: &Option<BTreeMap<String, String>>| map.as_ref().map_or_else(String::new, |map| pairs(map, ", "));
-        let (tagged, meta) = (map(&node.tagged_addresses), map(&node.meta));
+        let tagged = map(&node.tagged_addresses);
+        let meta = map(&node.meta);
         rows.push(table::row([&node.node, &node.id, &node.address, &node.datacenter, &tagged, &meta]));
     }
     table::columns(&rows)

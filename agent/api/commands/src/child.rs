@@ -225,7 +225,8 @@ fn children(is_wanted: fn(&str) -> bool) -> Vec<Pid> {
         let stat = std::fs::read_to_string(entry.path().join("stat")).ok()?;
         // The name in parentheses may contain anything. State and parent follow it.
         let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
-        let (state, parent) = (fields.next()?, fields.next()?);
+        let state = fields.next()?;
+        let parent = fields.next()?;
         (parent == own && is_wanted(state)).then(|| Pid::from_raw(pid))?
     };
     processes.flatten().filter_map(child).collect()

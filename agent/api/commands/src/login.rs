@@ -39,8 +39,9 @@ pub(super) const LOGOUT: Command = Command {
 
 async fn login(call: &Call) -> Result<Output, Output> {
     call.no_arguments()?;
-    let (method, sink, file) =
-        (call.required("method")?, call.required("token-sink-file")?, call.required("bearer-token-file")?);
+    let method = call.required("method")?;
+    let sink = call.required("token-sink-file")?;
+    let file = call.required("bearer-token-file")?;
     if !["", "jwt", "kubernetes"].contains(&call.flags.text("type")) {
         return Err(Output::failure("-type must be jwt or kubernetes"));
     }

@@ -28,8 +28,10 @@ pub(super) const MAINT: Command = Command {
 };
 
 async fn maint(call: &Call) -> Result<Output, Output> {
-    let (enable, disable) = (call.flags.is_on("enable"), call.flags.is_on("disable"));
-    let (service, reason) = (call.flags.text("service"), call.flags.text("reason"));
+    let enable = call.flags.is_on("enable");
+    let disable = call.flags.is_on("disable");
+    let service = call.flags.text("service");
+    let reason = call.flags.text("reason");
     if enable && disable {
         return Err(Output::failure("Only one of -enable or -disable may be provided"));
     }

@@ -55,7 +55,8 @@ const TRANSFER_LEADER: Command = Command {
 };
 
 async fn remove_peer(call: &Call) -> Result<Output, Output> {
-    let (address, id) = (call.flags.text("address"), call.flags.text("id"));
+    let address = call.flags.text("address");
+    let id = call.flags.text("id");
     let (name, value) = match (address.is_empty(), id.is_empty()) {
         (false, true) => ("address", address),
         (true, false) => ("id", id),
@@ -91,7 +92,8 @@ async fn list_peers(call: &Call) -> Result<Output, Output> {
     for server in &configuration.servers {
         let state = if server.leader { "leader" } else { "follower" };
         let protocol = if server.protocol_version.is_empty() { "<=1" } else { &server.protocol_version };
-        let (voter, index) = (server.voter.to_string(), server.last_index.to_string());
+        let voter = server.voter.to_string();
+        let index = server.last_index.to_string();
         let trails = match of_leader.saturating_sub(server.last_index) {
             _ if server.leader || of_leader == 0 => "-".to_owned(),
             1 => "1 commit".to_owned(),

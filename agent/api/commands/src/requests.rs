@@ -77,7 +77,8 @@ impl Requests<'_> {
 
     /// Watches until `is_held` does not accept the state, or until it is unknown after so many retries.
     pub(super) async fn lost(&self, key: &str, scope: Scope, mut retries: u64, is_held: impl Fn(&[KvPair]) -> bool) {
-        let (retries_max, mut watch) = (retries, Self::watch());
+        let retries_max = retries;
+        let mut watch = Self::watch();
         loop {
             match self.read(key, scope, &mut watch).await {
                 Ok(entries) if is_held(&entries) => retries = retries_max,

@@ -138,9 +138,10 @@ fn text_of<'a>(settings: &'a Settings, key: &str) -> Option<&'a str> {
 fn quotable<'a>(call: &'a Call, flag: &str) -> Result<&'a str, Output> {
     let text = call.flags.text(flag);
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-:[]".contains(&byte);
-    match !text.is_empty() && text.bytes().all(is_plain) {
-        true => Ok(text),
-        false => Err(Output::failure(format!("-{flag} cannot be {text:?}: use letters, digits and /._-:"))),
+    if !text.is_empty() && text.bytes().all(is_plain) {
+        Ok(text)
+    } else {
+        Err(Output::failure(format!("-{flag} cannot be {text:?}: use letters, digits and /._-:")))
     }
 }
 
@@ -174,7 +175,8 @@ impl Plan<'_> {
         };
         let name = format!("{kind}.{}.{}", self.dc.text, self.domain.text);
         let request = Request { role, name, dns_names: Vec::new(), addresses: Vec::new() };
-        let (certificate, key) = (self.ca.certificate.as_bytes(), self.ca.key.as_bytes());
+        let certificate = self.ca.certificate.as_bytes();
+        let key = self.ca.key.as_bytes();
         pki::sign(certificate, key, &request, self.validity)
     }
 
@@ -273,9 +275,10 @@ export CONSUL_TLS_SERVER_NAME=server.{}.{}
         let dc = &self.dc.text;
         let domain = &self.domain.text;
         let last = if servers > 1 { format!(" to server-{servers}") } else { String::new() };
-        let tokens = match self.auto_encrypt {
-            true => "6. Give each client its agent token. It gets its certificate with that.\n",
-            false => "",
+        let tokens = if self.auto_encrypt {
+            "6. Give each client its agent token. It gets its certificate with that.\n"
+        } else {
+            ""
         };
         format!(
             "==> Saved certificates, gossip key and configuration in {directory}

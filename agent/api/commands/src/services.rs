@@ -53,7 +53,8 @@ pub(super) const REGISTER: Command = Command {
 };
 
 async fn deregister(call: &Call) -> Result<Output, Output> {
-    let (id, files) = (call.flags.text("id"), call.flags.rest());
+    let id = call.flags.text("id");
+    let files = call.flags.rest();
     let (ids, skipped) = match (id.is_empty(), files.is_empty()) {
         (true, true) => {
             return Err(Output::failure("Service deregistration requires at least one argument or -id."));
@@ -77,7 +78,8 @@ async fn deregister(call: &Call) -> Result<Output, Output> {
 }
 
 async fn register(call: &Call) -> Result<Output, Output> {
-    let (name, files) = (call.flags.text("name"), call.flags.rest());
+    let name = call.flags.text("name");
+    let files = call.flags.rest();
     let (bodies, skipped): (Vec<(String, Value)>, _) = match (name.is_empty(), files.is_empty()) {
         (true, true) => {
             return Err(Output::failure("Service registration requires at least one argument or flags."));

@@ -154,7 +154,9 @@ impl Unverified {
 
     fn rename(self, path: &Path) -> Result<(), Output> {
         std::fs::rename(&self.0, path).map_err(|error| {
-            let (from, to, reason) = (self.0.display(), path.display(), shared_go::os::error_text(&error));
+            let from = self.0.display();
+            let to = path.display();
+            let reason = shared_go::os::error_text(&error);
             Output::failure(format!("Error renaming \"{from}\" to \"{to}\": rename {from} {to}: {reason}"))
         })
     }

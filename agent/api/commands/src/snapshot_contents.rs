@@ -99,23 +99,28 @@ fn total(groups: &[Group]) -> usize {
 }
 
 fn inspect(call: &Call) -> Result<Output, Output> {
-    let (path, is_json, flags) = (file_argument(call)?, format::is_json(call)?, &call.flags);
+    let path = file_argument(call)?;
+    let is_json = format::is_json(call)?;
+    let flags = &call.flags;
     let depth = usize::try_from(flags.given_int("kvdepth").unwrap_or(2)).ok().filter(|depth| *depth > 0);
     let depth = depth.ok_or_else(|| Output::failure("-kvdepth must be at least 1"))?;
     let has_keys = flags.is_on("kvdetails") || flags.is_given("kvdepth") || flags.is_given("kvfilter");
     let (meta, contents) = verify(open(path)?)?;
-    let (mut types, mut folders) = (Tally::default(), Tally::default());
+    let mut types = Tally::default();
+    let mut folders = Tally::default();
     read_records(path, |record, name, bytes| {
         types.add(name, bytes);
         if let Some(key) = record.key().filter(|key| has_keys && key.starts_with(flags.text("kvfilter"))) {
             folders.add(key.split('/').take(depth).collect::<Vec<_>>().join("/"), bytes);
         }
     })?;
-    let (types, folders) = (types.largest_first(), folders.largest_first());
+    let types = types.largest_first();
+    let folders = folders.largest_first();
     let head =
         json!({"ID": meta.id, "Size": meta.size, "Index": meta.index, "Term": meta.term, "Version": meta.version});
     let output = if is_json {
-        let (of_types, of_keys) = (total(&types), total(&folders));
+        let of_types = total(&types);
+        let of_keys = total(&folders);
         format::json(
             &json!({"Meta": head, "Stats": types, "StatsKV": folders, "TotalSize": of_types, "TotalSizeKV": of_keys}),
         )?

@@ -112,15 +112,18 @@ pub(super) fn validity(call: &Call) -> Result<Validity, Output> {
 pub(super) fn label<'a>(call: &'a Call, flag: &str) -> Result<&'a str, Output> {
     let text = call.flags.text(flag).trim_end_matches('.');
     let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    match !text.is_empty() && !text.starts_with('.') && text.bytes().all(is_valid) {
-        true => Ok(text),
-        false => Err(Output::failure(format!("-{flag} cannot be {text:?}: use letters, digits, dots and dashes"))),
+    if !text.is_empty() && !text.starts_with('.') && text.bytes().all(is_valid) {
+        Ok(text)
+    } else {
+        Err(Output::failure(format!("-{flag} cannot be {text:?}: use letters, digits, dots and dashes")))
     }
 }
 
 fn create_ca(call: &Call) -> Result<Output, Output> {
-    let (validity, domain) = (validity(call)?, label(call, "domain")?);
-    let (certificate, key) = (format!("{domain}-agent-ca.pem"), format!("{domain}-agent-ca-key.pem"));
+    let validity = validity(call)?;
+    let domain = label(call, "domain")?;
+    let certificate = format!("{domain}-agent-ca.pem");
+    let key = format!("{domain}-agent-ca-key.pem");
     for file in [&certificate, &key] {
         if Path::new(file).exists() {
             return Err(Output::failure(format!("{file} already exists.")));
@@ -155,7 +158,8 @@ fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), Output>
     if node.is_some() && role != Role::Server {
         return Err(Output::failure("-node requires -server"));
     }
-    let (domain, dc) = (label(call, "domain")?, label(call, "dc")?);
+    let domain = label(call, "domain")?;
+    let dc = label(call, "dc")?;
     let or_default = |flag: &str, default: String| match call.flags.text(flag) {
         "" => default,
         given => given.to_owned(),
@@ -221,7 +225,8 @@ mod tests {
     #[test]
     fn keys_are_private_and_files_are_never_replaced() {
         let dir = tempfile::tempdir().expect("a directory");
-        let (certificate, key) = (dir.path().join("a.pem"), dir.path().join("a-key.pem"));
+        let certificate = dir.path().join("a.pem");
+        let key = dir.path().join("a-key.pem");
         let pair = Pair { certificate: "c".to_owned(), key: "k".to_owned() };
         save(&pair, &certificate, &key).expect("written");
         let mode = |path: &Path| std::fs::metadata(path).expect("a file").permissions().mode() & 0o777;

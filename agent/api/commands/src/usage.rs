@@ -37,7 +37,8 @@ struct Usage {
 }
 
 async fn instances(call: &Call) -> Result<Output, Output> {
-    let (is_billable, is_connect) = (call.flags.is_on("billable"), call.flags.is_on("connect"));
+    let is_billable = call.flags.is_on("billable");
+    let is_connect = call.flags.is_on("connect");
     if is_billable && is_connect {
         return Err(Output::failure("Cannot specify both -billable and -connect flags"));
     }

@@ -41,7 +41,8 @@ struct Entries {
 async fn own_token(context: &Context, incoming: &Incoming) -> Result<(Meta, AclTokenRow, Vec<AclRoleRow>), Error> {
     let options = incoming.args.without_blocking();
     let reply = incoming.backend.call(TokenRead::Secret(incoming.args.token.clone()), options).await?;
-    let (meta, own) = (Meta::new(&reply), reply.answer.ok_or(Error::AclNotFound)?);
+    let meta = Meta::new(&reply);
+    let own = reply.answer.ok_or(Error::AclNotFound)?;
     let mut roles = Vec::new();
     for role in &own.roles {
         roles.extend(context.backend.call(RoleRead::Id(role.id), options).await?.answer);

@@ -69,7 +69,9 @@ pub(super) async fn serve(
             metrics::counter!("quorate.rpc.over_limit").increment(1);
             continue;
         };
-        let (context, memory, ended) = (Arc::clone(context), Arc::clone(&memory), ended.clone());
+        let context = Arc::clone(context);
+        let memory = Arc::clone(&memory);
+        let ended = ended.clone();
         tasks.spawn("consul rpc stream", async move {
             ended.run_until_cancelled(serve_stream(stream, &context, &memory)).await;
             drop(permit);
@@ -114,7 +116,8 @@ pub(super) async fn serve_stream(
 
 /// Serves a client that has shown no certificate: one small call, soon, and only the request for a certificate.
 pub(super) async fn serve_stranger(mut stream: impl AsyncRead + AsyncWrite + Unpin, context: &Context) {
-    let (mut received, no_memory) = (BytesMut::new(), Arc::new(Semaphore::new(0)));
+    let mut received = BytesMut::new();
+    let no_memory = Arc::new(Semaphore::new(0));
     let call = timeout(IDLE_MAX, read_call(&mut stream, &mut received, &no_memory)).await;
     match call.unwrap_or(Err(ReadError::Stalled)) {
         Ok(Some(call)) => drop(answer(&mut stream, context, call, Some(AUTO_ENCRYPT_SIGN)).await),

@@ -96,7 +96,8 @@ pub(super) async fn serve(
             let _ = begin(respond).and_then(|mut out| out.send_trailers(Status::Exhausted.trailers()));
             continue;
         };
-        let (context, ended) = (Arc::clone(context), ended.clone());
+        let context = Arc::clone(context);
+        let ended = ended.clone();
         tasks.spawn("subscription", async move {
             ended.run_until_cancelled(answer(request, respond, &context)).await;
             drop(permit);

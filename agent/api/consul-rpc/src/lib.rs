@@ -57,9 +57,13 @@ pub struct Context {
 
 /// Returns the handler of HashiCorp's agents for [`rpc::serve`](agent_rpc::serve).
 pub fn handler(context: Context, tasks: &Tasks) -> ConsulHandler {
-    let (context, tasks, streams) = (Arc::new(context), tasks.clone(), ConnectionLimit::new(STREAMS_PER_ADDRESS_MAX));
+    let context = Arc::new(context);
+    let tasks = tasks.clone();
+    let streams = ConnectionLimit::new(STREAMS_PER_ADDRESS_MAX);
     Arc::new(move |connection| {
-        let (context, tasks, streams) = (Arc::clone(&context), tasks.clone(), streams.clone());
+        let context = Arc::clone(&context);
+        let tasks = tasks.clone();
+        let streams = streams.clone();
         Box::pin(async move {
             match connection.protocol {
                 ConsulProtocol::Multiplexed => connection::serve(connection, &context, &streams, &tasks).await,

@@ -221,7 +221,8 @@ pub(super) async fn explain(context: &Context, mut incoming: Incoming) -> Answer
 
 pub(super) async fn execute(context: &Context, mut incoming: Incoming) -> Answered {
     let QueryExecution { id_or_name, limit, connect, agent, .. } = incoming.take_arguments()?;
-    let (source, options) = (&incoming.args.source, incoming.args.without_blocking());
+    let source = &incoming.args.source;
+    let options = incoming.args.without_blocking();
     let client = source.ip.parse().unwrap_or(IpAddr::from([0, 0, 0, 0]));
     let execution = Execution { id_or_name: &id_or_name, near: &source.node, client, options };
     let executed = queries(context, &incoming, agent).execute(execution).await.map_err(failed)?;

@@ -38,7 +38,8 @@ struct Request {
 
 /// Serves one request.
 pub(super) async fn serve(connection: ConsulConnection, context: &Context) {
-    let (mut stream, mut received) = (connection.stream, BytesMut::new());
+    let mut stream = connection.stream;
+    let mut received = BytesMut::new();
     let memory = Arc::new(Semaphore::new(0));
     let request = match read_message(&mut stream, &mut received, &memory, &mut Vec::new(), false).await {
         Ok(Some(request)) => request,

@@ -98,9 +98,10 @@ impl Subscription {
     /// Waits for the frames of the next events, which may be none.
     pub(super) async fn next(&mut self) -> Result<Bytes, Status> {
         let service = self.service.clone();
-        let now = match self.is_connect {
-            true => self.read(ConnectHealth { service, ..ConnectHealth::default() }).boxed().await?,
-            false => self.read(ServiceHealth::of(service)).boxed().await?,
+        let now = if self.is_connect {
+            self.read(ConnectHealth { service, ..ConnectHealth::default() }).boxed().await?
+        } else {
+            self.read(ServiceHealth::of(service)).boxed().await?
         };
         match self.sent.replace(Arc::clone(&now)) {
             Some(before) => now.change_from(&before),
@@ -166,7 +167,8 @@ impl State {
     }
 
     fn encode_change(&self, before: &Self) -> Result<Bytes, Status> {
-        let (old, new) = (&before.instances, &self.instances);
+        let old = &before.instances;
+        let new = &self.instances;
         let gone = old.iter().filter(|(key, _)| !new.contains_key(*key)).map(|(_, it)| self.update(true, it));
         let is_same = |a: &InstanceHealth, b: &InstanceHealth| a.is_shared_with(b) || a == b;
         let changed = new.iter().filter(|(key, it)| old.get(*key).is_none_or(|old| !is_same(old, it)));

@@ -47,7 +47,10 @@ struct KeyOperation {
 /// The fields of a key as HTTP requests name them, and its value.
 pub(super) fn key_fields(verb: &str, entry: KvPair<ByteString>) -> Result<(Value, Bytes), MethodError> {
     let entry = entry.into_text().ok_or_else(|| MethodError::rejected("the name of a key must be UTF-8"))?;
-    let (key, flags, index, session) = (entry.key, entry.flags, entry.modify_index, entry.session.unwrap_or_default());
+    let key = entry.key;
+    let flags = entry.flags;
+    let index = entry.modify_index;
+    let session = entry.session.unwrap_or_default();
     Ok((json!({"Verb": verb, "Key": key, "Flags": flags, "Index": index, "Session": session}), entry.value))
 }
 

@@ -231,7 +231,9 @@ pub(super) fn check(fields: &Fields, node: &str) -> Result<CheckFields, Definiti
 }
 
 pub fn deregistration(fields: &Fields) -> Result<Deregistration, DefinitionError> {
-    let (node, service_id, check_id) = (fields.text("Node"), fields.text("ServiceID"), fields.text("CheckID"));
+    let node = fields.text("Node");
+    let service_id = fields.text("ServiceID");
+    let check_id = fields.text("CheckID");
     match (&*node, &*service_id, &*check_id) {
         ("", ..) => reject("Must provide node"),
         (_, "", "") => Ok(Deregistration::Node { node }),

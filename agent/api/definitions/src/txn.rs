@@ -159,8 +159,10 @@ fn is_kv_write(verb: &str) -> bool {
 }
 
 pub fn parse_kv(fields: &Fields, verb: &str, value: Bytes) -> Parsed {
-    let (key, session) = (fields.text("Key"), fields.text("Session"));
-    let (flags, index) = (fields.number("Flags"), fields.number("Index"));
+    let key = fields.text("Key");
+    let session = fields.text("Session");
+    let flags = fields.number("Flags");
+    let index = fields.number("Index");
     if key.is_empty() && verb != "delete-tree" {
         return Err(DefinitionError::Invalid("Must provide key".to_owned()));
     }
@@ -194,7 +196,8 @@ pub fn parse_kv(fields: &Fields, verb: &str, value: Bytes) -> Parsed {
 fn parse_node(fields: &Fields, datacenter: &str) -> Parsed {
     let verb = fields.text("Verb");
     let fields = fields.object("Node").unwrap_or_default();
-    let (id, name) = (fields.text("ID"), fields.text("Node"));
+    let id = fields.text("ID");
+    let name = fields.text("Node");
     let id_fault = catalog::node_id_error(&id);
     if verb == GET {
         return Ok(match id_fault {
@@ -225,9 +228,11 @@ fn parse_node(fields: &Fields, datacenter: &str) -> Parsed {
 }
 
 fn parse_service(fields: &Fields) -> Parsed {
-    let (verb, node) = (fields.text("Verb"), fields.text("Node"));
+    let verb = fields.text("Verb");
+    let node = fields.text("Node");
     let fields = fields.object("Service").unwrap_or_default();
-    let (id, name) = (fields.text("ID"), fields.text("Service"));
+    let id = fields.text("ID");
+    let name = fields.text("Service");
     if verb == GET {
         return Ok(TxnOp::Read(TxnRead::Service { node, id }));
     }
@@ -255,7 +260,8 @@ fn parse_service(fields: &Fields) -> Parsed {
 fn parse_check(fields: &Fields) -> Parsed {
     let verb = fields.text("Verb");
     let fields = fields.object("Check").unwrap_or_default();
-    let (node, id) = (fields.text("Node"), fields.text("CheckID"));
+    let node = fields.text("Node");
+    let id = fields.text("CheckID");
     if verb == GET {
         return Ok(TxnOp::Read(TxnRead::Check { node, id }));
     }

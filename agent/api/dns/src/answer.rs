@@ -250,7 +250,8 @@ impl AnswerBuilder<'_> {
         let mut seen = HashSet::new();
         let mut alias = Vec::new();
         let mut is_truncated = false;
-        let (mut records, mut none) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut none = Vec::new();
         for instance in instances {
             records.clear();
             self.push_instance(instance, ttl, &mut records, &mut none);
@@ -458,9 +459,8 @@ impl AnswerBuilder<'_> {
     }
 
     fn push_meta(&self, node: &Node, owner: &Name, ttl: u32, out: &mut Vec<Record>) {
-        let text = |(key, value): (&String, &String)| match key.to_ascii_lowercase().starts_with("rfc1035-") {
-            true => value.clone(),
-            false => attribute(key, value),
+        let text = |(key, value): (&String, &String)| {
+            if key.to_ascii_lowercase().starts_with("rfc1035-") { value.clone() } else { attribute(key, value) }
         };
         let record = |text| Record { owner: owner.clone(), ttl, data: Data::Txt(text) };
         out.extend(node.fields.meta.iter().map(text).map(record));

@@ -154,7 +154,8 @@ impl Zone {
             // Consul: an SRV query for an RFC 2782 name may omit the keyword `service`.
             return self.service(&labels[..=at], &labels[at + 1..]);
         }
-        let (parts, suffixes) = (&labels[..at], &labels[at + 1..]);
+        let parts = &labels[..at];
+        let suffixes = &labels[at + 1..];
         if parts.is_empty() {
             return None;
         }

@@ -125,7 +125,8 @@ fn an_incomplete_response_is_ignored() {
 
 #[test]
 fn a_relayed_response_has_the_clients_id_and_is_truncated_when_too_large() {
-    let (request, packet) = (request(), answer().to_vec().unwrap());
+    let request = request();
+    let packet = answer().to_vec().unwrap();
     let handed = relay(&request, packet.clone(), packet.len(), true);
     assert_eq!((&handed[..2], &handed[2..]), (&request.id.to_be_bytes()[..], &packet[2..]));
     let cut = Message::from_vec(&relay(&request, packet.clone(), packet.len() - 1, true)).unwrap();

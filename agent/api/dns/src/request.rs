@@ -76,7 +76,8 @@ impl Request {
     pub(super) fn parse(packet: &[u8]) -> Result<Self, Rejection> {
         let header: [u8; HEADER_LENGTH] =
             packet.get(..HEADER_LENGTH).and_then(|head| head.try_into().ok()).ok_or(Rejection::Ignore)?;
-        let (is_response, opcode) = (header[2] & 0x80 != 0, header[2] >> 3 & 0x0f);
+        let is_response = header[2] & 0x80 != 0;
+        let opcode = header[2] >> 3 & 0x0f;
         if is_response {
             return Err(Rejection::Ignore);
         }
@@ -94,7 +95,8 @@ impl Request {
     /// Parses a packet with one question. None when it is incomplete or malformed.
     fn read(packet: &[u8], header: [u8; HEADER_LENGTH]) -> Option<Self> {
         let (name, at) = Name::read(packet, HEADER_LENGTH)?;
-        let (record_type, class) = (read_u16(packet, at)?, read_u16(packet, at + 2)?);
+        let record_type = read_u16(packet, at)?;
+        let class = read_u16(packet, at + 2)?;
         let opcode = header[2] >> 3 & 0x0f;
         let bit = |at: usize, mask: u8| header[at] & mask != 0;
         // Consul: these flags are repeated for the opcode QUERY alone.
@@ -157,7 +159,8 @@ fn edns(packet: &[u8], mut at: usize) -> Option<Option<Edns>> {
 fn client_subnet(mut rest: &[u8]) -> Option<Option<Vec<u8>>> {
     let mut found = None;
     while !rest.is_empty() {
-        let (code, length) = (read_u16(rest, 0)?, usize::from(read_u16(rest, 2)?));
+        let code = read_u16(rest, 0)?;
+        let length = usize::from(read_u16(rest, 2)?);
         let (option, after) = rest.get(4..)?.split_at_checked(length)?;
         match (code, length) {
             // The minimum lengths in Consul's DNS library.

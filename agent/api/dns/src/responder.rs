@@ -314,12 +314,11 @@ impl Responder {
             aliases: &no_aliases,
         };
         let remote;
-        let backend = match datacenter == self.datacenter {
-            true => &self.backend,
-            false => {
-                remote = self.backend.clone().in_datacenter(&datacenter);
-                &remote
-            }
+        let backend = if datacenter == self.datacenter {
+            &self.backend
+        } else {
+            remote = self.backend.clone().in_datacenter(&datacenter);
+            &remote
         };
         match self.look_up_in(backend, live, builder, origin, depth, lookup).await {
             Err(error) if error.is_no_path() => {
@@ -438,9 +437,10 @@ impl Responder {
             return BTreeMap::new();
         }
         let resolved = wanted.into_iter().map(move |(key, (name, is_local))| async move {
-            let records = match is_local {
-                true => self.resolve_alias(live, name, depth.saturating_sub(1)).await,
-                false => self.recursor_client(live).resolve_alias(name).await,
+            let records = if is_local {
+                self.resolve_alias(live, name, depth.saturating_sub(1)).await
+            } else {
+                self.recursor_client(live).resolve_alias(name).await
             };
             (key, records)
         });

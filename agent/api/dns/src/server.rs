@@ -90,7 +90,8 @@ async fn serve_udp(responder: Arc<Responder>, socket: Datagrams, token: Cancella
                         continue;
                     }
                 };
-                let (responder, socket) = (&responder, &socket);
+                let responder = &responder;
+                let socket = &socket;
                 let mut response = Box::pin(async move {
                     let bytes = responder.respond(&request, ends.peer, Transport::Udp).await;
                     let _ = socket.reply(&bytes, &ends).await;

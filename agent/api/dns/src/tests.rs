@@ -510,7 +510,8 @@ fn a_response_that_does_not_fit_is_truncated() {
             builder.node(Some(&found))
         })
     };
-    let (plain, text) = (ask(RecordType::A), ask(RecordType::TXT));
+    let plain = ask(RecordType::A);
+    let text = ask(RecordType::TXT);
     assert_eq!((plain.answers.len(), plain.additionals.len(), plain.metadata.truncation), (1, 0, false));
     assert_eq!((text.answers.len(), text.metadata.truncation), (0, true));
 }

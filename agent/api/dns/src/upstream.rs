@@ -102,7 +102,8 @@ pub(super) fn classify(request: &Request, id: u16, packet: &[u8]) -> Verdict {
 fn response_code(request: &Request, id: u16, packet: &[u8]) -> Option<u16> {
     let head = packet.get(..HEADER_LENGTH)?;
     let number = |at: usize| u16::from_be_bytes([head[at], head[at + 1]]);
-    let (is_response, opcode) = (head[2] & 0x80 != 0, head[2] >> 3 & 0x0f);
+    let is_response = head[2] & 0x80 != 0;
+    let opcode = head[2] >> 3 & 0x0f;
     if number(0) != id || !is_response || opcode != request.opcode {
         return None;
     }

@@ -329,7 +329,8 @@ fn suffixes(wire: &[u8]) -> SmallVec<[(usize, u64); 16]> {
         found.push((at, 0));
         at += 1 + usize::from(length);
     }
-    let (mut end, mut from) = (at, 0xcbf2_9ce4_8422_2325);
+    let mut end = at;
+    let mut from = 0xcbf2_9ce4_8422_2325;
     for (start, key) in found.iter_mut().rev() {
         from = hash(from, &wire[*start..end]);
         (*key, end) = (from, *start);

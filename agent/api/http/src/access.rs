@@ -97,7 +97,8 @@ impl ApiRequest {
 
     /// Refuses the request unless its token has the permissions that every request to the endpoint needs.
     pub(super) async fn require_needed(&self, needs: Needs) -> Result<(), Error> {
-        let (agent, node) = (Resource::Agent, &self.context.node_name);
+        let agent = Resource::Agent;
+        let node = &self.context.node_name;
         match needs {
             Needs::Nothing | Needs::ByRequest => Ok(()),
             Needs::AgentRead => self.require(agent, node, Access::Read).await,

@@ -41,14 +41,16 @@ pub(super) async fn self_info(request: ApiRequest) -> Result<Response, ErrorResp
 }
 
 pub(super) async fn version(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let (revision, version) = (&request.context.revision, request.context.version);
+    let revision = &request.context.revision;
+    let version = request.context.version;
     response::json(&request, &json!({"SHA": revision, "BuildDate": "", "HumanVersion": version, "FIPS": ""}))
 }
 
 /// Statistics by section, which `consul info` prints.
 fn stats(context: &Context) -> BTreeMap<&'static str, Value> {
     let status = context.backend.status();
-    let (services, checks) = (context.local.services().len(), context.local.checks().len());
+    let services = context.local.services().len();
+    let checks = context.local.checks().len();
     let counts = context.checks.counts();
     let count_of = |kind: &str| counts.get(kind).copied().unwrap_or(0).to_string();
     let mut stats = BTreeMap::from([
@@ -246,9 +248,10 @@ pub(super) async fn join(request: ApiRequest) -> Result<Response, ErrorResponse>
 pub(super) async fn force_leave(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let name = request.tail.clone();
     tracing::info!(target: "agent", node = %name, "Force leaving node");
-    let pool = match request.params.has("wan") {
-        true => request.context.wan.as_ref().ok_or(Error::NoWanPool)?,
-        false => &request.context.lan,
+    let pool = if request.params.has("wan") {
+        request.context.wan.as_ref().ok_or(Error::NoWanPool)?
+    } else {
+        &request.context.lan
     };
     let outcome = pool.force_leave(name.clone(), request.params.has("prune")).await?;
     if let Some(wan) =

@@ -15,7 +15,9 @@ impl ApiRequest {
         if !self.backend.has_access_control() {
             return Ok(());
         }
-        let (token, service, local) = (self.authorizer().await?, &definition.fields, &self.context.local);
+        let token = self.authorizer().await?;
+        let service = &definition.fields;
+        let local = &self.context.local;
         check_write(&token, Resource::Service, &service.name)?;
         for replaced in local.services_replaced_by(&service.id) {
             check_write(&token, Resource::Service, &replaced)?;

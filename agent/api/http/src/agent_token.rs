@@ -35,7 +35,8 @@ pub(super) async fn set(mut request: ApiRequest) -> Result<Response, ErrorRespon
         other => other,
     })?;
     let kind = kind.ok_or_else(|| Error::UnknownToken(request.tail.clone()))?;
-    let (tokens, secret) = (request.context.backend.agent_tokens().clone(), body.text("Token"));
+    let tokens = request.context.backend.agent_tokens().clone();
+    let secret = body.text("Token");
     let kept = tokio::task::spawn_blocking(move || tokens.set(kind, &secret)).await;
     let kept = kept.map_err(std::io::Error::other).and_then(|kept| kept);
     kept.map_err(|error| Error::Control(format!("failed to persist tokens to disk: {error}")))?;

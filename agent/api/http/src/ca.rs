@@ -77,7 +77,8 @@ pub(super) async fn cached_roots(request: ApiRequest) -> Result<Response, ErrorR
 
 /// `/v1/agent/connect/ca/leaf/SERVICE`
 pub(super) async fn leaf(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let (options, service) = (request.read_params()?.to_options(), request.require_tail("service name")?);
+    let options = request.read_params()?.to_options();
+    let service = request.require_tail("service name")?;
     cached(&request, request.context.leaf_certificates.leaf(&request.backend, &service, options)).await
 }
 

@@ -54,7 +54,8 @@ pub(super) async fn nodes(request: ApiRequest) -> Result<Response, ErrorResponse
 pub(super) async fn services(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.discovery_params()?;
     let render = |services, renderer: &RowRenderer| renderer.json(&services);
-    let (view, node_meta) = ("names", request.node_meta());
+    let view = "names";
+    let node_meta = request.node_meta();
     match request.params.non_empty("filter") {
         None => {
             let read = CatalogRead { view, call: ListServices { node_meta }, schema: None, render: &render };
@@ -70,7 +71,8 @@ pub(super) async fn services(request: ApiRequest) -> Result<Response, ErrorRespo
 
 pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.discovery_params()?;
-    let (service, tags) = (request.require_tail("service name")?, request.tags());
+    let service = request.require_tail("service name")?;
+    let tags = request.tags();
     let call = ServiceNodes { service, tag: tags.first().cloned(), node_meta: request.node_meta() };
     let render = |instances, renderer: &RowRenderer| render_joined(instances, &tags, renderer);
     let read = CatalogRead { view: "service", call, schema: Some(&SERVICE_NODE), render: &render };
@@ -78,7 +80,8 @@ pub(super) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
 }
 
 pub(super) async fn connect(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let (params, tags) = (request.discovery_params()?, request.tags());
+    let params = request.discovery_params()?;
+    let tags = request.tags();
     let call = ConnectHealth { service: request.require_tail("service name")?, node_meta: request.node_meta() };
     let render = |instances: Vec<stored::InstanceHealth>, renderer: &RowRenderer| {
         render_joined(instances.into_iter().map(|it| (it.node, it.service)).collect(), &tags, renderer)

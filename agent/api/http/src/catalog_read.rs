@@ -140,9 +140,10 @@ impl ApiRequest {
         let key = format!("{view} {call:?} {render_params:?} {} {is_gzip}", renderer.is_pretty);
         let render = |answer, last: Option<&Encoded>| {
             let body = render(answer, &RowRenderer { last: last.cloned().unwrap_or_default(), ..renderer })?;
-            match is_gzip {
-                true => response::compress(&body.bytes).map(|bytes| body.replaced(bytes)).ok_or(Error::Compress),
-                false => Ok(body),
+            if is_gzip {
+                response::compress(&body.bytes).map(|bytes| body.replaced(bytes)).ok_or(Error::Compress)
+            } else {
+                Ok(body)
             }
         };
         let reply = self.read_lazy(&call, &mut params).await.map_err(ErrorResponse::with_query_meta)?;

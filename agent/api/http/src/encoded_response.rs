@@ -99,10 +99,10 @@ impl EncodedResponse {
 /// Writes a header name like `X-Consul-Index`, in the case that hyper uses on other connections.
 fn write_title_case(name: &str, out: &mut Vec<u8>) {
     let mut is_first = true;
-    out.extend(name.bytes().map(|byte| match std::mem::replace(&mut is_first, byte == b'-') {
-        true => byte.to_ascii_uppercase(),
-        false => byte,
-    }));
+    out.extend(
+        name.bytes()
+            .map(|byte| if std::mem::replace(&mut is_first, byte == b'-') { byte.to_ascii_uppercase() } else { byte }),
+    );
 }
 
 /// Writes the `Date` header's value, which is formatted once a second.
@@ -129,7 +129,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let (client, accepted) = tokio::join!(TcpStream::connect(address), listener.accept());
-        let (mut client, stream) = (client.expect("connected"), accepted.expect("accepted").0);
+        let mut client = client.expect("connected");
+        let stream = accepted.expect("accepted").0;
         stream.writable().await.expect("room to write");
         for from in 0..6 {
             let left = 6 - from;

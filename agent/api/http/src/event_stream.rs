@@ -127,7 +127,8 @@ fn parse_params(pairs: &[(String, String)], headers: &HeaderMap) -> Result<(Filt
     let mut kinds = BTreeSet::new();
     let mut level = Level::Info;
     let mut node = None;
-    let (mut since, mut past) = (None, None);
+    let mut since = None;
+    let mut past = None;
     for (name, value) in pairs {
         match name.as_str() {
             "kind" => {

@@ -184,7 +184,8 @@ fn parse(bytes: &[u8]) -> Option<Status<Simple>> {
     let Status::Complete(head_len) = head.parse_with_uninit_headers(bytes, &mut headers).ok()? else {
         return Some(Status::Partial);
     };
-    let (method, target) = (METHODS.into_iter().find(|known| Some(known.as_str()) == head.method)?, head.path?);
+    let method = METHODS.into_iter().find(|known| Some(known.as_str()) == head.method)?;
+    let target = head.path?;
     let is_valid = |byte: u8| byte.is_ascii() && request_target::escape(byte).is_none();
     if head.version != Some(1) || !target.starts_with('/') || !target.bytes().all(is_valid) {
         return None;
@@ -193,9 +194,12 @@ fn parse(bytes: &[u8]) -> Option<Status<Simple>> {
     *request.uri_mut() = target.parse().ok()?;
     *request.method_mut() = method;
     let endpoint = endpoints::for_fast_path(request.uri().path())?;
-    let (rest, mut keep_alive, mut body) = (&bytes[head_len..], true, None);
+    let rest = &bytes[head_len..];
+    let mut keep_alive = true;
+    let mut body = None;
     for header in head.headers {
-        let (name, value) = (HeaderName::from_bytes(header.name.as_bytes()).ok()?, str::from_utf8(header.value).ok()?);
+        let name = HeaderName::from_bytes(header.name.as_bytes()).ok()?;
+        let value = str::from_utf8(header.value).ok()?;
         match name.as_str() {
             "connection" if value.eq_ignore_ascii_case("close") => keep_alive = false,
             "connection" if value.eq_ignore_ascii_case("keep-alive") => {}

@@ -87,7 +87,8 @@ fn render_tagged(
 }
 
 pub(super) async fn connect(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let (params, tags) = (request.discovery_params()?, request.tags());
+    let params = request.discovery_params()?;
+    let tags = request.tags();
     let call = ConnectHealth { service: request.require_tail("service name")?, node_meta: request.node_meta() };
     let passing_only = passing_only(&request)?;
     let render = |mut instances: Vec<InstanceHealth>, renderer: &RowRenderer| {

@@ -76,7 +76,8 @@ impl Machine {
         let text = self.read("/proc/meminfo");
         let figures: HashMap<&str, u64> = text.lines().filter_map(meminfo_line).collect();
         let of = |name: &str| figures.get(name).copied().unwrap_or(0);
-        let (total, free) = (of("MemTotal"), of("MemFree"));
+        let total = of("MemTotal");
+        let free = of("MemFree");
         let cached = of("Cached") + of("SReclaimable");
         let used = total.saturating_sub(free + of("Buffers") + cached);
         let mut memory = Map::new();

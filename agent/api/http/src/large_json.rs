@@ -87,7 +87,8 @@ fn in_pieces<I: Send + Sync + 'static>(
     let count = ends.len();
     let piece = Arc::new(move |number: usize| {
         let start = number.checked_sub(1).map_or(0, |before| ends[before]);
-        let (empty, mut json) = (render(&[])?, render(&items[start..ends[number]])?);
+        let empty = render(&[])?;
+        let mut json = render(&items[start..ends[number]])?;
         let head = empty.iter().zip(&json).take_while(|(a, b)| a == b).count();
         if number + 1 < count {
             json.truncate(json[..json.len() - (empty.len() - head)].trim_ascii_end().len());

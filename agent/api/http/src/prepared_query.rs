@@ -110,9 +110,10 @@ pub(super) async fn query_by_id(request: ApiRequest) -> Result<Response, ErrorRe
             return Err(not_allowed(&request, "GET"));
         }
         let params = ReadParams { index: 0, ..request.read_params()? };
-        return match is_execution {
-            true => execute(&request, &id_or_name, params).await,
-            false => explain(&request, &id_or_name, params).await,
+        return if is_execution {
+            execute(&request, &id_or_name, params).await
+        } else {
+            explain(&request, &id_or_name, params).await
         };
     }
     match request.method {

@@ -379,11 +379,16 @@ async fn receive(body: Body, limit: usize, expected: usize, memory: &Stage) -> R
     let mut body = Limited::new(body, limit);
     let complete = async {
         // Most bodies have one part. Further ones are copied, since each may keep a larger buffer alive.
-        let (mut first, mut all, mut reserved) = (Bytes::new(), Vec::new(), None);
+        let mut first = Bytes::new();
+        let mut all = Vec::new();
+        let mut reserved = None;
         while let Some(frame) = timeout(BODY_IDLE_TIMEOUT, body.frame()).await.map_err(timed_out)? {
-            let frame = frame.map_err(|error| match error.is::<LengthLimitError>() {
-                true => Error::BodyTooLarge(limit),
-                false => Error::ReceiveBody(error.to_string()),
+            let frame = frame.map_err(|error| {
+                if error.is::<LengthLimitError>() {
+                    Error::BodyTooLarge(limit)
+                } else {
+                    Error::ReceiveBody(error.to_string())
+                }
             })?;
             let part = frame.into_data().unwrap_or_default();
             if reserved.is_none() && first.len() + all.len() + part.len() > memory.small_bytes {

@@ -274,8 +274,8 @@ pub(super) async fn finish(response: Response, gzip: bool) -> Response {
 /// Encodes a body as gzip.
 pub(super) fn compress(bytes: &[u8]) -> Option<Bytes> {
     if let Ok(len @ ..=STORED_BYTES_MAX) = u16::try_from(bytes.len()) {
-        let (block, trailer) =
-            ([len, !len].map(u16::to_le_bytes), [crc32fast::hash(bytes), len.into()].map(u32::to_le_bytes));
+        let block = [len, !len].map(u16::to_le_bytes);
+        let trailer = [crc32fast::hash(bytes), len.into()].map(u32::to_le_bytes);
         return Some([&STORED_HEADER, block.as_flattened(), bytes, trailer.as_flattened()].concat().into());
     }
     let mut encoder = GzEncoder::new(Vec::with_capacity(bytes.len() / 4 + 32), Compression::fast());

@@ -108,7 +108,8 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
             }
             continue;
         };
-        let (shared, https) = (Arc::clone(&shared), https.clone().map(|https| (https, tasks.clone())));
+        let shared = Arc::clone(&shared);
+        let https = https.clone().map(|https| (https, tasks.clone()));
         // Boxed: a task holds its future twice.
         let connection = Box::pin(async move {
             let client = Client::new(peer, connection_permit, shared.stop.child_token());

@@ -108,11 +108,15 @@ fn session(fields: &Fields, node: &str) -> Result<SessionFields, Error> {
 /// other.
 fn node_checks(fields: &Fields) -> (Option<Vec<String>>, Option<Vec<String>>) {
     let default = vec![SERF_HEALTH.to_owned()];
-    let given = |name| match fields.is_null(name) {
-        true => None,
-        false => Some(fields.optional_text_list(name).unwrap_or_else(|| default.clone())),
+    let given = |name| {
+        if fields.is_null(name) {
+            None
+        } else {
+            Some(fields.optional_text_list(name).unwrap_or_else(|| default.clone()))
+        }
     };
-    let (node_checks, checks) = (given("NodeChecks"), given("Checks").unwrap_or_default());
+    let node_checks = given("NodeChecks");
+    let checks = given("Checks").unwrap_or_default();
     if checks.is_empty() {
         (Some(Vec::new()), None)
     } else if node_checks.as_ref().is_none_or(Vec::is_empty) || checks == default {
@@ -136,9 +140,10 @@ pub(super) async fn destroy(request: ApiRequest) -> Result<Response, ErrorRespon
         Ok(id) => id,
         Err(error) => {
             // Consul: access control looks the session up first.
-            let error = match request.backend.has_access_control() {
-                true => Error::RejectedByServer(format!("Session lookup failed: {error}")),
-                false => error,
+            let error = if request.backend.has_access_control() {
+                Error::RejectedByServer(format!("Session lookup failed: {error}"))
+            } else {
+                error
             };
             return Err(request.invalid_contents(error, |_| Ok(())).await.into());
         }

@@ -59,13 +59,12 @@ pub(super) async fn fire(mut request: ApiRequest) -> Result<Response, ErrorRespo
         }
         error => error,
     })?;
-    let fired = match request.backend.is_remote() {
-        true => {
-            let event = event.identified();
-            request.backend.fire_event(&event.name, event.to_bytes().into()).await?;
-            event
-        }
-        false => request.context.user_events.fire(event).await.map_err(Error::UserEvent)?,
+    let fired = if request.backend.is_remote() {
+        let event = event.identified();
+        request.backend.fire_event(&event.name, event.to_bytes().into()).await?;
+        event
+    } else {
+        request.context.user_events.fire(event).await.map_err(Error::UserEvent)?
     };
     response::json(&request, &to_json(&fired, 0))
 }

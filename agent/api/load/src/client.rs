@@ -47,7 +47,8 @@ impl Client {
     }
 
     pub(crate) fn registration(&self, instance: Option<(&str, &str)>) -> Value {
-        let (address, node) = (self.address().to_string(), self.node());
+        let address = self.address().to_string();
+        let node = self.node();
         let mut call = json!({
             "Datacenter": "dc1", "ID": format!("{:08x}-0000-4000-8000-000000000000", self.number), "Node": node,
             "Address": address, "TaggedAddresses": {"lan": address, "wan": address},
@@ -65,9 +66,12 @@ impl Client {
 
     /// Connects again after each failure, to the next server.
     pub(crate) async fn run(self, mut orders: mpsc::Receiver<Order>) {
-        let (mut rng, mut registered) = (SmallRng::seed_from_u64(self.number.into()), 0);
+        let mut rng = SmallRng::seed_from_u64(self.number.into());
+        let mut registered = 0;
         for turn in self.number.. {
-            let (registered, orders, seed) = (&mut registered, &mut orders, rng.random());
+            let registered = &mut registered;
+            let orders = &mut orders;
+            let seed = rng.random();
             let server = self.shared.server(turn);
             self.shared.failed(
                 self.number,
@@ -80,7 +84,8 @@ impl Client {
     pub(crate) async fn stream(self) {
         let mut rng = SmallRng::seed_from_u64(self.number.into());
         for turn in self.number.. {
-            let (server, service) = (self.shared.server(turn), &Self::new(0, &self.shared).service(1));
+            let server = self.shared.server(turn);
+            let service = &Self::new(0, &self.shared).service(1);
             self.shared.failed(
                 self.number,
                 subscribe(self.address(), server, service, || self.shared.arrived(self.number, true)).await,
@@ -114,8 +119,8 @@ impl Client {
         self.shared.synced(self.number);
         let _ = self.shared.is_watching.subscribe().wait_for(|it| *it).await;
         // Each service has about five watchers.
-        let (own, last) =
-            (self.service(1 + self.number % (INSTANCES_PER_NODE - 1)), self.service(INSTANCES_PER_NODE - 1));
+        let own = self.service(1 + self.number % (INSTANCES_PER_NODE - 1));
+        let last = self.service(INSTANCES_PER_NODE - 1);
         let obey = async {
             while let Some(status) = orders.recv().await {
                 calls.call("Catalog.Register", &self.registration(Some((&last, status)))).await?;
@@ -123,13 +128,15 @@ impl Client {
             }
             Ok(())
         };
-        let (common, own) = (self.watch(&control, COMMON), self.watch(&control, &own));
+        let common = self.watch(&control, COMMON);
+        let own = self.watch(&control, &own);
         try_join4(common, own, obey, self.idle(&control, seed)).await.map(drop)
     }
 
     /// Blocking queries as those of consul-template: stale, and the next one at once.
     async fn watch(&self, control: &Control, service: &str) -> io::Result<()> {
-        let (mut calls, mut index) = (Calls::open(control).await?, 0);
+        let mut calls = Calls::open(control).await?;
+        let mut index = 0;
         loop {
             let query = json!({
                 "Datacenter": "dc1", "ServiceName": service, "AllowStale": true, "MinQueryIndex": index,
@@ -146,7 +153,8 @@ impl Client {
     /// Consul: the pauses between coordinates and between full syncs grow with the pool.
     async fn idle(&self, control: &Control, seed: u64) -> io::Result<()> {
         let count = f64::from(self.shared.count);
-        let (coordinate, scale) = ((count / 64.0).max(15.0), (count.log2() - 7.0).ceil().max(0.0) + 1.0);
+        let coordinate = (count / 64.0).max(15.0);
+        let scale = (count.log2() - 7.0).ceil().max(0.0) + 1.0;
         let pauses = [coordinate..2.0 * coordinate, 60.0..60.0 + 60.0 * scale, 120.0..180.0];
         let mut rng = SmallRng::seed_from_u64(seed);
         let after = |seconds: f64| clock::now() + Duration::from_secs_f64(seconds / self.shared.speed);

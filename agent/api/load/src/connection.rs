@@ -51,7 +51,8 @@ impl Calls {
         let request = [encode(&json!({"ServiceMethod": method, "Seq": 1})), encode(arguments)].concat();
         self.0.write_all(&request).await?;
         let mut received = BytesMut::new();
-        let (header, body) = (self.document(&mut received).await?, self.document(&mut received).await?);
+        let header = self.document(&mut received).await?;
+        let body = self.document(&mut received).await?;
         match field(&header, "Error").and_then(|error| decode::<String>(error).ok()) {
             Some(error) if !error.is_empty() => Err(io::Error::other(format!("{method}: {error}"))),
             _ => Ok(field(&body, "Index").and_then(|index| decode(index).ok()).unwrap_or(0)),
@@ -87,7 +88,9 @@ pub(crate) async fn subscribe(from: Ipv4Addr, server: SocketAddr, service: &str,
     let read = async {
         let (response, mut out) = sender.send_request(request, false)?;
         out.send_data(message.into(), true)?;
-        let (mut body, mut received, mut has_snapshot) = (response.await?.into_body(), BytesMut::new(), false);
+        let mut body = response.await?.into_body();
+        let mut received = BytesMut::new();
+        let mut has_snapshot = false;
         while let Some(data) = body.data().await.transpose()? {
             body.flow_control().release_capacity(data.len())?;
             received.extend_from_slice(&data);

@@ -207,7 +207,8 @@ impl Swarm {
         loop {
             sleep(POLL).await;
             let seen = self.shared.seen.lock();
-            let (moments, wanted) = (of(&seen), wanted as usize);
+            let moments = of(&seen);
+            let wanted = wanted as usize;
             let last = moments.values().max().filter(|last| clock::now().since(**last) > QUIET);
             if let Some(last) = last.filter(|_| moments.len() >= wanted) {
                 return Ok(StepResult { last: last.since(self.began), failures: seen.failures });

@@ -93,7 +93,8 @@ impl PreparedQueries {
             }
             query.fields = render(&query.fields, id_or_name).map_err(Error::InvalidTemplate)?;
         }
-        let (known_leader, last_contact_ms) = (reply.known_leader, reply.last_contact_ms);
+        let known_leader = reply.known_leader;
+        let last_contact_ms = reply.last_contact_ms;
         let datacenter = self.backend.datacenter().to_owned();
         Ok(Executed { query, instances: Vec::new(), datacenter, failovers: 0, known_leader, last_contact_ms })
     }
@@ -139,7 +140,9 @@ impl PreparedQueries {
         select(&query.service, &mut instances);
         instances.retain(|_| !query.service.connect);
         instances.shuffle(&mut SmallRng::from_os_rng());
-        let (service, dns_ttl, datacenter) = (query.service.service, query.dns.ttl, backend.datacenter().to_owned());
+        let service = query.service.service;
+        let dns_ttl = query.dns.ttl;
+        let datacenter = backend.datacenter().to_owned();
         Ok(ExecutedQuery { service, dns_ttl, instances, datacenter, failovers: 0, known_leader, last_contact_ms }
             .into())
     }
@@ -160,9 +163,10 @@ impl PreparedQueries {
         let failover = &service.failover;
         if instances.is_empty() && (failover.nearest_n > 0 || failover.datacenters.iter().flatten().next().is_some()) {
             // Only servers have the token of the query.
-            return match self.backend.is_server() {
-                true => self.fail_over(resolved, execution.options).await,
-                false => self.execute_elsewhere(execution).await,
+            return if self.backend.is_server() {
+                self.fail_over(resolved, execution.options).await
+            } else {
+                self.execute_elsewhere(execution).await
             };
         }
         instances.shuffle(&mut SmallRng::from_os_rng());
@@ -180,8 +184,8 @@ impl PreparedQueries {
 
     /// Asks one datacenter after the other, until one has an instance.
     async fn fail_over(&self, mut executed: Executed, options: ReadOptions) -> Result<Executed, Error> {
-        let (others, failover) =
-            (self.backend.datacenters().await?.split_off(1), &executed.query.fields.service.failover);
+        let others = self.backend.datacenters().await?.split_off(1);
+        let failover = &executed.query.fields.service.failover;
         let nearest = &others[..others.len().min(usize::try_from(failover.nearest_n).unwrap_or(0))];
         let named =
             failover.datacenters.iter().flatten().filter(|name| others.contains(name) && !nearest.contains(name));

@@ -82,7 +82,8 @@ pub(super) async fn call(request: &PageRequest, method: &str, target: &str, body
         return Err(CallError::InvalidRequest { line: format!("{method} {target}") });
     };
     let response = request.api.call(call).await;
-    let (status, headers) = (response.status(), response.headers().clone());
+    let status = response.status();
+    let headers = response.headers().clone();
     let body = axum::body::to_bytes(response.into_body(), ANSWER_BYTES_MAX).await.unwrap_or_default();
     let body = String::from_utf8_lossy(&body).into_owned();
     if !status.is_success() {

@@ -93,7 +93,8 @@ impl Cluster {
 
 /// This agent's report about itself.
 fn protection(reader: &Reader) -> (Option<Protection>, Vec<CertificateExpiry>) {
-    let (mut protection, mut certificates) = (None, Vec::new());
+    let mut protection = None;
+    let mut certificates = Vec::new();
     let is_wanted = |key: &Key| reader.sees_servers() && matches!(key, Key::Protection | Key::Certificates);
     for event in reader.web.agent.events.state(is_wanted) {
         match event.body {

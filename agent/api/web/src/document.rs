@@ -49,7 +49,8 @@ pub(super) fn draw(head: &Head<'_>, view: View) -> String {
 }
 
 fn document(head: &Head<'_>, shows: &str, title: &str, content: &Markup) -> Markup {
-    let (links, cluster) = (head.links, head.cluster);
+    let links = head.links;
+    let cluster = head.cluster;
     let now = cluster.now.micros() / 1_000;
     html! {
         (DOCTYPE)
@@ -91,7 +92,8 @@ fn stream(head: &Head<'_>) -> String {
 }
 
 fn navigation(head: &Head<'_>) -> Markup {
-    let (links, reader) = (head.links, head.reader);
+    let links = head.links;
+    let reader = head.reader;
     let is_shown = |entry: &&Entry| !entry.key.is_empty() && (entry.path != "acls" || reader.has_access_control());
     html! {
         div .head {
@@ -165,13 +167,15 @@ fn leader(cluster: &Cluster, words: &str) -> Markup {
 }
 
 fn problems(head: &Head<'_>) -> Markup {
-    let (links, cluster) = (head.links, head.cluster);
+    let links = head.links;
+    let cluster = head.cluster;
     let checks = head.problems.unwrap_or_default();
     let worst = if checks.critical > 0 { Mark::Failed } else { Mark::Warning };
     // The members that an agent behind a partition calls failed may be running.
     let is_partial = cluster.raft.is_view_partial();
     let nodes = |status: MemberStatus| (status.into(), if is_partial { 0 } else { cluster.count(status) });
-    let (failed, suspect) = (nodes(MemberStatus::Failed), nodes(MemberStatus::Suspect));
+    let failed = nodes(MemberStatus::Failed);
+    let suspect = nodes(MemberStatus::Suspect);
     let failing = (checks.critical + checks.warning) as usize;
     let rows = [
         (failed, t!("{n} member"), t!("{n} members"), links.page(&["nodes"]) + "?filter=status%3Dfailed"),

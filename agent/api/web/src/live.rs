@@ -60,8 +60,11 @@ pub(super) struct Live {
 
 impl Live {
     pub(super) fn new(agent: &Context) -> Self {
-        let (versions, silent) = (watch::Sender::new(Versions::default()), watch::Sender::new(Versions::default()));
-        let (bus, backend, tasks) = (agent.events.clone(), agent.backend.clone(), agent.tasks.clone());
+        let versions = watch::Sender::new(Versions::default());
+        let silent = watch::Sender::new(Versions::default());
+        let bus = agent.events.clone();
+        let backend = agent.backend.clone();
+        let tasks = agent.tasks.clone();
         Self { bus, backend, tasks, versions, drawn: Arc::default(), silent, lease: Arc::default() }
     }
 
@@ -74,7 +77,8 @@ impl Live {
     /// Keeps the watcher running, and starts it if there is none.
     fn touch(&self) {
         if self.lease.lock().replace(clock::now() + LEASE).is_none() {
-            let (live, end) = (self.clone(), self.tasks.token());
+            let live = self.clone();
+            let end = self.tasks.token();
             self.tasks.spawn("web changes", async move {
                 end.run_until_cancelled(live.watch().boxed()).await;
             });

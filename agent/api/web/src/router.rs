@@ -149,7 +149,9 @@ async fn answer(
         match entry {
             _ if !is_own => Err(pages::unknown_datacenter(&datacenter, &web.agent.datacenter, language)),
             Some(entry) => {
-                let (web, links, cluster) = (Arc::clone(&web), links.clone(), Arc::clone(&cluster));
+                let web = Arc::clone(&web);
+                let links = links.clone();
+                let cluster = Arc::clone(&cluster);
                 let reader = Arc::clone(&reader);
                 (entry.handler)(PageRequest { web, reader, api, links, cluster, language, tail, query, submission })
                     .await
@@ -171,7 +173,9 @@ async fn answer(
         view.notice.clone().or(notice)
     };
     let status = if other_agent.is_some() { StatusCode::MISDIRECTED_REQUEST } else { view.status };
-    let (reader, links, cluster) = (&*reader, &links, &*cluster);
+    let reader = &*reader;
+    let links = &links;
+    let cluster = &*cluster;
     let head = document::Head { reader, links, cluster, page: entry, problems, notice, is_answer, language };
     let mut response = Response::new(Body::from(document::draw(&head, view)));
     *response.status_mut() = status;

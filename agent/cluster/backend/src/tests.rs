@@ -60,7 +60,8 @@ async fn a_write_that_gets_no_permit_is_refused_and_the_agents_own_needs_none() 
     let options = Options { rpc_hold_timeout: Duration::from_millis(50), ..Options::default() };
     let server = Server::open(true, options).await;
     soon(server.raft.state().wait_for(|state| state.confirmed)).await.expect("a leader");
-    let (local, client) = (server.backend.local.clone().expect("a server"), server.backend.with_sent_token(""));
+    let local = server.backend.local.clone().expect("a server");
+    let client = server.backend.with_sent_token("");
     let mut turns = Vec::new();
     while let Ok(turn) = local.write_permit(agent_runtime::clock::now()).await {
         turns.push(turn);
@@ -75,7 +76,8 @@ async fn a_write_that_gets_no_permit_is_refused_and_the_agents_own_needs_none() 
 
 #[test]
 fn the_maximum_wait_does_not_limit_the_default() {
-    let (default, ceiling) = (Duration::from_secs(3), Duration::from_secs(1));
+    let default = Duration::from_secs(3);
+    let ceiling = Duration::from_secs(1);
     let options = Options { default_query_time: default, max_query_time: ceiling, ..Options::default() };
     assert_eq!([0, 2000, 500].map(|ms| options.wait(Duration::from_millis(ms)).as_millis()), [3000, 1000, 500]);
 }

@@ -202,8 +202,11 @@ impl Driver {
             }
         }
         for dial in out.dials.drain(..) {
-            let (events, keyring, token) = (self.stream_events.clone(), Arc::clone(&self.keyring), self.tasks.token());
-            let (local, traffic) = (self.local, self.traffic.clone());
+            let events = self.stream_events.clone();
+            let keyring = Arc::clone(&self.keyring);
+            let token = self.tasks.token();
+            let local = self.local;
+            let traffic = self.traffic.clone();
             self.tasks.spawn("gossip-dial", async move {
                 tokio::select! {
                     () = token.cancelled() => {}
@@ -243,13 +246,14 @@ impl Driver {
             Notice::Query(query) => self.serf_events.send(SerfEvent::Query(query)),
             Notice::KeyRequest { action, key, reply } => self.change_keys(action, key, reply),
             Notice::NameConflictLost { matching, responses, is_copy } => {
-                let (identity, fix) = match is_copy {
-                    true => (
+                let (identity, fix) = if is_copy {
+                    (
                         "name and node ID",
                         "the data directory is a copy of that node's: delete everything in it and give this node \
                          another name, so that it joins as a new node",
-                    ),
-                    false => ("name", "give this node another name"),
+                    )
+                } else {
+                    ("name", "give this node another name")
                 };
                 // Stop without a leave: a leave would mark the other node as left.
                 self.tasks.fail(format!(
@@ -266,7 +270,8 @@ impl Driver {
 
     /// Carries out a key query in a task of its own, because it writes the keyring file.
     fn change_keys(&self, action: KeyAction, key: Vec<u8>, reply: ReplyTo) {
-        let (key_operations, events) = (Arc::clone(&self.key_operations), self.stream_events.clone());
+        let key_operations = Arc::clone(&self.key_operations);
+        let events = self.stream_events.clone();
         self.tasks.spawn("gossip-keys", async move {
             let handled = tokio::task::spawn_blocking(move || key_operations.handle(action, &key)).await;
             // Fails only after a panic, which stops the agent.

@@ -248,7 +248,8 @@ mod tests {
     #[test]
     fn any_key_of_the_keyring_decrypts() {
         for size in [16, 24, 32] {
-            let (ours, theirs) = (vec![7; size], vec![9; size]);
+            let ours = vec![7; size];
+            let theirs = vec![9; size];
             let sender = keyring(&[&ours], true);
             let receiver = keyring(&[&theirs, &ours], true);
             let packet = sender.encrypt_packet(b"hello".to_vec());

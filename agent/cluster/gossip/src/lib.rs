@@ -200,7 +200,10 @@ impl Gossip {
                 requests,
             };
             Driver::start(parts, tasks).await;
-            let (pool, name, local, admission) = (options.pool, options.name, bound, options.admission);
+            let pool = options.pool;
+            let name = options.name;
+            let local = bound;
+            let admission = options.admission;
             Ok(Self {
                 pool,
                 scope,

@@ -65,7 +65,8 @@ pub(super) fn notice(scope: Scope, notice: &Notice) {
 }
 
 fn member(scope: Scope, event: &MemberEvent) {
-    let (name, address) = (&event.state().name, &event.state().address);
+    let name = &event.state().name;
+    let address = &event.state().address;
     match event {
         MemberEvent::Joined(_) | MemberEvent::Rejoined(_) => {
             line!(scope, serf, info, "serf: EventMemberJoin: {name} {address}")

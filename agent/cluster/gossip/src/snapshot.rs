@@ -190,7 +190,8 @@ impl SnapshotWriter {
     /// Replaces the file atomically with the current state.
     async fn rewrite(&mut self) -> io::Result<()> {
         self.file = None;
-        let (path, text) = (self.options.path.clone(), self.snapshot.to_text());
+        let path = self.options.path.clone();
+        let text = self.snapshot.to_text();
         let length = text.len();
         let replaced = tokio::task::spawn_blocking(move || -> io::Result<std::fs::File> {
             if let Some(directory) = path.parent() {

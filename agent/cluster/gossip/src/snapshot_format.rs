@@ -177,9 +177,10 @@ impl PoolSnapshot {
 }
 
 fn address(member: &MemberState) -> String {
-    match member.address.contains(':') {
-        true => format!("[{}]:{}", member.address, member.port),
-        false => format!("{}:{}", member.address, member.port),
+    if member.address.contains(':') {
+        format!("[{}]:{}", member.address, member.port)
+    } else {
+        format!("{}:{}", member.address, member.port)
     }
 }
 
@@ -202,7 +203,8 @@ mod tests {
     }
 
     fn member(name: &str, address: &str, status: MemberStatus) -> MemberState {
-        let (address, tags) = (address.to_owned(), BTreeMap::new());
+        let address = address.to_owned();
+        let tags = BTreeMap::new();
         MemberState {
             pool: Pool::Lan,
             name: name.to_owned(),

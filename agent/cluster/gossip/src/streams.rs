@@ -100,7 +100,9 @@ pub(super) async fn listen(listener: TcpListener, context: StreamContext, tasks:
             continue;
         };
         last_stream += 1;
-        let (id, context, token) = (last_stream, context.clone(), token.clone());
+        let id = last_stream;
+        let context = context.clone();
+        let token = token.clone();
         context.traffic.tcp_accept.increment(1);
         log_lines::stream_accepted(context.scope, from);
         tasks.spawn("gossip-stream", async move {

@@ -36,7 +36,8 @@ async fn pool_on_the_default_bind_address_supports_ipv6() {
     // Without IPv6 on this host, the test uses IPv4.
     let has_ipv6 = std::net::UdpSocket::bind("[::1]:0").is_ok();
     let ip: IpAddr = if has_ipv6 { "::1" } else { "127.0.0.1" }.parse().expect("an address");
-    let (tasks, mut pool) = (Tasks::new(), Vec::new());
+    let tasks = Tasks::new();
+    let mut pool = Vec::new();
     for name in ["one", "two"] {
         let (sender, notices) = mpsc::channel(64);
         let bind = "0.0.0.0:0".parse().expect("an address");
@@ -96,7 +97,8 @@ async fn failed_join_has_gos_error_text() {
 
 #[tokio::test]
 async fn two_agents_join_and_one_leaves() {
-    let (tasks, second_tasks) = (Tasks::new(), Tasks::new());
+    let tasks = Tasks::new();
+    let second_tasks = Tasks::new();
     let (first, _first_notices) = open("one", &tasks).await;
     let (second, _second_notices) = open("two", &second_tasks).await;
     let joined = second.join(vec![first.local.to_string()]).await;
@@ -112,7 +114,8 @@ async fn two_agents_join_and_one_leaves() {
 
 #[tokio::test]
 async fn stopped_agent_fails_and_can_be_forced_to_leave() {
-    let (tasks, second_tasks) = (Tasks::new(), Tasks::new());
+    let tasks = Tasks::new();
+    let second_tasks = Tasks::new();
     let (first, _first_notices) = open("one", &tasks).await;
     let (second, _second_notices) = open("two", &second_tasks).await;
     second.join(vec![first.local.to_string()]).await;
@@ -129,7 +132,8 @@ async fn stopped_agent_fails_and_can_be_forced_to_leave() {
 
 #[tokio::test]
 async fn snapshot_restores_members_and_lamport_times() {
-    let (tasks, dir) = (Tasks::new(), tempfile::tempdir().expect("a directory"));
+    let tasks = Tasks::new();
+    let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("serf/local.snapshot");
     std::fs::create_dir(dir.path().join("serf")).expect("a directory");
     std::fs::write(&path, "alive: two 127.0.0.1:1\nclock: 41\nevent-clock: 7\nquery-clock: 3\n").expect("written");
@@ -161,7 +165,8 @@ async fn join_error_tells_what_is_wrong_with_the_keys() {
         (&[1; 16], &[2; 16], "No installed keys could decrypt the message"),
     ];
     for (ours, theirs, reason) in cases {
-        let (one, two) = (open("one", ours).await, open("two", theirs).await);
+        let one = open("one", ours).await;
+        let two = open("two", theirs).await;
         let joined = one.join(vec![two.local.to_string()]).await;
         assert_eq!(joined.errors, [format!("Failed to join 127.0.0.1: {reason}")]);
         assert_eq!(two.keyring().decrypt_failures(), 1, "{reason}");

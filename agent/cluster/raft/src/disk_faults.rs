@@ -37,7 +37,8 @@ const STALLED_AFTER: Duration = Duration::from_secs(1);
 pub(super) type Stall = watch::Receiver<Option<Arc<str>>>;
 
 pub(super) fn start(raft: Reconfiguration, log: LogStore, tasks: &Tasks) -> Stall {
-    let (end, (stall, receiver)) = (tasks.token(), watch::channel(None));
+    let end = tasks.token();
+    let (stall, receiver) = watch::channel(None);
     tasks.spawn("raft-disk-faults", async move {
         let all =
             async { tokio::join!(watch_space(&raft, &log), watch_hangs(&raft, &log), watch_quorum(&raft, &stall)) };
@@ -48,7 +49,9 @@ pub(super) fn start(raft: Reconfiguration, log: LogStore, tasks: &Tasks) -> Stal
 
 /// Returns whether an operation of this server's disk is slow, or was lately.
 pub(super) fn watch_slowness(log: &LogStore, tasks: &Tasks) -> watch::Receiver<bool> {
-    let (end, mut busy, (is_slow, receiver)) = (tasks.token(), log.busy_since(), watch::channel(false));
+    let end = tasks.token();
+    let mut busy = log.busy_since();
+    let (is_slow, receiver) = watch::channel(false);
     let watch = async move {
         loop {
             if timeout(SLOW_FOR, slow_operation(&mut busy)).await.is_err() {
@@ -77,7 +80,8 @@ async fn slow_operation(busy: &mut watch::Receiver<Option<Moment>>) {
 }
 
 async fn watch_space(raft: &Reconfiguration, log: &LogStore) {
-    let (mut no_space, mut state) = (log.no_space(), raft.state.clone());
+    let mut no_space = log.no_space();
+    let mut state = raft.state.clone();
     loop {
         // Both fail only when Raft has ended.
         if no_space.wait_for(Option::is_some).await.is_err()

@@ -161,7 +161,8 @@ impl Raft {
         Heartbeat { core: core.clone(), id: id.to_string(), contact: observed.contact.clone(), interval }
             .start(state.clone(), tasks);
         start_storage_tasks(&options, &core, &log, snapshots, retention.subscribe(), &state, tasks);
-        let (peers, lost_voters) = (observed.peers.clone(), observed.lost_voters.clone());
+        let peers = observed.peers.clone();
+        let lost_voters = observed.lost_voters.clone();
         let reconfiguration = Reconfiguration { core: core.clone(), pool, state: state.clone(), peers, lost_voters };
         let inner = Inner {
             stall: disk_faults::start(reconfiguration.clone(), log.clone(), tasks),
@@ -437,7 +438,9 @@ fn start_storage_tasks(
     if let Some(dir) = options.dir.clone() {
         recovery::start_recording_peers(dir, state.clone(), tasks);
     }
-    let (core, log, state) = (core.clone(), log.clone(), state.clone());
+    let core = core.clone();
+    let log = log.clone();
+    let state = state.clone();
     let seed = options.node_id.as_u64_pair().1;
     Compaction { retention, is_in_memory: options.dir.is_none(), seed, core, log, snapshots, state }.start(tasks);
 }

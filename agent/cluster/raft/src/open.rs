@@ -31,7 +31,8 @@ pub(super) struct Storage {
 pub(super) async fn open(options: &Options, tasks: &Tasks) -> Result<Storage, OpenError> {
     let stop = tasks.clone();
     let on_failure = Box::new(move |text: &str| stop.fail(text));
-    let (dir, node_id) = (options.dir.clone(), options.node_id);
+    let dir = options.dir.clone();
+    let node_id = options.node_id;
     // The outer error is the thread's, the inner one the storage's.
     let opened = blocking(move || Ok(open_dir(dir, node_id, on_failure))).await;
     let (storage, cut_bytes, recovery) =

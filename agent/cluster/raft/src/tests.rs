@@ -238,7 +238,8 @@ async fn check_refused(has_server_id: bool, harm: impl FnOnce(&std::path::Path),
         std::fs::remove_file(dir.path().join("server-id")).expect("was has_server_id");
     }
     harm(&dir.path().join("raft"));
-    let (mut before, mut after) = (BTreeMap::new(), BTreeMap::new());
+    let mut before = BTreeMap::new();
+    let mut after = BTreeMap::new();
     files(dir.path(), &mut before);
     let (notices, _notices) = mpsc::channel(64);
     let options = options(Some(dir.path().join("raft")));

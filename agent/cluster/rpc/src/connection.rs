@@ -114,7 +114,8 @@ impl Connection {
         let (out, frames) = mpsc::channel(QUEUE_LENGTH);
         let shared = Arc::new(Shared { pending: Mutex::default(), closed: CancellationToken::new() });
         let (read, write) = stream.into_split();
-        let (token, calls) = (tasks.token(), Arc::clone(&shared));
+        let token = tasks.token();
+        let calls = Arc::clone(&shared);
         tasks.spawn("rpc client connection", async move {
             tokio::select! {
                 () = read_frames(read, &calls) => {}
@@ -205,10 +206,13 @@ impl Connection {
             Ok(Ok(CallOutcome::Refused(refusal))) => Err(Error::Refused { address, refusal }),
             Ok(Ok(CallOutcome::Closed { sent: true })) => Err(Error::Closed(address)),
             Ok(Ok(CallOutcome::Closed { sent: false }) | Err(_)) => Err(never(Unsent::Closed)),
-            Err(_) => match guard.was_sent() {
-                true => Err(Error::TimedOut(address)),
-                false => Err(never(Unsent::Deadline)),
-            },
+            Err(_) => {
+                if guard.was_sent() {
+                    Err(Error::TimedOut(address))
+                } else {
+                    Err(never(Unsent::Deadline))
+                }
+            }
         }
     }
 }

@@ -115,7 +115,9 @@ impl Pool {
                 never(Unsent::TooMany(CALLS_MAX))
             })?;
             let (answered, answer) = oneshot::channel();
-            let (pool, stop, method) = (self.clone(), self.inner.tasks.token(), method.to_owned());
+            let pool = self.clone();
+            let stop = self.inner.tasks.token();
+            let method = method.to_owned();
             self.inner.tasks.spawn("consul call", async move {
                 let call = pool.complete_consul_call(address, &method, arguments, within);
                 if let Some(answer) = stop.run_until_cancelled(call).await {
@@ -255,9 +257,12 @@ impl Pool {
         let is_encrypted = matches!(stream, Stream::Tls(_));
         // It answers pings, and closes a connection whose peer does not answer its own for 30 seconds.
         let mut session = Session::new_client(stream.into_whole(), Config::default());
-        let (control, closed, unused) = (session.control(), CancellationToken::new(), CancellationToken::new());
+        let control = session.control();
+        let closed = CancellationToken::new();
+        let unused = CancellationToken::new();
         let _in_use = Arc::new(unused.clone().drop_guard());
-        let (stop, ended) = (tasks.token(), closed.clone());
+        let stop = tasks.token();
+        let ended = closed.clone();
         tasks.spawn("consul rpc connection", async move {
             tokio::select! {
                 // Servers open no streams.
@@ -267,7 +272,8 @@ impl Pool {
             }
             ended.cancel();
         });
-        let (opened_at, has_answered) = (clock::now(), Arc::default());
+        let opened_at = clock::now();
+        let has_answered = Arc::default();
         Ok(Connection { control, closed, is_encrypted, opened_at, has_answered, _in_use })
     }
 }

@@ -46,13 +46,16 @@ async fn serve(tasks: &Tasks) -> (SocketAddr, mpsc::Receiver<bool>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     let (ended, streams) = mpsc::channel(16);
-    let (own, token) = (tasks.clone(), tasks.token());
+    let own = tasks.clone();
+    let token = tasks.token();
     tasks.spawn("test server", async move {
         let accept = async {
             while let Ok((mut stream, _)) = listener.accept().await {
                 assert_eq!(stream.read_u8().await.expect("a byte"), 4);
                 let mut session = Session::new_server(stream, Config::default());
-                let (calls, ended, token) = (own.clone(), ended.clone(), own.token());
+                let calls = own.clone();
+                let ended = ended.clone();
+                let token = own.token();
                 own.spawn("test connection", async move {
                     let streams = async {
                         while let Some(Ok(stream)) = session.next().await {

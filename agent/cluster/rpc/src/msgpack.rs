@@ -133,7 +133,8 @@ pub fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 /// The names and values of a map, still encoded. None: it is no map.
 fn fields(map: &[u8]) -> Option<Vec<(&[u8], &[u8])>> {
     let (head, count) = measure(map).ok()?.filter(|_| matches!(map[0], 0x80..=0x8f | 0xde | 0xdf))?;
-    let (mut rest, mut fields) = (map.get(head as usize..)?, Vec::new());
+    let mut rest = map.get(head as usize..)?;
+    let mut fields = Vec::new();
     for _ in 0..count / 2 {
         let (name, after) = split(rest)?;
         let (value, after) = split(after)?;

@@ -38,7 +38,8 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
 
 /// Like [`decode`], for a request whose sender is not authorized yet.
 pub fn decode_untrusted<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    let (mut scan, mut seen) = (Scan::default(), 0);
+    let mut scan = Scan::default();
+    let mut seen = 0;
     loop {
         // In steps, so that the work ends soon after the limit.
         seen = bytes.len().min(seen + VALUES_MAX);

@@ -300,7 +300,8 @@ impl Pool {
         let pool = self.clone();
         self.inner.tasks.spawn("rpc dial", async move {
             let inner = &pool.inner;
-            let (end, path) = (inner.tasks.token(), (inner.source, pool.tls(key.0)));
+            let end = inner.tasks.token();
+            let path = (inner.source, pool.tls(key.0));
             let dialled = tokio::select! {
                 dialled = Connection::dial(key.0, key.1, path, DIAL_MAX, &inner.tasks) => dialled,
                 () = end.cancelled() => Err(DialError::Stopping),

@@ -103,7 +103,8 @@ async fn accept(listener: TcpListener, server: Arc<Server>) {
             tracing::debug!(target: "agent.server.rpc", %peer, "connection closed: too many connections");
             continue;
         };
-        let (token, shared) = (server.tasks.token(), Arc::clone(&server));
+        let token = server.tasks.token();
+        let shared = Arc::clone(&server);
         server.tasks.spawn("rpc connection", async move {
             let connection = async {
                 let Ok(handshake) = timeout(shared.limits.handshake, shared.handshakes.acquire()).await else {
@@ -331,7 +332,8 @@ fn start_request(
     let service = Service::of(service).ok_or(RefusalCode::NoService)?;
     let handler = server.handlers.iter().find(|(known, _)| *known == service);
     let handler = handler.map(|(_, handler)| Arc::clone(handler)).ok_or(RefusalCode::NoService)?;
-    let (peer, priority) = (connection.peer, connection.priority);
+    let peer = connection.peer;
+    let priority = connection.priority;
     // A reload may have demanded TLS after the handshake.
     if !connection.is_encrypted && server.certificates.demands_tls() {
         metrics::counter!("quorate.rpc.plain_refused").increment(1);

@@ -51,7 +51,8 @@ impl Fixture {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let tasks = Tasks::new();
-        let (gate, begun) = (Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0)));
+        let gate = Arc::new(Semaphore::new(0));
+        let begun = Arc::new(Semaphore::new(0));
         let dropped = Arc::new(AtomicUsize::new(0));
         let echo: Handler = Arc::new(|call| {
             Box::pin(async move {
@@ -63,9 +64,13 @@ impl Fixture {
                 }
             })
         });
-        let (waits, begins, drops) = (Arc::clone(&gate), Arc::clone(&begun), Arc::clone(&dropped));
+        let waits = Arc::clone(&gate);
+        let begins = Arc::clone(&begun);
+        let drops = Arc::clone(&dropped);
         let wait: Handler = Arc::new(move |call| {
-            let (gate, begun, drops) = (Arc::clone(&waits), Arc::clone(&begins), Drops(Arc::clone(&drops)));
+            let gate = Arc::clone(&waits);
+            let begun = Arc::clone(&begins);
+            let drops = Drops(Arc::clone(&drops));
             Box::pin(async move {
                 let _drops = drops;
                 begun.add_permits(1);
@@ -429,7 +434,8 @@ async fn payloads_are_translated_for_a_caller_of_version_1() {
 #[tokio::test]
 async fn payloads_are_translated_for_a_server_of_version_1() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let (address, tasks) = (listener.local_addr().expect("an address"), Tasks::new());
+    let address = listener.local_addr().expect("an address");
+    let tasks = Tasks::new();
     let serve = async {
         let (mut stream, _) = listener.accept().await.expect("a connection");
         stream.read_exact(&mut [0; 4]).await.expect("a hello");

@@ -34,7 +34,8 @@ impl Tail {
 
     /// Consul: notes in the first line if not all was kept.
     pub fn into_output(self) -> String {
-        let (kept, total) = (self.kept.len(), self.total);
+        let kept = self.kept.len();
+        let total = self.total;
         let text = self.into_text();
         if total > kept as u64 { format!("Captured {kept} of {total} bytes\n...\n{text}") } else { text }
     }

@@ -72,7 +72,8 @@ pub fn set_user_timeout(stream: &TcpStream, limit: Duration) -> io::Result<()> {
     /// From `netinet/tcp.h`.
     const TCP_RXT_CONNDROPTIME: c_int = 0x80;
     let seconds = c_int::try_from(limit.as_secs()).map_err(io::Error::other)?;
-    let (value, size) = ((&raw const seconds).cast(), size_of::<c_int>() as socklen_t);
+    let value = (&raw const seconds).cast();
+    let size = size_of::<c_int>() as socklen_t;
     // SAFETY: `value` points to `size` bytes, which outlive the call.
     #[expect(unsafe_code, reason = "no library has this option")]
     let code = unsafe { setsockopt(stream.as_raw_fd(), IPPROTO_TCP, TCP_RXT_CONNDROPTIME, value, size) };
@@ -214,7 +215,8 @@ impl Datagrams {
     /// Replies to a received packet, from the address that it was sent to.
     pub async fn reply(&self, bytes: &[u8], addresses: &PacketAddresses) -> io::Result<usize> {
         let Some(local) = &addresses.local else { return self.send_to(bytes, addresses.peer).await };
-        let (fd, to) = (self.socket.as_raw_fd(), SockaddrStorage::from(self.to_socket_family(addresses.peer)));
+        let fd = self.socket.as_raw_fd();
+        let to = SockaddrStorage::from(self.to_socket_family(addresses.peer));
         let control = match local {
             LocalAddress::V4(info) => ControlMessage::Ipv4PacketInfo(info),
             LocalAddress::V6(info) => ControlMessage::Ipv6PacketInfo(info),
@@ -337,7 +339,8 @@ mod tests {
         let (stream, _) = accept(&listener).await;
         client.write_all(b"unread").await.expect("sent");
         stream.readable().await.expect("readable");
-        let (mut native, mut polled) = (Box::pin(read_closed(&stream)), Box::pin(poll_read_closed(&stream)));
+        let mut native = Box::pin(read_closed(&stream));
+        let mut polled = Box::pin(poll_read_closed(&stream));
         let either = futures_util::future::select(&mut native, &mut polled);
         assert!(timeout(Duration::from_millis(50), either).await.is_err(), "data are not a close");
         client.shutdown().await.expect("half-closed");

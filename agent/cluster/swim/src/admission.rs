@@ -181,7 +181,8 @@ impl Swim {
         }
         reported.insert(alive.node.to_owned(), now);
         let reason = rejection.to_string();
-        let (name, reason_text) = (alive.node.into(), reason.clone());
+        let name = alive.node.into();
+        let reason_text = reason.clone();
         out.notices.push(Notice::Log(match rejection {
             Rejection::ForbiddenAddress { address, .. } => LogEvent::AddressRejected { name, address: *address },
             _ => LogEvent::Rejected { name, reason: reason_text },
@@ -219,7 +220,8 @@ mod tests {
 
     #[track_caller]
     fn check(pool: Pool, server: bool, other: &str, expected: &str) {
-        let (name, node_id) = ("me".to_owned(), "id-1".to_owned());
+        let name = "me".to_owned();
+        let node_id = "id-1".to_owned();
         let policy = AdmissionPolicy { pool, name, node_id, datacenter: "dc1".to_owned(), server, allowed: Vec::new() };
         let message = policy.check("x", &tags(other)).err().map(|rejection| rejection.to_string()).unwrap_or_default();
         let fits = if expected.is_empty() { message.is_empty() } else { message.contains(expected) };
@@ -246,7 +248,8 @@ mod tests {
         for (state, is_refused) in
             [(State::Alive, true), (State::Suspect, true), (State::Dead, false), (State::Left, false)]
         {
-            let (mut swim, mut out) = (swim(&[]), Output::default());
+            let mut swim = swim(&[]);
+            let mut out = Output::default();
             assert_eq!(swim.check_merge(START, &[(theirs, state)], &mut out).is_err(), is_refused, "{state:?}");
         }
     }
@@ -257,7 +260,9 @@ mod tests {
         let address = ([10, 0, 0, 2], 8301).into();
         let named = |node| Alive { incarnation: 1, node, address, meta: &meta, versions: VERSIONS };
         let joins = |id: &str, state| {
-            let (name, node_id, datacenter) = ("me".to_owned(), id.to_owned(), "dc1".to_owned());
+            let name = "me".to_owned();
+            let node_id = id.to_owned();
+            let datacenter = "dc1".to_owned();
             let policy = AdmissionPolicy { pool: Pool::Lan, name, node_id, datacenter, server: false, allowed: vec![] };
             policy.check_all(&[(named("a"), state), (named("b"), state)]).is_ok()
         };
@@ -289,7 +294,9 @@ mod tests {
             coordinates: false,
         };
         let mut swim = Swim::new(config, START, 7, &mut Output::default());
-        let (name, node_id, datacenter) = ("me".to_owned(), String::new(), "dc1".to_owned());
+        let name = "me".to_owned();
+        let node_id = String::new();
+        let datacenter = "dc1".to_owned();
         let allowed = allowed.iter().filter_map(|text| Network::parse(text)).collect();
         let policy = AdmissionPolicy { pool: Pool::Lan, name, node_id, datacenter, server: true, allowed };
         swim.set_admission_policy(policy);
@@ -299,7 +306,8 @@ mod tests {
     #[test]
     fn nodes_of_other_networks_are_neither_admitted_nor_heard() {
         let check = |from: [u8; 4], address: [u8; 4], expected: &str| {
-            let (mut swim, mut out) = (swim(&["10.1.0.0/16", "10.3.0.0/16"]), Output::default());
+            let mut swim = swim(&["10.1.0.0/16", "10.3.0.0/16"]);
+            let mut out = Output::default();
             let alive =
                 Alive { incarnation: 1, node: "x", address: (address, 8301).into(), meta: &[], versions: VERSIONS };
             let bytes = pack(&[Message::Alive(alive).to_bytes()], false);
@@ -323,7 +331,8 @@ mod tests {
 
     #[test]
     fn rejected_member_is_counted_each_time_and_reported_once_a_minute() {
-        let (mut now, mut swim) = (START, swim(&[]));
+        let mut now = START;
+        let mut swim = swim(&[]);
         let meta = super::super::member::to_meta(&tags("role=consul dc=dc1 port=8300 vsn=2 build=1.8.7:"));
         let address = ([10, 0, 0, 2], 8301).into();
         let stranger = Alive { incarnation: 1, node: "x", address, meta: &meta, versions: VERSIONS };

@@ -120,7 +120,8 @@ impl BroadcastQueue {
 
     pub(super) fn push(&mut self, class: BroadcastClass, key: Option<Name>, bytes: Vec<u8>) {
         self.last_number += 1;
-        let (length, number) = (Reverse(bytes.len()), Reverse(self.last_number));
+        let length = Reverse(bytes.len());
+        let number = Reverse(self.last_number);
         let priority = Priority { piggyback_only: false, class, transmits: 0, length, number };
         let key = key.map(|name| (class, name));
         if let Some(key) = &key {

@@ -188,7 +188,9 @@ impl<'a> PingSourceFields<'a> {
 }
 
 fn read_ping<'a>(reader: &mut Reader<'a>) -> Result<Ping<'a>, DecodeError> {
-    let (mut seq, mut node, mut source) = (0, "", PingSourceFields::default());
+    let mut seq = 0;
+    let mut node = "";
+    let mut source = PingSourceFields::default();
     reader.fields(|r, key| {
         match key {
             b"SeqNo" => seq = r.uint()?,
@@ -201,7 +203,11 @@ fn read_ping<'a>(reader: &mut Reader<'a>) -> Result<Ping<'a>, DecodeError> {
 }
 
 fn read_indirect_ping<'a>(reader: &mut Reader<'a>) -> Result<IndirectPing<'a>, DecodeError> {
-    let (mut seq, mut node, mut target, mut port, mut nack) = (0, "", &[][..], 0, false);
+    let mut seq = 0;
+    let mut node = "";
+    let mut target = &[][..];
+    let mut port = 0;
+    let mut nack = false;
     let mut source = PingSourceFields::default();
     reader.fields(|r, key| {
         match key {
@@ -219,7 +225,8 @@ fn read_indirect_ping<'a>(reader: &mut Reader<'a>) -> Result<IndirectPing<'a>, D
 }
 
 fn read_ack<'a>(reader: &mut Reader<'a>) -> Result<(u32, &'a [u8]), DecodeError> {
-    let (mut seq, mut payload) = (0, &[][..]);
+    let mut seq = 0;
+    let mut payload = &[][..];
     reader.fields(|r, key| {
         match key {
             b"SeqNo" => seq = r.uint()?,
@@ -247,8 +254,13 @@ fn read_accusation<'a>(reader: &mut Reader<'a>) -> Result<Accusation<'a>, Decode
 
 /// Decodes an alive message, or one member of a push/pull. The latter calls the field `Name` instead of `Node`.
 pub(super) fn read_member<'a>(reader: &mut Reader<'a>) -> Result<(Alive<'a>, State), DecodeError> {
-    let (mut incarnation, mut node, mut ip, mut port, mut meta) = (0, "", &[][..], 0, &[][..]);
-    let (mut versions, mut state) = ([0; 6], 0u8);
+    let mut incarnation = 0;
+    let mut node = "";
+    let mut ip = &[][..];
+    let mut port = 0;
+    let mut meta = &[][..];
+    let mut versions = [0; 6];
+    let mut state = 0u8;
     reader.fields(|r, key| {
         match key {
             b"Incarnation" => incarnation = r.uint()?,

@@ -40,7 +40,8 @@ fn captured_coordinates_survive_a_round_trip() {
 
 #[test]
 fn coordinates_converge_to_the_real_distances() {
-    let (count, spacing) = (6, 0.010);
+    let count = 6;
+    let spacing = 0.010;
     let mut rng = SmallRng::seed_from_u64(7);
     let mut members: Vec<Vivaldi> = (0..count).map(|_| Vivaldi::default()).collect();
     let truth = |a: usize, b: usize| a.abs_diff(b) as f64 * spacing;

@@ -34,7 +34,8 @@ impl Swim {
 
     /// Up to `count` other members for which `is_eligible` holds, at random.
     pub(super) fn random_members(&mut self, count: usize, is_eligible: impl Fn(&Member) -> bool) -> Vec<Name> {
-        let (members, me) = (&self.members, &self.me);
+        let members = &self.members;
+        let me = &self.me;
         let is_candidate = |name: &Name| name != me && members.get(name).is_some_and(&is_eligible);
         if self.probe_order.len() <= SCAN_MEMBERS_MAX {
             let mut all: Vec<Name> =
@@ -133,7 +134,8 @@ impl Swim {
             .next_gossip_targets(count, |member| !member.is_dead_or_left() || now.since(member.state_changed) <= window)
         {
             let Some(member) = self.members.get(&name) else { continue };
-            let (to, crc) = (member.address, accepts_crc(member));
+            let to = member.address;
+            let crc = accepts_crc(member);
             let parts = self.take_broadcasts(Carrier::Gossip, 0, 0);
             if parts.is_empty() {
                 break;

@@ -71,7 +71,8 @@ pub(super) fn read_name_holder(payload: &[u8]) -> Result<Option<SocketAddr>, Dec
     let (&CONFLICT_RESPONSE, body) = payload.split_first().ok_or(DecodeError::Malformed)? else {
         return Err(DecodeError::Malformed);
     };
-    let (mut ip, mut port) = (&[][..], 0u16);
+    let mut ip = &[][..];
+    let mut port = 0u16;
     Reader::new(body).fields(|r, key| {
         match key {
             b"Addr" => ip = r.bytes()?,

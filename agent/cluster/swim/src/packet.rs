@@ -141,7 +141,8 @@ pub(super) fn compress(bytes: &[u8]) -> Option<Vec<u8>> {
 
 /// Decompresses the body of a compress message. Fails above `limit` bytes.
 pub(super) fn decompress(body: &[u8], limit: usize) -> Result<Vec<u8>, DecodeError> {
-    let (mut algorithm, mut packed) = (0u8, &[][..]);
+    let mut algorithm = 0u8;
+    let mut packed = &[][..];
     Reader::new(body).fields(|r, key| {
         match key {
             b"Algo" => algorithm = r.uint()?,

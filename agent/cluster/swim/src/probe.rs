@@ -146,7 +146,9 @@ impl Swim {
         let Some(target) = self.next_target() else { return };
         let seq = self.next_seq();
         let Some(member) = self.members.get(&target) else { return };
-        let (to, state, incarnation) = (member.address, member.state, member.incarnation);
+        let to = member.address;
+        let state = member.state;
+        let incarnation = member.incarnation;
         let me = Name::clone(&self.me);
         let ping = Message::Ping(Ping { seq, node: &target, source: Some(self.source(&me)) });
         if state == State::Alive || !self.config.timing.buddy_system {
@@ -170,7 +172,8 @@ impl Swim {
             self.schedule_next_probe(now, &cycle);
             return;
         };
-        let (address, versions) = (target.address, target.versions);
+        let address = target.address;
+        let versions = target.versions;
         let me = Name::clone(&self.me);
         let helpers = self.random_members(self.config.timing.indirect_probes, |member| {
             member.state == State::Alive && member.name != cycle.target

@@ -245,7 +245,8 @@ impl Swim {
         }
         let me = Name::clone(&self.me);
         for (member, state) in &theirs.members {
-            let (incarnation, node) = (member.incarnation, member.node);
+            let incarnation = member.incarnation;
+            let node = member.node;
             match state {
                 State::Alive => self.on_alive(now, member, out),
                 State::Left => self.on_dead(now, &Accusation { incarnation, node, from: node }, out),

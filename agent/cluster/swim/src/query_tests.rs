@@ -233,7 +233,8 @@ fn vote(holders: &[(&str, u8)]) -> Option<(usize, usize)> {
     subject.now = subject.now + VOTE_AFTER;
     claim(&mut subject, "me", 9);
     let (ltime, ids) = subject.swim.queries.recent_ids.entries().next().expect("a vote was started");
-    let (ltime, id) = (ltime, *ids.first().expect("a query's ID"));
+    let ltime = ltime;
+    let id = *ids.first().expect("a query's ID");
     for (from, last) in holders {
         let alive =
             Alive { incarnation: 1, node: "me", address: address(*last), meta: b"\xff\x80", versions: VERSIONS };
@@ -270,7 +271,10 @@ fn conflict_query_is_answered_with_our_record_of_the_member() {
 
 #[test]
 fn captured_queries_and_responses_survive_a_round_trip() {
-    let (mut queries, mut result, mut relays, mut keys) = (0, 0, 0, 0);
+    let mut queries = 0;
+    let mut result = 0;
+    let mut relays = 0;
+    let mut keys = 0;
     for packet in captured_events("udp") {
         packet::unpack(&packet, &mut |bare| {
             let Ok(Message::User(body)) = Message::read(bare) else { return };

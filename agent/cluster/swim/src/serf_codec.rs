@@ -183,7 +183,8 @@ fn read_events_at_time(reader: &mut Reader<'_>, room: &mut usize) -> Result<Even
             b"Events" => {
                 for _ in 0..r.array()? {
                     *room = room.checked_sub(1).ok_or(DecodeError::Malformed)?;
-                    let (mut name, mut payload) = ("", &[][..]);
+                    let mut name = "";
+                    let mut payload = &[][..];
                     r.fields(|r, key| {
                         match key {
                             b"Name" => name = r.text()?,

@@ -78,10 +78,17 @@ pub(super) struct QueryMessage<'a> {
 
 impl<'a> QueryMessage<'a> {
     pub(super) fn read(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
-        let (mut ip, mut port) = (&[][..], 0u16);
-        let (mut ltime, mut id, mut node, mut filters) = (0, 0, "", Vec::new());
-        let (mut flags, mut relay_factor, mut timeout) = (0, 0, 0i64);
-        let (mut name, mut payload) = ("", &[][..]);
+        let mut ip = &[][..];
+        let mut port = 0u16;
+        let mut ltime = 0;
+        let mut id = 0;
+        let mut node = "";
+        let mut filters = Vec::new();
+        let mut flags = 0;
+        let mut relay_factor = 0;
+        let mut timeout = 0i64;
+        let mut name = "";
+        let mut payload = &[][..];
         reader.fields(|r, key| {
             match key {
                 b"LTime" => ltime = r.uint()?,
@@ -164,7 +171,8 @@ impl<'a> Filter<'a> {
                 Ok(Self::Nodes(names))
             }
             1 => {
-                let (mut tag, mut expression) = ("", "");
+                let mut tag = "";
+                let mut expression = "";
                 reader.fields(|r, key| {
                     match key {
                         b"Tag" => tag = r.text()?,
@@ -250,7 +258,9 @@ pub(super) struct RelayMessage<'a> {
 
 impl<'a> RelayMessage<'a> {
     pub(super) fn read(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
-        let (mut ip, mut port, mut node) = (&[][..], 0u16, "");
+        let mut ip = &[][..];
+        let mut port = 0u16;
+        let mut node = "";
         reader.fields(|r, key| {
             match key {
                 b"DestAddr" => r.fields(|r, key| {

@@ -351,7 +351,8 @@ fn name_of_a_failed_member_can_move_after_the_reclaim_time() {
 #[test]
 fn moved_node_is_accepted_once_it_refutes_its_death() {
     let id = |id: &str| super::member::to_meta(&BTreeMap::from([("id".to_owned(), id.to_owned())]));
-    let (same, other) = (id("1"), id("2"));
+    let same = id("1");
+    let other = id("2");
     let at = |meta, last, incarnation| {
         Message::Alive(Alive { incarnation, node: "a", address: address(last), meta, versions: VERSIONS })
     };

@@ -139,7 +139,8 @@ impl Swim {
         let mut provenance = self.provenance(Some(name));
         self.deadlines.disarm(&Timer::Suspicion(Name::clone(name)));
         let Some(member) = self.members.get_mut(name) else { return };
-        let (was_tombstone, was_dead_or_left) = (member.is_tombstone, member.is_dead_or_left());
+        let was_tombstone = member.is_tombstone;
+        let was_dead_or_left = member.is_dead_or_left();
         let was_failed = member.status == MemberStatus::Failed;
         let differs = member.address != alive.address || *member.meta != *alive.meta;
         let was_suspect = member.state == State::Suspect;

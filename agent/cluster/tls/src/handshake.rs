@@ -66,7 +66,8 @@ pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
 /// Counts a refused connection and logs the reason, at most once a second.
 pub fn log_failure(purpose: Purpose, peer: SocketAddr, error: &str) {
     static LAST: Mutex<Option<Moment>> = Mutex::new(None);
-    let (port, now) = (purpose.name(), clock::now());
+    let port = purpose.name();
+    let now = clock::now();
     metrics::counter!("quorate.tls.handshakes_failed", "port" => port).increment(1);
     let mut last = LAST.lock();
     if last.is_some_and(|last| now.since(last) < LOG_PAUSE) {

@@ -31,7 +31,8 @@ impl Identity {
     }
 
     fn read(cert_file: &Path, key_file: &Path) -> Result<Self, FileError> {
-        let (chain, key) = (read(cert_file)?, read(key_file)?);
+        let chain = read(cert_file)?;
+        let key = read(key_file)?;
         let key = identity::load(&chain, &key).map_err(|cause| match cause {
             IdentityError::NoCertificate => FileError::missing(cert_file, &chain, Wanted::Certificate),
             IdentityError::NoKey => FileError::missing(key_file, &key, Wanted::Key),

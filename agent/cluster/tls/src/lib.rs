@@ -267,8 +267,8 @@ impl Certificates {
 impl Sources {
     fn load(settings: &Tls) -> Result<Self, LoadError> {
         let is_automatic = settings.auto_encrypt.tls;
-        let (rpc, https) =
-            (Interface::load(&settings.rpc, is_automatic)?, Interface::load(&settings.https, is_automatic)?);
+        let rpc = Interface::load(&settings.rpc, is_automatic)?;
+        let https = Interface::load(&settings.https, is_automatic)?;
         if settings.needs_certificate && https.identity.is_none() && !is_automatic {
             return Err(LoadError::ListenerWithoutCertificate);
         }
@@ -300,9 +300,10 @@ impl Set {
             servers: configs::Servers::new(&rpc, &https, &automatic.roots)?,
             checks: settings.is_for_checks.then(|| CheckClients::new(&rpc)).transpose()?,
             outgoing: Outgoing::new(&rpc, &settings.server_name, is_waiting)?,
-            anonymous: match settings.auto_encrypt.tls {
-                true => Outgoing::new(&rpc.without_identity(), &settings.server_name, false)?,
-                false => Outgoing::Never,
+            anonymous: if settings.auto_encrypt.tls {
+                Outgoing::new(&rpc.without_identity(), &settings.server_name, false)?
+            } else {
+                Outgoing::Never
             },
             demands_tls: settings.rpc.verify_incoming,
             sources: Some(sources),

@@ -257,7 +257,8 @@ mod tests {
         let ca = create_ca(None, NOW).expect("a CA");
         let mut wanted = request(Role::Server, "server.dc1.consul");
         wanted.dns_names.push("api.example.com".to_owned());
-        let (ca_pem, key) = (ca.certificate.as_bytes(), ca.key.as_bytes());
+        let ca_pem = ca.certificate.as_bytes();
+        let key = ca.key.as_bytes();
         let pair = sign(ca_pem, key, &wanted, NOW).expect("signed");
         for (name, expected) in
             [("server.dc1.consul", true), ("api.example.com", true), ("127.0.0.1", true), ("client.dc1.consul", false)]
@@ -281,7 +282,8 @@ mod tests {
 
     #[test]
     fn only_a_ca_with_its_key_can_sign() {
-        let (one, two) = (create_ca(None, NOW).expect("one"), create_ca(None, NOW).expect("two"));
+        let one = create_ca(None, NOW).expect("one");
+        let two = create_ca(None, NOW).expect("two");
         let wanted = request(Role::Client, "client.dc1.consul");
         let check = |certificate: &str, key: &str, now: Validity, expected: &str| {
             let error = sign(certificate.as_bytes(), key.as_bytes(), &wanted, now).expect_err(expected);

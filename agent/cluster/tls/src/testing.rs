@@ -39,7 +39,8 @@ impl Files {
     pub fn sign(&self, name: &str, from_day: i64) -> Pair {
         let now = WallTime::from_micros(agent_runtime::clock::wall().micros() + from_day * DAY_MICROS);
         let request = Request { role: Role::Server, name: name.to_owned(), dns_names: vec![], addresses: vec![] };
-        let (ca_pem, key) = (self.ca.certificate.as_bytes(), self.ca.key.as_bytes());
+        let ca_pem = self.ca.certificate.as_bytes();
+        let key = self.ca.key.as_bytes();
         pki::sign(ca_pem, key, &request, Validity { now, days: 10 }).expect("signed")
     }
 

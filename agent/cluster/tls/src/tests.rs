@@ -124,7 +124,8 @@ fn a_directory_of_cas_is_read_whole() {
 
 /// The result of a handshake: what the client and the server say when it fails.
 async fn handshake(server: &TlsInterface, client: &TlsInterface) -> Result<(), String> {
-    let (server, client) = (open(server).expect("a server"), open(client).expect("a client"));
+    let server = open(server).expect("a server");
+    let client = open(client).expect("a client");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address: SocketAddr = listener.local_addr().expect("an address");
     let serve = async {
@@ -149,7 +150,8 @@ async fn handshake(server: &TlsInterface, client: &TlsInterface) -> Result<(), S
 
 #[tokio::test]
 async fn a_failed_handshake_names_its_cause() {
-    let (files, others) = (Files::new(), Files::new());
+    let files = Files::new();
+    let others = Files::new();
     let server = files.interface("server.dc1.consul", 0);
     let outgoing = |interface: TlsInterface| TlsInterface { verify_outgoing: true, ..interface };
     let incoming = |interface: TlsInterface| TlsInterface { verify_incoming: true, ..interface };
@@ -200,7 +202,8 @@ fn the_end_of_the_ca_is_reported_too() {
 
 #[test]
 fn an_agent_finds_why_others_would_refuse_its_certificate() {
-    let (files, foreign) = (Files::new(), Files::new());
+    let files = Files::new();
+    let foreign = Files::new();
     let check = |interface: TlsInterface, is_server, expected: Option<&str>| {
         let ca_file = Some(files.path("ca.pem"));
         let interface = TlsInterface { verify_outgoing: true, verify_server_hostname: true, ca_file, ..interface };

@@ -213,8 +213,9 @@ impl Replicator<'_> {
         ][table as usize];
         tracing::info!(target: "agent.leader", routine, "started routine");
         tracing::info!(target: "agent.server.replication.acl", "started ACL {name} replication");
-        let (mut progress, mut failures, mut tokens) =
-            (Progress::default(), 0, self.backend.agent_tokens().subscribe());
+        let mut progress = Progress::default();
+        let mut failures = 0;
+        let mut tokens = self.backend.agent_tokens().subscribe();
         loop {
             let secret = tokens.borrow_and_update().replication.clone();
             let restore = self.server.store().restore_id();
@@ -280,7 +281,8 @@ impl Replicator<'_> {
             .await?;
         // Waits until this leader knows what an earlier one has copied.
         self.backend.call(TokenRead::Accessor(ANONYMOUS_TOKEN), ReadOptions::default()).await?;
-        let (copied, restore) = (table.copied(&self.server.store()), self.server.store().restore_id());
+        let copied = table.copied(&self.server.store());
+        let restore = self.server.store().restore_id();
         if list.index < progress.index || restore != progress.restore {
             progress.listed.clear();
         }

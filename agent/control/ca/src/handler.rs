@@ -85,7 +85,8 @@ impl Ca {
     /// Takes over the CA of a restored archive or creates one, applies a configuration, and drops old roots.
     async fn update(&self, server: &LocalServer, config: Option<&Configuration>) -> Result<(), AttemptError> {
         let _changing = self.changing.lock().await;
-        let (store, now) = (server.store(), clock::wall());
+        let store = server.store();
+        let now = clock::wall();
         let (index, stored) = store.authority();
         let old = stored.map(|stored| Authority::clone(stored)).or_else(|| agent_archive::restored_authority(&store));
         let authority = match (old.clone().map(Authority::sanitized), config) {

@@ -99,7 +99,8 @@ impl LeafCertificates {
         if let Some(leaf) = slot.as_ref().filter(|leaf| leaf.root == roots.active_root_id && now < leaf.renew_at) {
             return Ok((leaf.clone(), false));
         }
-        let (trust_domain, datacenter) = (roots.trust_domain.clone(), backend.datacenter().to_owned());
+        let trust_domain = roots.trust_domain.clone();
+        let datacenter = backend.datacenter().to_owned();
         let subject = Subject { trust_domain, datacenter, name: service.to_owned(), is_agent: false };
         let (request, key) = ca::request(&subject, &[], &[]).map_err(|error| Error::Refused(error.to_string()))?;
         let is_valid = |leaf: &Leaf| leaf.certificate.valid_before.micros() > Some(now.micros());

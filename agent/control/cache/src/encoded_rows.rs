@@ -82,7 +82,8 @@ impl Encoded {
         let last = self.kept.as_ref().and_then(|kept| kept.downcast_ref::<Kept<T>>());
         let mut finder = last.map(|last| Finder { last, next: 0, by_address: None });
         let mut bytes = Vec::with_capacity(last.map_or(0, |last| last.bytes.len() + last.bytes.len() / 64));
-        let (mut places, mut count) = (Vec::with_capacity(rows.len()), 0);
+        let mut places = Vec::with_capacity(rows.len());
+        let mut count = 0;
         bytes.extend_from_slice(open);
         for row in &rows {
             let fresh;
@@ -101,7 +102,8 @@ impl Encoded {
             bytes.extend_from_slice(encoded);
         }
         bytes.extend_from_slice(close);
-        let (weight, bytes) = (bytes.len() + ROW_BYTES * rows.len(), Bytes::from(bytes));
+        let weight = bytes.len() + ROW_BYTES * rows.len();
+        let bytes = Bytes::from(bytes);
         Ok(Self { bytes: bytes.clone(), count, kept: Some(Arc::new(Kept { rows, places, bytes })), weight })
     }
 
@@ -122,7 +124,8 @@ struct Finder<'a, T> {
 
 impl<'a, T: SharedRow> Finder<'a, T> {
     fn find(&mut self, row: &T) -> Option<&'a [u8]> {
-        let (last, address) = (self.last, row.address());
+        let last = self.last;
+        let address = row.address();
         let is_at = |at: &usize| last.rows.get(*at).is_some_and(|known| known.address() == address);
         let index = || last.rows.iter().enumerate().map(|(at, row)| (row.address(), at)).collect();
         let near = Some(self.next).filter(is_at);
@@ -141,7 +144,8 @@ mod tests {
     #[test]
     fn only_new_rows_are_encoded_in_any_order() {
         let [a, b, c, hidden] = ["a", "b", "c", ""].map(Arc::new);
-        let (mut last, new_b) = (Encoded::default(), Arc::new("B"));
+        let mut last = Encoded::default();
+        let new_b = Arc::new("B");
         for (rows, list, count, encoded) in [
             (vec![&hidden, &a, &b], "[a,b]", 2, "ab"),
             (vec![&hidden, &a, &new_b, &c], "[a,B,c]", 3, "Bc"),

@@ -70,7 +70,8 @@ impl ReplyCache {
         index: u64,
         render: impl FnOnce(Option<&T>) -> Result<T, E>,
     ) -> Result<Arc<T>, E> {
-        let (slot, deadline) = (self.slot(key), Instant::now() + WAIT_MAX);
+        let slot = self.slot(key);
+        let deadline = Instant::now() + WAIT_MAX;
         let overloaded = |_| {
             metrics::counter!("quorate.rpc.reads_refused").increment(1);
             Error::from(Throttled::Elsewhere)

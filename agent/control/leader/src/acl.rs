@@ -38,7 +38,8 @@ impl AccessControl {
             });
         }
         // A restored snapshot may have nothing of what every cluster needs.
-        let (mut initialized, mut is_complete) = (None, false);
+        let mut initialized = None;
+        let mut is_complete = false;
         loop {
             let restore = backend.last_restore();
             if initialized != Some(restore) {
@@ -87,7 +88,9 @@ impl AccessControl {
 /// Lets the access control of an archive take effect that an earlier version restored without using it.
 async fn adopt(backend: &Backend) -> Result<(), Error> {
     let Some(adopted) = backend.unused_access_control() else { return Ok(()) };
-    let (tokens, policies, roles) = (adopted.tokens.len(), adopted.policies.len(), adopted.roles.len());
+    let tokens = adopted.tokens.len();
+    let policies = adopted.policies.len();
+    let roles = adopted.roles.len();
     backend.write(AclCommand::Adopt(adopted).into()).await?;
     info!(
         target: "agent.server", { tokens = tokens, policies = policies, roles = roles },

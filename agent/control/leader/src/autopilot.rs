@@ -60,7 +60,8 @@ impl Autopilot {
         let mut state = duties.raft.clone();
         let mut lost = self.raft.reconfiguration().lost_voters();
         let (config_index, config) = self.stored_config(&duties.backend).await;
-        let (planner, health) = (VoterPlanner::default(), HealthHistory::default());
+        let planner = VoterPlanner::default();
+        let health = HealthHistory::default();
         let mut leadership = Leadership { planner, health, config, config_index };
         loop {
             let now_members = members.borrow_and_update().clone();

@@ -126,7 +126,8 @@ async fn a_session_ends_after_twice_its_ttl() {
         id
     };
     // One that exists before the duties start, and one that is created later.
-    let (earlier, long) = (create(1, "100ms").await, create(2, "1h").await);
+    let earlier = create(1, "100ms").await;
+    let long = create(2, "1h").await;
     duties.start(&server.tasks);
     let start = clock::now();
     let later = create(3, "100ms").await;

@@ -148,7 +148,9 @@ impl VoterPlanner {
             return Some(change);
         }
         for server in servers.iter().filter(|server| server.is_alive) {
-            let (id, name, address) = (server.id.to_owned(), server.name.to_owned(), server.address.clone());
+            let id = server.id.to_owned();
+            let name = server.name.to_owned();
+            let address = server.address.clone();
             match leader.peers.iter().find(|peer| peer.id == server.id) {
                 Some(peer) if peer.address != address || peer.node != name => {
                     return Some(Change::Update { id, name, address });
@@ -353,7 +355,8 @@ fn removal(peer: &RaftPeer, reason: RemovalReason) -> Change {
 
 /// Whether more than half of the voters among `peers` answer. The leader counts as one that does.
 fn has_majority<'a>(leader: &LeaderView<'_>, peers: impl Iterator<Item = &'a RaftPeer>) -> bool {
-    let (mut voters, mut answering) = (0, 0);
+    let mut voters = 0;
+    let mut answering = 0;
     for peer in peers.filter(|peer| peer.voter) {
         voters += 1;
         if answers(leader, peer) {

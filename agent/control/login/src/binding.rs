@@ -126,7 +126,8 @@ fn binding(rule: &BindingRule, value: impl Fn(&str) -> Option<String>) -> Result
 
 /// Replaces each `${NAME}`.
 fn interpolate(text: &str, value: &impl Fn(&str) -> Option<String>) -> Result<String, RuleError> {
-    let (mut out, mut rest) = (String::new(), text);
+    let mut out = String::new();
+    let mut rest = text;
     while let Some((before, after)) = rest.split_once("${") {
         let (name, next) = after.split_once('}').ok_or(RuleError::BindName)?;
         let unknown =

@@ -164,7 +164,8 @@ impl Logins {
             server.store().auth_method(&login.auth_method).ok_or(AttemptError::Permanent(Error::AclNotFound))?;
         let validator = self.validator(&server.store(), &method)?;
         let claims = validator.verify(&login.bearer_token).await.map_err(AttemptError::refused)?;
-        let (store, mut draft) = (server.store(), AclTokenDraft::default());
+        let store = server.store();
+        let mut draft = AclTokenDraft::default();
         for rule in store.binding_rules(&method.name) {
             if let Some(binding) = validator.bind(&rule, &claims).map_err(AttemptError::refused)? {
                 Self::grant(server, &store, binding, &mut draft);
@@ -174,9 +175,10 @@ impl Logins {
             let denial = Denial::with_cause("no binding rule of the auth method grants this login anything");
             return Err(AttemptError::Permanent(denial.into()));
         }
-        draft.grants.description = match login.meta.is_empty() {
-            true => "token created via login".to_owned(),
-            false => format!("token created via login: {meta}"),
+        draft.grants.description = if login.meta.is_empty() {
+            "token created via login".to_owned()
+        } else {
+            format!("token created via login: {meta}")
         };
         (draft.accessor, draft.secret) = (Uuid::new_v4(), Uuid::new_v4().to_string().into());
         (draft.is_local, draft.ttl) = (method.token_locality != "global", method.max_token_ttl);

@@ -51,7 +51,8 @@ enum Keys {
 
 impl Keys {
     fn new(options: &Options) -> Result<Self, MethodError> {
-        let (given, mut remote) = (options.texts("JWTValidationPubKeys")?, Vec::new());
+        let given = options.texts("JWTValidationPubKeys")?;
+        let mut remote = Vec::new();
         for (url_key, ca_key) in [("JWKSURL", "JWKSCACert"), ("OIDCDiscoveryURL", "OIDCDiscoveryCACert")] {
             match (options.text(url_key)?, options.text(ca_key)?) {
                 (Some(url), ca) => remote.push((url_key, url, ca)),
@@ -82,7 +83,8 @@ impl Keys {
 impl Jwt {
     pub(super) fn new(options: &Options) -> Result<Self, MethodError> {
         refuse_unknown(options, &KEYS)?;
-        let (keys, all) = (Keys::new(options)?, ALGORITHMS.map(|(name, ..)| name.to_owned()));
+        let keys = Keys::new(options)?;
+        let all = ALGORITHMS.map(|(name, ..)| name.to_owned());
         let algorithms = match options.texts("JWTSupportedAlgs")? {
             // Consul: its default counts for discovery alone.
             none if none.is_empty() && keys.discovered_issuer().is_some() => vec!["RS256".to_owned()],
@@ -93,7 +95,8 @@ impl Jwt {
             return Err(MethodError::Algorithm(unknown.clone()));
         }
         let mappings = |key| {
-            let (mappings, mut names) = (options.map(key)?, BTreeSet::new());
+            let mappings = options.map(key)?;
+            let mut names = BTreeSet::new();
             let repeated = mappings.values().find(|name| !names.insert(*name)).cloned();
             repeated.map_or(Ok(mappings), |name| Err(MethodError::Mapping(key, name)))
         };
@@ -150,7 +153,9 @@ impl Jwt {
             Value::Null => Ok(None),
             value => value.as_f64().map(|at| (at != 0.0).then_some(at)).ok_or(LoginError::Claim("a time is no number")),
         };
-        let (issued, begins, ends) = (time("iat")?, time("nbf")?, time("exp")?);
+        let issued = time("iat")?;
+        let begins = time("nbf")?;
+        let ends = time("exp")?;
         let latest_start = issued.into_iter().chain(begins).reduce(f64::max);
         let discovered = self.keys.discovered_issuer();
         // OpenID Connect requires `exp`, and derives no time from another.

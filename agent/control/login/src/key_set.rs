@@ -35,9 +35,10 @@ pub(super) struct KeySet {
 impl KeySet {
     pub(super) fn new(url: &str, ca_certificate: Option<&str>, is_discovery: bool) -> Result<Self, FetchError> {
         let issuer = is_discovery.then(|| url.to_owned());
-        let url = match is_discovery {
-            true => fetch::url(&format!("{}/.well-known/openid-configuration", url.trim_end_matches('/')))?,
-            false => fetch::url(url)?,
+        let url = if is_discovery {
+            fetch::url(&format!("{}/.well-known/openid-configuration", url.trim_end_matches('/')))?
+        } else {
+            fetch::url(url)?
         };
         let provider = Provider::new(&url, ca_certificate)?;
         Ok(Self { url, issuer, provider, keys: Mutex::default(), last_fetch: tokio::sync::Mutex::default() })
@@ -61,7 +62,8 @@ impl KeySet {
 
     /// Returns after a fetch that began after this call.
     pub(super) async fn refresh(&self) -> Result<(), FetchError> {
-        let (asked, _waiting) = (clock::now(), self.provider.begin_waiting()?);
+        let asked = clock::now();
+        let _waiting = self.provider.begin_waiting()?;
         let mut last = self.last_fetch.lock().await;
         match &*last {
             Some((began, result)) if *began > asked => return result.clone(),

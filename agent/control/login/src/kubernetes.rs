@@ -27,7 +27,8 @@ impl Kubernetes {
     pub(super) fn new(options: &Options) -> Result<Self, MethodError> {
         refuse_unknown(options, &["CACert", "Host", "ServiceAccountJWT"])?;
         let required = |key| options.text(key)?.ok_or(MethodError::Required(key));
-        let (host, ca_certificate) = (required("Host")?, required("CACert")?);
+        let host = required("Host")?;
+        let ca_certificate = required("CACert")?;
         let host = fetch::url(&if host.contains("://") { host } else { format!("https://{host}") });
         let host = host.map_err(|error| MethodError::Checking("Host", error))?;
         let provider =

@@ -41,8 +41,10 @@ struct Server {
 
 impl Server {
     async fn start() -> (Self, String) {
-        let (server, listener) = (Self::default(), tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port"));
-        let (url, shared) = (format!("http://{}", listener.local_addr().expect("an address")), server.clone());
+        let server = Self::default();
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = format!("http://{}", listener.local_addr().expect("an address"));
+        let shared = server.clone();
         let answer = async move |request: Request| {
             let token = request.headers().get("authorization").and_then(|it| it.to_str().ok()).unwrap_or_default();
             shared.requests.lock().push(format!("{} {token}", request.uri()));
@@ -65,7 +67,8 @@ impl Server {
 
 #[tokio::test]
 async fn a_token_needs_the_key_the_algorithm_the_issuer_the_audience_and_its_time() {
-    let (issuer, now) = (Issuer::new("a"), agent_runtime::clock::wall().micros() / 1_000_000);
+    let issuer = Issuer::new("a");
+    let now = agent_runtime::clock::wall().micros() / 1_000_000;
     let config = json!({"JWTValidationPubKeys": [CA, issuer.pem()], "BoundIssuer": "me", "BoundAudiences": "us"});
     let validator = validator("jwt", &config).expect("valid");
     let with = |name: &str, value: Value| {
@@ -145,7 +148,9 @@ async fn claims_are_data_in_selectors_and_names() {
 
 #[tokio::test]
 async fn keys_are_fetched_again_for_an_unknown_one_and_once_for_many_logins() {
-    let ((server, url), old, new) = (Server::start().await, Issuer::new("old"), Issuer::new("new"));
+    let (server, url) = Server::start().await;
+    let old = Issuer::new("old");
+    let new = Issuer::new("new");
     server.set("/.well-known/openid-configuration", json!({"issuer": url, "jwks_uri": format!("{url}/keys")}));
     server.set("/keys", json!({"keys": [{"kty": "oct"}, old.jwk()]}));
     let validator =
@@ -160,7 +165,8 @@ async fn keys_are_fetched_again_for_an_unknown_one_and_once_for_many_logins() {
     server.set("/keys", json!({"keys": [new.jwk()]}));
     let mut logins = tokio::task::JoinSet::new();
     for _ in 0..20 {
-        let (validator, token) = (Arc::clone(&validator), new.sign(json!({"exp": FAR, "iss": url})));
+        let validator = Arc::clone(&validator);
+        let token = new.sign(json!({"exp": FAR, "iss": url}));
         logins.spawn(async move { refusal(&validator, &token).await });
     }
     assert_eq!(logins.join_all().await.concat(), "");
@@ -174,7 +180,8 @@ async fn keys_are_fetched_again_for_an_unknown_one_and_once_for_many_logins() {
 
 #[tokio::test]
 async fn a_provider_that_hangs_or_answers_garbage_stops_no_login_with_a_known_key() {
-    let ((server, url), known) = (Server::start().await, Issuer::new("known"));
+    let (server, url) = Server::start().await;
+    let known = Issuer::new("known");
     server.set("/", json!({"keys": [known.jwk()]}));
     let validator = validator("jwt", &json!({"JWKSURL": url})).expect("valid");
     validator.check().await.expect("the keys");
@@ -193,8 +200,10 @@ async fn a_provider_that_hangs_or_answers_garbage_stops_no_login_with_a_known_ke
 
 #[tokio::test]
 async fn kubernetes_names_the_service_account() {
-    let ((server, url), issuer) = (Server::start().await, Issuer::new("a"));
-    let (reviewer, token) = (issuer.sign(json!({"sub": "reviewer"})), issuer.sign(json!({})));
+    let (server, url) = Server::start().await;
+    let issuer = Issuer::new("a");
+    let reviewer = issuer.sign(json!({"sub": "reviewer"}));
+    let token = issuer.sign(json!({}));
     let validator =
         validator("kubernetes", &json!({"Host": url, "CACert": CA, "ServiceAccountJWT": reviewer})).expect("valid");
     let review = |status| server.set("/apis/authentication.k8s.io/v1/tokenreviews", json!({"status": status}));

@@ -163,7 +163,9 @@ mod tests {
     #[test]
     fn a_session_ends_after_twice_its_ttl_since_the_last_renewal() {
         let mut deadlines = SessionDeadlines::default();
-        let (short, long, forever) = (session(1, "10s"), session(2, "30s"), session(3, ""));
+        let short = session(1, "10s");
+        let long = session(2, "30s");
+        let forever = session(3, "");
         assert!(!deadlines.apply(at(0), &[SessionNotice::Created(Arc::clone(&short))]), "another server leads");
         deadlines.begin();
         deadlines.add_existing(at(5), [&*long, &*forever].into_iter());

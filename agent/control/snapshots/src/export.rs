@@ -119,7 +119,8 @@ impl Exports {
             .await
             .map_err(|error| ExportError::Write(error.to_string()))?;
         let index = export.last_index().max(applied);
-        let (at, handle) = (clock::wall(), Handle::current());
+        let at = clock::wall();
+        let handle = Handle::current();
         let metadata = Metadata::new(raft.term, index, at, servers(raft));
         tokio::task::spawn_blocking(move || {
             let mut out = ChunkWriter { sender, handle, buffer: BytesMut::new() };

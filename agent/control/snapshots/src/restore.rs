@@ -74,13 +74,15 @@ async fn restore_pieces(
     is_tagged: bool,
 ) -> Result<(), RestoreError> {
     let (sender, mut pieces) = mpsc::channel::<Bytes>(1);
-    let (handle, last_index) = (Handle::current(), contents.last_index);
+    let handle = Handle::current();
+    let last_index = contents.last_index;
     let reading = blocking(move || {
         read(&archive, &contents, |piece| handle.block_on(sender.send(piece)).map_err(|_| StateError::Cancelled))
     });
     let too_new = |error| Error::Refused(format!("upgrade all servers to restore this snapshot: {error}"));
     let writing = async {
-        let (mut number, mut checksum) = (0, crc32fast::Hasher::new());
+        let mut number = 0;
+        let mut checksum = crc32fast::Hasher::new();
         while let Some(records) = pieces.recv().await {
             let records = if is_tagged { records } else { downgrade_piece(&records).map_err(too_new)? };
             checksum.update(&records);

@@ -56,7 +56,8 @@ async fn probe_periodically(check: &Check, probe: &Probe, task: &CheckTask) {
 }
 
 async fn run_probe(check: &Check, probe: &Probe, task: &CheckTask) -> (CheckStatus, String) {
-    let (limit, clients) = (check.timeout(), &task.inner.clients);
+    let limit = check.timeout();
+    let clients = &task.inner.clients;
     match probe {
         Probe::Script { args } => {
             script::run(&check.id, args, task.inner.settings.script_descriptors, limit, task.output_max).await
@@ -128,7 +129,8 @@ async fn follow_local_alias(service: &str, task: &CheckTask) {
 
 async fn follow_remote_alias(node: &str, service: &str, backend: &Backend, task: &CheckTask) {
     let mut rng = SmallRng::from_os_rng();
-    let (mut index, mut last) = (0, None);
+    let mut index = 0;
+    let mut last = None;
     loop {
         match alias::read_node(backend, node, index).await {
             Ok((new_index, checks)) => {

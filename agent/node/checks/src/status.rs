@@ -54,7 +54,8 @@ impl Thresholds {
     pub fn decide(&mut self, result: CheckStatus) -> Decision {
         if result == CheckStatus::Critical {
             (self.successes, self.failures) = (0, self.failures.saturating_add(1));
-            let (count, threshold) = (self.failures, self.failures_before_critical);
+            let count = self.failures;
+            let threshold = self.failures_before_critical;
             return match count {
                 _ if count >= threshold => Decision::Report,
                 _ if count >= self.failures_before_warning => Decision::Warn,
@@ -62,7 +63,8 @@ impl Thresholds {
             };
         }
         (self.successes, self.failures) = (self.successes.saturating_add(1), 0);
-        let (count, threshold) = (self.successes, self.success_before_passing);
+        let count = self.successes;
+        let threshold = self.success_before_passing;
         if count >= threshold { Decision::Report } else { Decision::NotYetPassing { count, threshold } }
     }
 }

@@ -36,7 +36,8 @@ fn config(v: &mut Values<'_>) -> Config {
     let server = v.bool("server");
     let datacenter = v.text("datacenter").to_lowercase();
     let node_id = node_id(v);
-    let (ports, addresses) = (ports(v), Addresses::read(v));
+    let ports = ports(v);
+    let addresses = Addresses::read(v);
     Config {
         dev: v.is_dev,
         server,
@@ -263,8 +264,9 @@ fn listen(v: &mut Values<'_>, ports: &Ports, addresses: &Addresses) -> Listen {
     let http_sockets = v.unix_sockets("addresses.http");
     let mut or_client =
         |key| v.addresses(key).filter(|all| !all.is_empty()).unwrap_or_else(|| addresses.client.clone());
-    let (dns, dns_tls, dns_https) =
-        (or_client("addresses.dns"), or_client("addresses.dns_tls"), or_client("addresses.dns_https"));
+    let dns = or_client("addresses.dns");
+    let dns_tls = or_client("addresses.dns_tls");
+    let dns_https = or_client("addresses.dns_https");
     let https = or_client("addresses.https");
     let http = match v.addresses("addresses.http") {
         Some(all) if !all.is_empty() || !http_sockets.is_empty() => all,
@@ -526,7 +528,8 @@ fn one_of(v: &mut Values<'_>, key: &str, values: &[&'static str]) -> &'static st
 fn request_limits(v: &mut Values<'_>) -> Option<RequestLimits> {
     let mode = one_of(v, "limits.request_limits.mode", &["disabled", "permissive", "enforcing"]);
     let rate = |name: &str| v.float_if_set(&format!("limits.request_limits.{name}")).filter(|rate| *rate >= 0.0);
-    let (read_rate, write_rate) = (rate("read_rate"), rate("write_rate"));
+    let read_rate = rate("read_rate");
+    let write_rate = rate("write_rate");
     (mode != "disabled").then_some(RequestLimits { is_enforced: mode == "enforcing", read_rate, write_rate })
 }
 

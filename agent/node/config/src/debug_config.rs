@@ -240,7 +240,8 @@ fn dns(c: &Config) -> Shown {
 }
 
 fn http(c: &Config) -> Shown {
-    let (h, l) = (&c.http, &c.limits);
+    let h = &c.http;
+    let l = &c.limits;
     vec![
         ("AllowWriteHTTPFrom", cidrs(&h.allow_write_http_from)),
         ("DefaultQueryTime", time(c.default_query_time)),
@@ -268,7 +269,8 @@ fn http(c: &Config) -> Shown {
 
 /// Consul 1.8.7 has one set of certificates. Shows that of the RPC port.
 fn tls(c: &Config) -> Shown {
-    let (tls, rpc) = (&c.tls, &c.tls.rpc);
+    let tls = &c.tls;
+    let rpc = &c.tls.rpc;
     vec![
         ("CAFile", path(&rpc.ca_file)),
         ("CAPath", path(&rpc.ca_path)),
@@ -304,7 +306,8 @@ fn telemetry(c: &Config) -> Shown {
 }
 
 fn process(c: &Config) -> Shown {
-    let (log, checks) = (&c.log, &c.checks);
+    let log = &c.log;
+    let checks = &c.checks;
     vec![
         ("CheckOutputMaxSize", json!(checks.output_max_size)),
         ("CheckUpdateInterval", time(checks.update_interval)),

@@ -74,7 +74,8 @@ fn mesh_notice(service: &Value) -> Option<Notice> {
     let is_set =
         |key: &&str| !matches!(&service[*key], Value::Null) && service[*key] != json!({}) && service[*key] != "";
     let keys: Vec<_> = ["kind", "proxy", "connect"].into_iter().filter(is_set).collect();
-    let (name, have) = (text(service, "name"), if keys.len() == 1 { "has" } else { "have" });
+    let name = text(service, "name");
+    let have = if keys.len() == 1 { "has" } else { "have" };
     let text = format!("service {name}: {} {have} no effect: {NO_MESH}", keys.join(", "));
     (!keys.is_empty()).then_some(Notice { is_warning: true, text })
 }

@@ -247,7 +247,8 @@ impl<'a> Reader<'a> {
     ) -> Value {
         let mut read = Map::new();
         for (written, value) in object.iter().filter(|(_, value)| !value.is_null()) {
-            let (lower, path) = (written.to_lowercase(), format!("{path}.{written}"));
+            let lower = written.to_lowercase();
+            let path = format!("{path}.{written}");
             let name = OLD_NAMES.iter().find(|(old, _)| *old == lower).map_or(lower, |(_, now)| (*now).to_owned());
             let value = match table.iter().find(|key| key.path == name) {
                 Some(key) if key.kind == Block => read_block(self, &path, &name, value),

@@ -85,7 +85,8 @@ impl Reader<'_> {
 
     /// Merges a list entry by entry, so that each keeps its own line.
     fn merge_entries(&mut self, key: &'static Key, path: &str, entries: Vec<Value>) {
-        let (lines, line_of_key) = (self.outline.entry_lines(path), self.outline.line(path));
+        let lines = self.outline.entry_lines(path);
+        let line_of_key = self.outline.line(path);
         // A repeated key may have replaced earlier entries.
         let replaced = lines.len().saturating_sub(entries.len());
         for (index, entry) in entries.into_iter().enumerate() {

@@ -79,7 +79,8 @@ impl BadFile {
             let lines: String = types.iter().map(|(_, text)| format!("\n* {text}")).collect();
             let mut locations: Vec<_> = types.iter().map(|(key, _)| self.location(key)).collect();
             locations.dedup();
-            let (count, locations) = (types.len(), locations.join("\n"));
+            let count = types.len();
+            let locations = locations.join("\n");
             all.push(format!("failed to parse {}: {count} error(s) decoding:\n{lines}\n{locations}", self.name));
         }
         if !self.unknown.is_empty() {
@@ -138,7 +139,9 @@ impl Refusal {
 
     /// Adds a text that Consul prints on its own.
     pub(super) fn add(&mut self, text: &str) {
-        let (key, text, detail) = (String::new(), text.to_owned(), String::new());
+        let key = String::new();
+        let text = text.to_owned();
+        let detail = String::new();
         self.problems.push(Problem { key, text, form: Form::Bare, detail });
     }
 

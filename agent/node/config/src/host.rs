@@ -15,7 +15,8 @@ pub fn host() -> Host {
     let name = |one: &nix::ifaddrs::InterfaceAddress| one.interface_name.split(':').next().map(str::to_owned);
     let order: Vec<_> = all.iter().filter_map(name).collect();
     let read = |one| {
-        let (name, addr) = (name(one)?, ip(one.address.as_ref()?)?);
+        let name = name(one)?;
+        let addr = ip(one.address.as_ref()?)?;
         let prefix = one.netmask.as_ref().and_then(ip).map_or(if addr.is_ipv4() { 32 } else { 128 }, prefix_length);
         let has_default_route = default.as_ref() == Some(&name);
         Some(Interface { name, addr, prefix, flags: one.flags.bits().cast_unsigned(), has_default_route })

@@ -358,7 +358,8 @@ impl Provider {
         }
         let scored = self.arguments.iter().map(|it| (it.name, strsim::jaro_winkler(name, it.name)));
         let similar = lookup::most_similar(scored);
-        let (provider, name) = (self.name, name.to_owned());
+        let provider = self.name;
+        let name = name.to_owned();
         Err(match similar {
             Some(similar) => JoinTargetError::MisspelledArgument { provider, name, similar },
             None => {

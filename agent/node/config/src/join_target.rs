@@ -33,7 +33,8 @@ impl ProviderEntry {
 
     /// Refuses combinations that no single argument rules out.
     fn check(&self) -> Result<(), JoinTargetError> {
-        let (name, set) = (self.provider.name, |argument| self.value(argument).is_some());
+        let name = self.provider.name;
+        let set = |argument| self.value(argument).is_some();
         let is_off = |argument| self.value(argument).and_then(shared_go::strconv::to_bool) == Some(false);
         if name == "mdns" && is_off("v4") && is_off("v6") {
             return Err(JoinTargetError::MdnsNoFamily);
@@ -44,7 +45,8 @@ impl ProviderEntry {
         {
             return Err(JoinTargetError::EcsAddressType);
         }
-        let (tags, scale_set) = (["tag_name", "tag_value"].map(set), ["resource_group", "vm_scale_set"].map(set));
+        let tags = ["tag_name", "tag_value"].map(set);
+        let scale_set = ["resource_group", "vm_scale_set"].map(set);
         if name == "azure"
             && !matches!((tags, scale_set), ([true, true], [false, false]) | ([false, false], [true, true]))
         {

@@ -189,7 +189,8 @@ fn support_notices(settings: &Settings) -> Vec<Notice> {
         }
     }
     let notices = groups.into_iter().filter_map(|(support, paths, sources)| {
-        let (have, keys) = (has_or_have(paths.len()), paths.join(", "));
+        let have = has_or_have(paths.len());
+        let keys = paths.join(", ");
         let text = match support {
             Support::Unneeded(why) | Support::Ignored(why) => format!("{keys} {have} no effect: {why}"),
             Support::Full | Support::Enterprise | Support::Deprecated | Support::Refused(_) => return None,

@@ -82,7 +82,8 @@ pub enum PortsError {
 }
 
 pub fn validate_ports(service: &ServiceFields) -> Result<(), PortsError> {
-    let (ports, mut names) = (&service.options.ports, std::collections::HashSet::new());
+    let ports = &service.options.ports;
+    let mut names = std::collections::HashSet::new();
     let repeated = ports.iter().find(|it| !names.insert(it.name.to_lowercase()));
     Err(match ports.iter().filter(|it| it.default).count() {
         _ if ports.is_empty() => return Ok(()),

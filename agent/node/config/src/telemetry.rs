@@ -24,7 +24,8 @@ pub struct Telemetry {
 
 /// Consul: warns of invalid rules of the filter and ignores them.
 pub(super) fn read(v: &mut Values<'_>) -> Telemetry {
-    let (mut allowed_prefixes, mut blocked_prefixes) = (Vec::new(), Vec::new());
+    let mut allowed_prefixes = Vec::new();
+    let mut blocked_prefixes = Vec::new();
     for rule in v.texts("telemetry.prefix_filter") {
         let text = match (rule.strip_prefix('+'), rule.strip_prefix('-')) {
             (Some(prefix), _) => {

@@ -220,7 +220,8 @@ fn later_files_override_earlier_ones_and_flags_override_files() {
     std::fs::write(path("d/b.hcl"), "node_name = \"b\" retry_join = [\"2.2.2.2\"] ports { dns = 2 }").expect("written");
     let line =
         |first: &str, second: &str| format!("-dev {first} {second} -retry-join 3.3.3.3 -hcl retry_join=[\"4.4.4.4\"]");
-    let (file, folder) = (format!("-config-file {}", path("a.json")), format!("-config-dir={}", path("d")));
+    let file = format!("-config-file {}", path("a.json"));
+    let folder = format!("-config-dir={}", path("d"));
     let config = good(&line(&file, &folder)).config;
     assert_eq!(config.node_name, "b");
     assert_eq!(config.join_lan.retry, ["3.3.3.3", "1.1.1.1", "2.2.2.2", "4.4.4.4"].map(address));

@@ -38,7 +38,8 @@ const CIPHER_SUITES: &[(&str, Option<&str>)] = &[
 ];
 
 pub(super) fn tls(v: &mut Values<'_>) -> Tls {
-    let (mut rpc, auto_encrypt) = (interface(v, "internal_rpc", "verify_incoming_rpc"), auto_encrypt(v));
+    let mut rpc = interface(v, "internal_rpc", "verify_incoming_rpc");
+    let auto_encrypt = auto_encrypt(v);
     // The request for the certificate has a token.
     rpc.verify_outgoing |= auto_encrypt.tls;
     let https = interface(v, "https", "verify_incoming_https");
@@ -78,7 +79,8 @@ fn auto_encrypt(v: &mut Values<'_>) -> AutoEncrypt {
             Err(_) => v.refuse("auto_encrypt.ip_san", format!("auto_encrypt.ip_san: {text:?} is no IP address")),
         }
     }
-    let (tls, allow_tls) = (v.bool("auto_encrypt.tls"), v.bool("auto_encrypt.allow_tls"));
+    let tls = v.bool("auto_encrypt.tls");
+    let allow_tls = v.bool("auto_encrypt.allow_tls");
     AutoEncrypt { tls, allow_tls, dns_san: v.texts("auto_encrypt.dns_san"), ip_san }
 }
 
@@ -105,7 +107,8 @@ pub(super) fn check_auto_encrypt(v: &mut Values<'_>, config: &Config) {
 
 /// The configuration of a new CA. None if `connect.enabled` is false. Consul: `auto_encrypt` overrides that.
 pub(super) fn authority(v: &mut Values<'_>) -> Option<Configuration> {
-    let (key, provider) = ("connect.ca_config", v.text("connect.ca_provider"));
+    let key = "connect.ca_config";
+    let provider = v.text("connect.ca_provider");
     // HCL: a block is a list with one object.
     let given = v.settings.get(key).map(|setting| setting.value.get(0).unwrap_or(&setting.value).clone());
     let mut config =
@@ -142,7 +145,8 @@ fn keys(block: &str, name: &str) -> [String; 3] {
 
 fn interface(v: &mut Values<'_>, block: &str, verify_incoming: &str) -> TlsInterface {
     let path = |name: &str| keys(block, name).iter().find_map(|key| v.path(key));
-    let (ca_file, ca_path) = (path("ca_file"), path("ca_path"));
+    let ca_file = path("ca_file");
+    let ca_path = path("ca_path");
     let (cert_file, key_file) = key_pair(v, block);
     let set = |name: &str| keys(block, name).iter().find_map(|key| v.bool_if_set(key));
     let verify_server_hostname = block == "internal_rpc" && set("verify_server_hostname").unwrap_or_default();
@@ -205,7 +209,8 @@ fn only_tls13(v: &mut Values<'_>, block: &str) -> bool {
 fn cipher_suites(v: &mut Values<'_>, block: &str) -> Vec<&'static str> {
     let Some((key, text)) = text(v, block, "tls_cipher_suites") else { return Vec::new() };
     let is_first = block == "internal_rpc" || key.starts_with("tls.https");
-    let (mut suites, mut missing) = (Vec::new(), Vec::new());
+    let mut suites = Vec::new();
+    let mut missing = Vec::new();
     for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         match CIPHER_SUITES.iter().find(|(known, _)| *known == name) {
             Some((_, Some(suite))) => suites.push(*suite),

@@ -55,7 +55,8 @@ pub async fn start_join(gossip: &Gossip, addresses: Vec<String>) -> Result<usize
 impl RetryJoin {
     /// Starts the attempts. Consul: after the last one the agent stops.
     pub fn start(self, gossip: Gossip, tasks: &Tasks) {
-        let (token, failing) = (tasks.token(), tasks.clone());
+        let token = tasks.token();
+        let failing = tasks.clone();
         tasks.spawn("retry join", async move {
             if let Some(Err(error)) = token.run_until_cancelled(self.run(&gossip)).await {
                 tracing::error!(target: "agent", error = %error, "Retry join failed");

@@ -19,7 +19,8 @@ pub fn rejoin(gossip: Gossip, tasks: &Tasks) {
     if !gossip.has_previous_nodes() {
         return;
     }
-    let (token, failing) = (tasks.token(), tasks.clone());
+    let token = tasks.token();
+    let failing = tasks.clone();
     tasks.spawn("rejoin", async move {
         if let Some(Err(foreign_server)) = token.run_until_cancelled(retry(&gossip)).await {
             failing.fail(foreign_server.to_string());

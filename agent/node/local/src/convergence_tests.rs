@@ -189,7 +189,8 @@ impl World {
     }
 
     fn agent(dir: &tempfile::TempDir) -> Local {
-        let (data_dir, update_interval) = (Some(dir.path().to_path_buf()), Duration::from_secs(300));
+        let data_dir = Some(dir.path().to_path_buf());
+        let update_interval = Duration::from_secs(300);
         Local::new(Settings { node: node(), update_interval, data_dir, ..Settings::default() })
     }
 
@@ -211,10 +212,8 @@ impl World {
 
     fn list(&mut self, is_reversed: bool) {
         let pending_writes = pending_writes(&self.local.0.shared.lock());
-        let batches = batches(&pending_writes, usize::MAX).map(|batch| match is_reversed {
-            true => batch.iter().rev().cloned().collect::<Vec<_>>(),
-            false => batch.to_vec(),
-        });
+        let batches = batches(&pending_writes, usize::MAX)
+            .map(|batch| if is_reversed { batch.iter().rev().cloned().collect::<Vec<_>>() } else { batch.to_vec() });
         self.listed = batches.flatten().collect();
     }
 
@@ -268,7 +267,8 @@ impl World {
             Step::Deregister { id } => drop(self.local.deregister_service(IDS[id])),
             Step::RegisterCheck { id, service } => {
                 let service_id = service.map(text).unwrap_or_default();
-                let (name, ttl) = ("own".to_owned(), Duration::from_secs(600));
+                let name = "own".to_owned();
+                let ttl = Duration::from_secs(600);
                 let check = Check { id: CHECK_IDS[id].to_owned(), name, service_id, ttl, ..Check::default() };
                 // Refused where there is no such service.
                 let _ = self.local.register_check(check);
@@ -312,7 +312,8 @@ impl World {
 
     /// Writes half of the journal line, or all of it.
     fn begin_registration(&self, service: &ServiceDefinition, is_written: bool) {
-        let (services, checks) = (vec![service.into()], service.checks.iter().collect());
+        let services = vec![service.into()];
+        let checks = service.checks.iter().collect();
         let mut line = Vec::new();
         record::append_line(&record::RecordRef { services, checks, ..record::RecordRef::default() }, &mut line);
         if !is_written {
@@ -337,11 +338,13 @@ impl World {
                 self.has_leaders_check = true;
             }
             Step::CatalogLosesService { id } => {
-                let (node, service_id) = ("one".to_owned(), text(id));
+                let node = "one".to_owned();
+                let service_id = text(id);
                 self.write(Command::Deregister(Deregistration::Service { node, service_id }));
             }
             Step::CatalogLosesCheck { id } => {
-                let (node, check_id) = ("one".to_owned(), CHECK_IDS[id].to_owned());
+                let node = "one".to_owned();
+                let check_id = CHECK_IDS[id].to_owned();
                 self.write(Command::Deregister(Deregistration::Check { node, check_id }));
             }
             Step::CatalogLosesNode => {

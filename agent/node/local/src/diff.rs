@@ -72,10 +72,7 @@ fn catalog_key(id: &str) -> String {
 }
 
 fn mark(state: &mut LocalState, entry: EntryId, is_same: bool) {
-    match is_same {
-        true => state.mark_found(&entry),
-        false => state.mark_out_of_sync(entry),
-    }
+    if is_same { state.mark_found(&entry) } else { state.mark_out_of_sync(entry) }
 }
 
 fn orphans(state: &LocalState, catalog: &CatalogEntries<'_>) -> BTreeSet<EntryId> {
@@ -119,9 +116,10 @@ pub fn pending_writes(state: &LocalState) -> Vec<CatalogWrite> {
         let Some(check) = state.checks().get(id) else { continue };
         let service = EntryId::Service(check.service_id.clone());
         let has_its_token = state.token_of(entry) == state.token_of(&service);
-        match state.services().contains_key(&check.service_id) && !state.is_in_sync(&service) && has_its_token {
-            true => with_service.entry(&check.service_id).or_default().push(check),
-            false => alone.push(check),
+        if state.services().contains_key(&check.service_id) && !state.is_in_sync(&service) && has_its_token {
+            with_service.entry(&check.service_id).or_default().push(check)
+        } else {
+            alone.push(check)
         }
     }
     for entry in state.out_of_sync() {
@@ -215,7 +213,8 @@ mod tests {
     }
 
     fn put_check(state: &mut LocalState, id: &str, service_id: &str) {
-        let (id, service_id) = (id.to_owned(), service_id.to_owned());
+        let id = id.to_owned();
+        let service_id = service_id.to_owned();
         let check = CheckFields { id, service_id, ..CheckFields::default() };
         state.put_check(check, CheckInfo::default(), Moment::default());
     }

@@ -38,12 +38,13 @@ impl EventQueue {
         let Some(channel) = &self.channel else { return };
         let mut backlog = self.backlog();
         // An event must not overtake those in the backlog.
-        let event = match backlog.is_empty() {
-            true => match channel.try_send(event) {
+        let event = if backlog.is_empty() {
+            match channel.try_send(event) {
                 Err(TrySendError::Full(event)) => event,
                 Ok(()) | Err(TrySendError::Closed(_)) => return,
-            },
-            false => event,
+            }
+        } else {
+            event
         };
         let has_room = backlog.len() < BACKLOG_MAX || backlog.contains_key(&entry);
         if !has_room || backlog.insert(entry, event).is_some() {
@@ -90,7 +91,8 @@ pub(super) fn service_state(fields: &ServiceFields, source: Source) -> ServiceSt
 
 /// `None` if the check is not registered.
 pub(super) fn check_state(state: &LocalState, id: &str) -> Option<CheckState> {
-    let (fields, info) = (state.checks().get(id)?, state.check_info(id)?);
+    let fields = state.checks().get(id)?;
+    let info = state.check_info(id)?;
     let service = state.services().get(&fields.service_id);
     Some(CheckState {
         check_id: fields.id.clone(),

@@ -63,7 +63,8 @@ impl<T> Loaded<T> {
 impl Files {
     pub(super) fn new(data_dir: &Path) -> Self {
         let checks = data_dir.join("checks");
-        let (services, reports) = (data_dir.join("services"), checks.join("state"));
+        let services = data_dir.join("services");
+        let reports = checks.join("state");
         Self { services, checks, reports, reports_lock: Mutex::default() }
     }
 
@@ -234,7 +235,8 @@ mod tests {
     fn a_report_is_saved_until_it_is_removed() {
         let dir = tempfile::tempdir().expect("a directory");
         let files = Files::new(dir.path());
-        let (status, output) = (CheckStatus::Passing, "ok".to_owned());
+        let status = CheckStatus::Passing;
+        let output = "ok".to_owned();
         let report = CheckReport { id: "a/b".to_owned(), status, output, expires_at: 1 };
         files.save_report(|| None).expect("nothing to write");
         assert!(files.reports().items.is_empty());

@@ -137,7 +137,8 @@ impl Registry {
 
     /// Writes to the journal first, then to the registry.
     fn commit_group(&mut self, group: Vec<Change>) -> Vec<Outcome> {
-        let (mut lines, mut new_services) = (Vec::new(), BTreeSet::new());
+        let mut lines = Vec::new();
+        let mut new_services = BTreeSet::new();
         let mut validated = Vec::with_capacity(group.len());
         for change in group {
             validated.push(self.validate(&change, &mut new_services, &mut lines).map(|()| change));
@@ -158,7 +159,8 @@ impl Registry {
             Change::RegisterService { service, replace_existing_checks } => {
                 self.authorize_scripts(&service.checks)?;
                 let gone_checks = if *replace_existing_checks { self.replaced_checks(service) } else { Vec::new() };
-                let (services, checks) = (vec![(&**service).into()], service.checks.iter().collect());
+                let services = vec![(&**service).into()];
+                let checks = service.checks.iter().collect();
                 (&service.fields.id, RecordRef { gone_checks, services, checks, ..RecordRef::default() })
             }
             Change::RegisterCheck(check) => {
@@ -171,7 +173,8 @@ impl Registry {
                 (&check.id, RecordRef { checks: vec![check], ..RecordRef::default() })
             }
             Change::DeregisterService(id) if self.has_service(id) => {
-                let (gone_services, gone_checks) = (vec![id.clone()], self.check_ids_of(id));
+                let gone_services = vec![id.clone()];
+                let gone_checks = self.check_ids_of(id);
                 (id, RecordRef { gone_services, gone_checks, ..RecordRef::default() })
             }
             Change::DeregisterCheck(id) if self.has_check(id) => {

@@ -181,8 +181,10 @@ proptest! {
         changes in proptest::collection::vec(change(), 1..24),
         cut in 0..24_usize,
     ) {
-        let (together, alone) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
-        let (one, other) = (restarted(&together), restarted(&alone));
+        let together = tempfile::tempdir().expect("a directory");
+        let alone = tempfile::tempdir().expect("a directory");
+        let one = restarted(&together);
+        let other = restarted(&alone);
         let mut outcomes = Vec::new();
         let (before, after) = changes.split_at(cut.min(changes.len()));
         for part in [before, after] {

@@ -75,7 +75,9 @@ impl Journal {
     fn read(&mut self, registrations: &mut Registrations) -> io::Result<Vec<String>> {
         let file = OpenOptions::new().read(true).write(true).open(&self.path)?;
         let mut damages = Vec::new();
-        let (mut reader, mut line, mut at) = (BufReader::new(&file), Vec::new(), 0);
+        let mut reader = BufReader::new(&file);
+        let mut line = Vec::new();
+        let mut at = 0;
         loop {
             line.clear();
             let length = io::Read::take(&mut reader, LINE_BYTES_MAX as u64).read_until(b'\n', &mut line)? as u64;
@@ -198,7 +200,8 @@ fn write_zeros(file: &File, from: u64, to: u64) -> io::Result<()> {
 /// Copies a damaged journal for the operator and returns the warning.
 fn copy_damaged(path: &Path, damages: &[String]) -> String {
     let bad = path.with_extension("bad");
-    let (count, first) = (damages.len(), damages.first().map(String::as_str).unwrap_or_default());
+    let count = damages.len();
+    let first = damages.first().map(String::as_str).unwrap_or_default();
     let warning = format!("skipped {count} damaged lines in {}, the first {first}", path.display());
     match fs::copy(path, &bad) {
         Ok(_) => format!("{warning}; the damaged file was copied to {}", bad.display()),

@@ -149,23 +149,28 @@ impl Local {
     /// Starts the sync with the catalog. The size of `members` determines its interval.
     pub fn start(&self, backend: Backend, members: watch::Receiver<Arc<Vec<MemberState>>>, tasks: &Tasks) {
         let stop = self.0.sync_stop.clone();
-        let (shared, members_of_pool, token) = (Arc::clone(&self.0.shared), members.clone(), tasks.token());
+        let shared = Arc::clone(&self.0.shared);
+        let members_of_pool = members.clone();
+        let token = tasks.token();
         tasks.spawn("local-new-servers", async move {
             token.run_until_cancelled(new_servers::follow(members_of_pool, shared)).await;
         });
         let syncer = Syncer::new(Arc::clone(&self.0.shared), backend, members, stop.requested);
-        let (shared, token) = (Arc::clone(&self.0.shared), tasks.token());
+        let shared = Arc::clone(&self.0.shared);
+        let token = tasks.token();
         shared.synced.send_replace(Some(0));
         tasks.spawn("local-sync", async move {
             token.run_until_cancelled(syncer.run()).await;
             shared.synced.send_replace(None);
             stop.done.cancel();
         });
-        let (local, token) = (self.clone(), tasks.token());
+        let local = self.clone();
+        let token = tasks.token();
         tasks.spawn("local-reaper", async move {
             token.run_until_cancelled(local.reap_periodically()).await;
         });
-        let (shared, token) = (Arc::clone(&self.0.shared), tasks.token());
+        let shared = Arc::clone(&self.0.shared);
+        let token = tasks.token();
         tasks.spawn("local-events", async move {
             token.run_until_cancelled(shared.events.send_backlog()).await;
         });

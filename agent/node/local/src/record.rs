@@ -37,7 +37,8 @@ pub(super) struct Record<S, C> {
 
 impl<S, C> Default for Record<S, C> {
     fn default() -> Self {
-        let (gone_services, gone_checks) = (Vec::new(), Vec::new());
+        let gone_services = Vec::new();
+        let gone_checks = Vec::new();
         Self { format: FORMAT, gone_services, gone_checks, services: Vec::new(), checks: Vec::new() }
     }
 }
@@ -158,8 +159,9 @@ mod tests {
 
     #[test]
     fn lines_are_applied_in_order() {
-        let (first, second, check) =
-            (service("a", 1), service("a", 2), Check { id: "c".to_owned(), ..Check::default() });
+        let first = service("a", 1);
+        let second = service("a", 2);
+        let check = Check { id: "c".to_owned(), ..Check::default() };
         let mut lines = header();
         append_line(
             &RecordRef { services: vec![(&first).into()], checks: vec![&check], ..RecordRef::default() },
@@ -211,7 +213,8 @@ mod tests {
             (&[("\0".to_owned(), ("b".to_owned(), 2))].into(), "s3")
         );
         assert!(fields.options.enable_tag_override);
-        let (mut line, mut again) = (Vec::new(), Registrations::default());
+        let mut line = Vec::new();
+        let mut again = Registrations::default();
         append_line(&RecordRef { services: vec![StoredServiceRef { fields, token }], ..Default::default() }, &mut line);
         again.apply_line(&line).expect("read");
         assert_eq!(again, registrations);

@@ -230,7 +230,8 @@ impl Registry {
         let overdue: Vec<_> = overdue.map(|check| (check.service_id.clone(), check.id.clone())).collect();
         for (service, check) in &overdue {
             if self.has_service(service) {
-                let (gone_services, gone_checks) = (vec![service.clone()], self.check_ids_of(service));
+                let gone_services = vec![service.clone()];
+                let gone_checks = self.check_ids_of(service);
                 self.persist_removal(&RecordRef { gone_services, gone_checks, ..RecordRef::default() });
             }
             if self.remove_service(service) {

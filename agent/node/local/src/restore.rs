@@ -25,7 +25,9 @@ impl Registry {
             return self.define(services, checks, &Registrations::default());
         };
         let recovered = self.journal().map(Journal::open).unwrap_or_default();
-        let (old_services, old_checks, reports) = (files.services(), files.checks(), files.reports());
+        let old_services = files.services();
+        let old_checks = files.checks();
+        let reports = files.reports();
         let warnings = [&recovered.warnings, &old_services.warnings, &old_checks.warnings, &reports.warnings];
         log_errors(warnings.into_iter().flatten());
         let mut registrations = recovered.registrations;

@@ -364,7 +364,8 @@ mod tests {
     #[test]
     fn a_removed_entry_is_an_orphan_until_it_is_registered_again() {
         let mut state = state();
-        let (service, check) = (EntryId::Service("w".to_owned()), EntryId::Check("c".to_owned()));
+        let service = EntryId::Service("w".to_owned());
+        let check = EntryId::Check("c".to_owned());
         let fields = state.checks()["c"].clone();
         assert!(state.remove_check("c").is_some() && state.remove_check("c").is_none());
         assert!(state.remove_service("w").is_some());

@@ -130,7 +130,8 @@ async fn events_beyond_a_full_channel_follow_later_the_latest_of_each() {
     register("b", 5);
     assert!(local.deregister_service("c"));
     let tasks = Tasks::new();
-    let (shared, token) = (Arc::clone(&local.0.shared), tasks.token());
+    let shared = Arc::clone(&local.0.shared);
+    let token = tasks.token();
     tasks.spawn("backlog", async move {
         token.run_until_cancelled(shared.events.send_backlog()).await;
     });

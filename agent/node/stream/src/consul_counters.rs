@@ -146,7 +146,8 @@ mod tests {
 
     #[test]
     fn member_that_rejoins_within_a_minute_is_flapping() {
-        let (joined, failed) = (member(MemberEvent::Joined), member(MemberEvent::Failed));
+        let joined = member(MemberEvent::Joined);
+        let failed = member(MemberEvent::Failed);
         let back = member(MemberEvent::Rejoined);
         let events = [(0, joined), (10, failed.clone()), (69, back.clone()), (100, failed), (161, back)];
         check(
@@ -180,7 +181,8 @@ mod tests {
         let roles = |roles: &[Role]| -> Vec<_> {
             roles.iter().map(|role| (0, Body::Raft(RaftEvent::State(state(role))))).collect()
         };
-        let (follower, leader) = ("consul.raft.state.follower", "consul.raft.state.leader");
+        let follower = "consul.raft.state.follower";
+        let leader = "consul.raft.state.leader";
         check(&roles(&[Role::Leader, Role::Leader]), &[(follower, 1), (leader, 1)]);
         check(&roles(&[Role::Learner, Role::Follower]), &[(follower, 1)]);
         check(&roles(&[Role::Follower, Role::Candidate, Role::Leader, Role::Follower]), &[(follower, 2), (leader, 1)]);
@@ -189,7 +191,8 @@ mod tests {
     #[test]
     fn elections_of_other_servers_are_not_counted() {
         let started = |candidate: &str, pre_vote| {
-            let (candidate, cause) = (candidate.to_owned(), String::new());
+            let candidate = candidate.to_owned();
+            let cause = String::new();
             Body::Election(ElectionEvent::Started { term: 2, candidate, cause, need: 2, voters: 3, pre_vote })
         };
         let events = [(0, started("a", true)), (0, started("b", false)), (0, started("a", false))];

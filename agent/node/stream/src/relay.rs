@@ -63,9 +63,11 @@ pub type MayRead = fn(&Event, &Authorizer) -> bool;
 
 /// The RPC handler that serves the events of `bus` to other agents.
 pub fn handler(bus: &Bus, backend: &Backend, may_read: MayRead) -> Handler {
-    let (bus, backend) = (bus.clone(), backend.clone());
+    let bus = bus.clone();
+    let backend = backend.clone();
     Arc::new(move |call| {
-        let (bus, backend) = (bus.clone(), backend.clone());
+        let bus = bus.clone();
+        let backend = backend.clone();
         Box::pin(async move {
             let request = decode(&call)?;
             let is_trusted = call.may_be_server || !backend.has_access_control();
@@ -146,12 +148,14 @@ type Servers = BTreeMap<String, SocketAddr>;
 impl Relay {
     /// Relays until the task group ends.
     pub fn start(self, tasks: &Tasks) {
-        let (end, group) = (tasks.token(), tasks.clone());
+        let end = tasks.token();
+        let group = tasks.clone();
         tasks.spawn("events relay", async move {
             let run = async {
-                match self.server {
-                    true => Arc::new(self).follow_all_servers(&group).await,
-                    false => self.follow_one_server().await,
+                if self.server {
+                    Arc::new(self).follow_all_servers(&group).await
+                } else {
+                    self.follow_one_server().await
                 }
             };
             end.run_until_cancelled(run).await;
@@ -183,7 +187,8 @@ impl Relay {
                 if followed.contains_key(&key) {
                     continue;
                 }
-                let (this, token) = (Arc::clone(&self), tasks.token().child_token());
+                let this = Arc::clone(&self);
+                let token = tasks.token().child_token();
                 followed.insert(key, token.clone());
                 tasks.spawn("events of a server", async move {
                     let run = async {
@@ -204,7 +209,8 @@ impl Relay {
 
     /// Follows one server at a time while a local stream is open. Returns when gossip has ended.
     async fn follow_one_server(&self) {
-        let (mut members, mut reader_count) = (self.members.clone(), self.bus.watch_reader_count());
+        let mut members = self.members.clone();
+        let mut reader_count = self.bus.watch_reader_count();
         let mut turn = 0_usize;
         loop {
             // Cannot fail: `self.bus` keeps the sender alive.
@@ -230,7 +236,8 @@ impl Relay {
     async fn follow(&self, address: SocketAddr, since: &mut Option<String>) {
         let mut reader_count = self.bus.watch_reader_count();
         let mut tokens = self.tokens.clone();
-        let (mut had_replication, mut takes_tokens) = (false, true);
+        let mut had_replication = false;
+        let mut takes_tokens = true;
         loop {
             let replication = *reader_count.borrow_and_update() > 0;
             if replication && !had_replication {
@@ -265,7 +272,8 @@ impl Relay {
     }
 
     fn import(&self, frames: &[u8], since: &mut Option<String>) {
-        let (mut parser, mut items) = (Parser::new(FRAME_BYTES_MAX), Vec::new());
+        let mut parser = Parser::new(FRAME_BYTES_MAX);
+        let mut items = Vec::new();
         parser.feed(frames, &mut items);
         for item in items {
             let sse::Item::Frame(frame) = item else { continue };

@@ -48,7 +48,8 @@ fn relay(bus: &Bus, tasks: &Tasks) -> Relay {
 fn terms(bus: &Bus, own_only: bool) -> Vec<(u64, String)> {
     let filter = Filter { kinds: BTreeSet::from(RELAYED_KINDS), level: Level::Info, node: None, own_only };
     let frames = bus.subscribe(filter, None).expect("opens").frames.concat();
-    let (mut parser, mut items) = (Parser::new(FRAME_BYTES_MAX), Vec::new());
+    let mut parser = Parser::new(FRAME_BYTES_MAX);
+    let mut items = Vec::new();
     parser.feed(&frames, &mut items);
     let event = |item: sse::Item| match item {
         sse::Item::Frame(frame) => serde_json::from_str::<Event>(&frame.data).ok(),
@@ -63,7 +64,9 @@ fn terms(bus: &Bus, own_only: bool) -> Vec<(u64, String)> {
 
 #[tokio::test]
 async fn relayed_events_keep_their_origin_and_are_imported_once() {
-    let (a, b, tasks) = (Bus::new("a", "aa"), Bus::new("b", "bb"), Tasks::new());
+    let a = Bus::new("a", "aa");
+    let b = Bus::new("b", "bb");
+    let tasks = Tasks::new();
     let importer = relay(&b, &tasks);
     let mut since = None;
     publish(&a, 3);
@@ -89,7 +92,9 @@ async fn request_waits_for_the_next_event() {
 
 #[tokio::test]
 async fn snapshot_has_the_raft_state_of_each_present_server() {
-    let (a, b, tasks) = (Bus::new("a", "aa"), Bus::new("b", "bb"), Tasks::new());
+    let a = Bus::new("a", "aa");
+    let b = Bus::new("b", "bb");
+    let tasks = Tasks::new();
     let state = RaftState {
         role: Role::Leader,
         term: 7,

@@ -60,7 +60,8 @@ fn to_event(notice: SessionNotice) -> (String, Body) {
     };
     match notice {
         SessionNotice::Created(session) => {
-            let (ttl, lock_delay_ms) = (session.fields.ttl.clone(), millis(session.fields.lock_delay));
+            let ttl = session.fields.ttl.clone();
+            let lock_delay_ms = millis(session.fields.lock_delay);
             let event = SessionEvent::Created { session: identity(&session), ttl, lock_delay_ms };
             (session.fields.node.clone(), Body::Session(event))
         }
@@ -114,7 +115,8 @@ mod tests {
             ..SessionFields::default()
         };
         let session = Arc::new(Session { fields, ..Session::default() });
-        let (session, key) = (|| Arc::clone(&session), || "k".to_owned());
+        let session = || Arc::clone(&session);
+        let key = || "k".to_owned();
         let id = r#""SessionID":"00000000-0000-0000-0000-000000000007","Session":"s""#;
         let text = |kind: &str, rest: &str| format!(r#"{{"Kind":"{kind}",{}}}"#, rest.replace("ID", id));
         check(

@@ -93,7 +93,8 @@ impl Snapshot {
 /// Converts a sample metric to a counter that was incremented for each value.
 fn to_counter(summary: &Summary) -> Summary {
     let Summary { count, total_count, .. } = *summary;
-    let (sum, one) = (count as f64, f64::from(u8::from(count > 0)));
+    let sum = count as f64;
+    let one = f64::from(u8::from(count > 0));
     Summary {
         count,
         sum,

@@ -425,7 +425,8 @@ impl Intervals {
         let chosen = if wanted == self.running { &self.now } else { &self.last };
         let buckets = chosen.buckets.as_ref().filter(|_| chosen.summary.count > 0);
         let quantiles = buckets.map(|buckets| QUANTILES.map(|quantile| buckets.quantile(quantile, &chosen.summary)));
-        let (total_count, total_sum) = (self.total_count, self.total_sum);
+        let total_count = self.total_count;
+        let total_sum = self.total_sum;
         let summary = Summary { total_count, total_sum, quantiles, ..chosen.summary };
         (summary.total_count > 0).then_some(summary)
     }

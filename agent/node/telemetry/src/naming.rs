@@ -25,7 +25,8 @@ impl Default for Naming {
 
 impl Naming {
     pub(super) fn new(settings: &agent_config::Telemetry, host: Option<String>) -> Self {
-        let (prefix, default) = (settings.metrics_prefix.clone(), settings.filter_default);
+        let prefix = settings.metrics_prefix.clone();
+        let default = settings.filter_default;
         let naming = Self { prefix, host, default, rules: RwLock::default() };
         naming.reload(settings);
         naming

@@ -49,9 +49,10 @@ pub(super) struct Value {
 impl Queue {
     pub(super) fn push(&self, value: Value) {
         let mut waiting = self.waiting.lock();
-        match waiting.len() < VALUES_MAX {
-            true => waiting.push(value),
-            false => drop(self.lost.fetch_add(value.times, Ordering::Relaxed)),
+        if waiting.len() < VALUES_MAX {
+            waiting.push(value)
+        } else {
+            drop(self.lost.fetch_add(value.times, Ordering::Relaxed))
         }
     }
 
@@ -132,7 +133,8 @@ impl Sender {
         match &mut self.outage {
             Some(all) if lost > 0 => *all += lost,
             Some(all) if self.connection.is_some() && now >= self.retry_at + RECOVERY_TIME => {
-                let (key, address) = (self.protocol.key(), &self.address);
+                let key = self.protocol.key();
+                let address = &self.address;
                 tracing::info!(target: "agent", key, address, lost = *all, "Metrics are sent again");
                 self.outage = None;
             }
@@ -176,7 +178,8 @@ impl Sender {
         (self.connection, self.retry_at) = (None, now + RETRY_INTERVAL);
         self.attempts += 1;
         if self.outage.is_none() {
-            let (key, address) = (self.protocol.key(), &self.address);
+            let key = self.protocol.key();
+            let address = &self.address;
             tracing::error!(target: "agent", key, address, %error, "Cannot send metrics, trying again every 5s");
             self.outage = Some(0);
         }

@@ -151,9 +151,10 @@ impl EventReceiver {
             tracing::info!(target: "agent.client", payload = %payload, "New leader elected");
         }
         let Some(name) = payload::plain_name(&event.name) else { return self.publish(to_serf_event(event)) };
-        match self.settings.server {
-            true => tracing::debug!(target: "agent.server", event = %name, "User event"),
-            false => tracing::debug!(target: "agent.client", event = %name, "User event"),
+        if self.settings.server {
+            tracing::debug!(target: "agent.server", event = %name, "User event")
+        } else {
+            tracing::debug!(target: "agent.client", event = %name, "User event")
         }
         let Ok(consul_event) = ConsulEvent::read(&event.payload) else {
             tracing::error!(target: "agent", event_name = %name, "Failed to decode event");
@@ -167,7 +168,8 @@ impl EventReceiver {
     }
 
     fn matches_node(&self, event: &ConsulEvent) -> bool {
-        let (name, version) = (&event.name, event.version);
+        let name = &event.name;
+        let version = event.version;
         if version > payload::VERSION {
             tracing::warn!(target: "agent", event_name = %name, version, "Event version may have unsupported features");
         }
@@ -182,7 +184,8 @@ impl EventReceiver {
     }
 
     fn append(&self, ltime: u64, event: ConsulEvent) {
-        let (event_name, event_id) = (event.name.clone(), event.id.clone());
+        let event_name = event.name.clone();
+        let event_id = event.id.clone();
         if event.name == REMOTE_EXEC {
             return match &self.settings.remote_exec {
                 Some(commands) if commands.try_send(event).is_ok() => {}

@@ -98,7 +98,8 @@ mod tests {
 
     #[test]
     fn only_changed_values_are_handed_over() {
-        let (plan, mut progress) = (plan(json!({"type": "services"})), Progress::default());
+        let plan = plan(json!({"type": "services"}));
+        let mut progress = Progress::default();
         let mut accept = |index, value: Value| {
             let new = progress.accept(&plan, &response(index, &value)).expect("a good response");
             (new.map(|line| String::from_utf8_lossy(&line).into_owned()), progress.index())
@@ -114,7 +115,8 @@ mod tests {
 
     #[test]
     fn an_error_makes_longer_pauses_and_repeats_no_value() {
-        let (plan, mut progress) = (plan(json!({"type": "services"})), Progress::default());
+        let plan = plan(json!({"type": "services"}));
+        let mut progress = Progress::default();
         let value = json!({"a": []});
         assert!(progress.accept(&plan, &response(5, &value)).expect("a good response").is_some());
         let bad = Response { status: 500, ..Response::default() };
@@ -127,7 +129,8 @@ mod tests {
 
     #[test]
     fn each_event_is_handed_over_once() {
-        let (plan, mut progress) = (plan(json!({"type": "event"})), Progress::default());
+        let plan = plan(json!({"type": "event"}));
+        let mut progress = Progress::default();
         let mut accept = |index, ids: &[&str]| {
             let events: Vec<_> = ids.iter().map(|id| json!({"ID": id})).collect();
             let new = progress.accept(&plan, &response(index, &events.into())).expect("a good response")?;
@@ -148,7 +151,8 @@ mod tests {
     fn a_restart_repeats_a_value_and_no_event() {
         for (kind, value, is_repeated) in [("services", json!({"a": []}), true), ("event", json!([{"ID": "a"}]), false)]
         {
-            let (plan, mut progress) = (plan(json!({"type": kind})), Progress::default());
+            let plan = plan(json!({"type": kind}));
+            let mut progress = Progress::default();
             assert!(progress.accept(&plan, &response(5, &value)).expect("a good response").is_some());
             progress.restart(&plan);
             assert_eq!(

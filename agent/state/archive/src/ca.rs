@@ -8,7 +8,9 @@ use super::state_file::{Record, decode_record, kind};
 
 /// The CA of the last restored archive. Its key is empty if that is with another provider, or in another datacenter.
 pub fn restored_authority(view: &Store) -> Option<Authority> {
-    let (mut config, mut roots, mut keys) = (None, Vec::new(), Vec::new());
+    let mut config = None;
+    let mut roots = Vec::new();
+    let mut keys = Vec::new();
     for (kind, value) in view.unused_records().filter(|(kind, _)| kind::CA.contains(kind)) {
         match decode_record(*kind, value) {
             Ok(Record::CaConfig(found)) => config = Some(found),

@@ -48,7 +48,8 @@ impl Server {
             let piece = RestoreCommand::Piece { id, number, records: records.clone() };
             assert_eq!(self.apply(Command::Restore(piece)), Outcome::Done);
         }
-        let (pieces, checksum) = (u32::try_from(pieces.len()).expect("few"), checksum.finalize());
+        let pieces = u32::try_from(pieces.len()).expect("few");
+        let checksum = checksum.finalize();
         let commit = RestoreCommand::Commit { id, pieces, checksum, last_index: known.last_index };
         assert_eq!(self.apply(Command::Restore(commit)), Outcome::Done);
         known
@@ -107,7 +108,8 @@ fn an_archive_of_consul_is_restored_and_saved_with_the_same_records() {
         all.sort();
         all
     };
-    let (before, after) = (sorted(GENUINE), sorted(&server.save()));
+    let before = sorted(GENUINE);
+    let after = sorted(&server.save());
     assert_eq!(before, after);
 }
 
@@ -170,7 +172,8 @@ fn a_restore_takes_effect_whole_or_not_at_all() {
     let mut server = Server { store: Store::default(), index: 5 };
     server.apply(Command::Kv(KvCommand::Set { key: "own".to_owned(), value: "x".into(), flags: 0 }));
     let before = (server.store.kv_index(), server.store.kv_entries(""));
-    let (first, second) = (Uuid::from_u128(1), Uuid::from_u128(2));
+    let first = Uuid::from_u128(1);
+    let second = Uuid::from_u128(2);
     let restore = |command| Command::Restore(command);
     let commit = |id, pieces| restore(RestoreCommand::Commit { id, pieces, checksum: 0, last_index: 9 });
     let piece = |id, number| restore(RestoreCommand::Piece { id, number, records: bytes::Bytes::new() });
@@ -214,8 +217,10 @@ fn restored_by_an_earlier_version() -> Server {
         Ok::<_, super::StateError>(())
     });
     collected.expect("valid");
-    let (id, records) = (Uuid::from_u128(9), pieces.take());
-    let (checksum, mut server) = (crc32fast::hash(&records), Server { store: Store::default(), index: 5 });
+    let id = Uuid::from_u128(9);
+    let records = pieces.take();
+    let checksum = crc32fast::hash(&records);
+    let mut server = Server { store: Store::default(), index: 5 };
     for command in [
         RestoreCommand::Begin { id },
         RestoreCommand::Piece { id, number: 0, records },

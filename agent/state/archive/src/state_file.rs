@@ -242,7 +242,8 @@ fn read_value(input: &mut impl BufRead, out: &mut Vec<u8>) -> io::Result<()> {
         }
         *missing -= 1;
         let marker = u8::try_from(take(input, 1, out)?).map_err(io::Error::other)?;
-        let (mut content, mut items) = (0, 0);
+        let mut content = 0;
+        let mut items = 0;
         match marker {
             0x80..=0x8f => items = 2 * u64::from(marker & 0x0f),
             0x90..=0x9f => items = u64::from(marker & 0x0f),

@@ -20,7 +20,8 @@ struct After {
 
 #[test]
 fn versions_with_and_without_a_field_read_each_other() {
-    let (before, after) = (Before { key: "k".to_owned() }, |added| After { added, key: "k".to_owned() });
+    let before = Before { key: "k".to_owned() };
+    let after = |added| After { added, key: "k".to_owned() };
     assert_eq!(encode(&before), b"\x81\xa3key\xa1k");
     assert_eq!(encode(&after(0)), encode(&before));
     assert_eq!(decode::<After>(&encode(&before)).expect("decodes"), after(0));

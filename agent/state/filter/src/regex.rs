@@ -80,7 +80,8 @@ struct Translator<'a> {
 impl<'a> Translator<'a> {
     fn translate(mut self) -> Result<String, Error> {
         // The largest product of nested counts in the current group, and in those around it.
-        let (mut product, mut around) = (1, Vec::new());
+        let mut product = 1;
+        let mut around = Vec::new();
         let mut previous = Previous::None;
         while let Some(next) = self.rest().chars().next() {
             let start = self.at;
@@ -198,7 +199,8 @@ impl<'a> Translator<'a> {
     }
 
     fn flags(&mut self, start: usize) -> Result<bool, Error> {
-        let (mut sign, mut flags) = ("", String::new());
+        let mut sign = "";
+        let mut flags = String::new();
         let mut lacks_flag = false;
         loop {
             match self.next() {

@@ -30,7 +30,9 @@ pub fn is_positional(records: &[u8]) -> bool {
 
 /// Returns the tagged records, without their lengths. Takes them all at once, because a lock follows its key.
 pub fn upgrade(records: &[u8]) -> Result<Records<'_>, Error> {
-    let (mut locks, mut lock_records, mut state) = (HashMap::new(), 0, 0);
+    let mut locks = HashMap::new();
+    let mut lock_records = 0;
+    let mut state = 0;
     for bytes in split(records) {
         let bytes = bytes?;
         state += u32::from(bytes.starts_with(&[STAGED]));
@@ -65,7 +67,9 @@ pub fn upgrade(records: &[u8]) -> Result<Records<'_>, Error> {
 
 /// Translates tagged records until `input` ends.
 pub fn downgrade(mut input: &mut dyn Read, mut out: &mut dyn Write) -> Result<(), Error> {
-    let (mut locks, mut lock_records, mut bytes) = (BTreeSet::new(), 0, Vec::new());
+    let mut locks = BTreeSet::new();
+    let mut lock_records = 0;
+    let mut bytes = Vec::new();
     while read_exactly(&mut input, 4, &mut bytes)? {
         let length = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
         read_exactly(&mut input, length, &mut bytes)?;

@@ -61,7 +61,8 @@ mod tests {
     fn instance(node: &str, status: CheckStatus, tags: &[&str], zone: &str) -> InstanceHealth {
         let text = str::to_owned;
         let meta: BTreeMap<_, _> = [(text("zone"), text(zone))].into();
-        let (create_index, modify_index) = (1, 1);
+        let create_index = 1;
+        let modify_index = 1;
         let fields = NodeFields { name: text(node), meta: meta.clone(), ..NodeFields::default() };
         let node = Node { fields, create_index, modify_index };
         let tags = tags.iter().map(|tag| text(tag)).collect();

@@ -51,10 +51,13 @@ pub fn render(query: &PreparedQueryFields, name: &str) -> Result<PreparedQueryFi
         suffix: name.get(query.name.len()..).unwrap_or_default(),
         groups: groups.collect(),
     };
-    let (mut rendered, mut room) = (query.clone(), EXPANSION_BYTES_MAX);
+    let mut rendered = query.clone();
+    let mut room = EXPANSION_BYTES_MAX;
     for_each_text(&mut rendered.service, &mut |place, text| {
         *text = interpolate(text, &variables, &mut room).map_err(|error| {
-            let (text, place, reason) = (text.clone(), place.to_owned(), error.to_string());
+            let text = text.clone();
+            let place = place.to_owned();
+            let reason = error.to_string();
             match error {
                 interpolation::Error::TooLong => TemplateError::TooLong { place },
                 interpolation::Error::Syntax(_) => TemplateError::Syntax { text, place, reason },

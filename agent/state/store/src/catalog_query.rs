@@ -15,9 +15,8 @@ use super::query::{Check, InstanceHealth, Node, NodeHealth, NodeMeta, NodeServic
 
 impl Store {
     pub fn nodes(&self, meta: &NodeMeta) -> Vec<Arc<Node>> {
-        let has = |row: &NodeRow, name: &String, value: &String| match name == UNREGISTERED_META {
-            true => !row.is_registered(),
-            false => row.node.fields.meta.get(name) == Some(value),
+        let has = |row: &NodeRow, name: &String, value: &String| {
+            if name == UNREGISTERED_META { !row.is_registered() } else { row.node.fields.meta.get(name) == Some(value) }
         };
         let rows = self.catalog.nodes.values().filter(|row| meta.iter().all(|(name, value)| has(row, name, value)));
         rows.map(|row| Arc::clone(&row.node)).collect()

@@ -97,15 +97,18 @@ impl Store {
 
     /// Tries the operations on a copy, and adds up the rows that they return more than once.
     fn check_results(&self, ops: impl Iterator<Item = TxnOp>) -> Result<(), TooLarge> {
-        let (mut copy, mut room) = (self.clone(), COPIES_BYTES_MAX);
+        let mut copy = self.clone();
+        let mut room = COPIES_BYTES_MAX;
         let at = LogPosition { index: u64::MAX, time: self.time };
         // The rows are kept, so that no other one gets the address of one.
-        let (mut addresses, mut rows) = (BTreeSet::new(), Vec::new());
+        let mut addresses = BTreeSet::new();
+        let mut rows = Vec::new();
         for op in ops {
             for row in copy.apply_op(at, op, &mut Changes::default()).unwrap_or_default() {
-                match addresses.insert(address_of(&row)) {
-                    true => rows.push(row),
-                    false => room = room.checked_sub(ROW_BYTES + bytes_of_row(&row)).ok_or(TooLarge::Results)?,
+                if addresses.insert(address_of(&row)) {
+                    rows.push(row)
+                } else {
+                    room = room.checked_sub(ROW_BYTES + bytes_of_row(&row)).ok_or(TooLarge::Results)?
                 }
             }
         }

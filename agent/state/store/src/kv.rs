@@ -214,7 +214,8 @@ impl Kv {
         let removed = self.remove(at, key, changes);
         let holder = removed.and_then(|entry| entry.session).and_then(|id| sessions.get(&id));
         if let Some(session) = holder {
-            let (key, session) = (key.to_owned(), Arc::clone(session));
+            let key = key.to_owned();
+            let session = Arc::clone(session);
             changes.notices.push(SessionNotice::Unlocked { key, session, is_deleted: true });
         }
     }

@@ -17,7 +17,8 @@ use super::sessions::Sessions;
 impl Kv {
     /// The keys that a session holds.
     pub(super) fn held_by(&self, session: &Uuid) -> impl Iterator<Item = &Arc<str>> {
-        let (id, from) = (*session, (*session, Arc::from("")));
+        let id = *session;
+        let from = (*session, Arc::from(""));
         self.held.range(from..).take_while(move |(holder, _)| *holder == id).map(|(_, key)| key)
     }
 
@@ -58,7 +59,8 @@ impl Kv {
         let Some(old) = self.entry(&key).filter(|old| old.session == Some(id)) else { return Outcome::Cas(false) };
         let lock_index = old.lock_index;
         if let Some(session) = sessions.get(&id) {
-            let (key, session) = (key.clone(), Arc::clone(session));
+            let key = key.clone();
+            let session = Arc::clone(session);
             changes.notices.push(SessionNotice::Unlocked { key, session, is_deleted: false });
         }
         let entry = KvEntry { key, value, flags, lock_index, session: None, create_index: 0, modify_index: 0 };

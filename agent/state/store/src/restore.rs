@@ -47,7 +47,8 @@ impl Staged {
                 self.store.put(record?)?;
             }
         } else {
-            let (mut rest, mut buffer) = (records, Vec::new());
+            let mut rest = records;
+            let mut buffer = Vec::new();
             while !rest.is_empty() {
                 self.store.put(read_record(&mut rest, &mut buffer)?)?;
             }
@@ -122,10 +123,8 @@ impl Store {
         if number < expected {
             return Ok(());
         }
-        let result = match number == expected {
-            true => staged.add(records, at.time),
-            false => Err(RestoreError::MissingPiece(expected)),
-        };
+        let result =
+            if number == expected { staged.add(records, at.time) } else { Err(RestoreError::MissingPiece(expected)) };
         if result.is_err() {
             self.staged = None;
         }

@@ -56,7 +56,8 @@ impl Sessions {
     }
 
     pub(super) fn insert(&mut self, session: Arc<Session>) {
-        let (id, node) = (session.fields.id, Name::from(fold(&session.fields.node)));
+        let id = session.fields.id;
+        let node = Name::from(fold(&session.fields.node));
         for check in session.fields.check_ids() {
             self.by_check.insert((Arc::clone(&node), fold(check).into(), id));
         }

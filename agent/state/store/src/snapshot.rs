@@ -235,9 +235,10 @@ pub(super) fn downgrade(mut input: &mut dyn Read, mut out: &mut dyn Write) -> Re
     }
     out.write_all(&agent_legacy::state::MAGIC)?;
     out.write_all(&format.to_le_bytes())?;
-    match is_positional {
-        true => drop(io::copy(&mut input, &mut out)?),
-        false => agent_legacy::state::downgrade(&mut input, &mut out)?,
+    if is_positional {
+        drop(io::copy(&mut input, &mut out)?)
+    } else {
+        agent_legacy::state::downgrade(&mut input, &mut out)?
     }
     Ok(out.flush()?)
 }

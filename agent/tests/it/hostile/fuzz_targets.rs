@@ -72,7 +72,8 @@ pub(crate) fn stream(bytes: &[u8]) {
 /// A server for HashiCorp's agents, alone in its pool. It keeps what earlier calls wrote.
 static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Context)> = LazyLock::new(|| {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let (tasks, Config { pool, name, tags, timing, coordinates, .. }) = (Tasks::new(), config());
+    let tasks = Tasks::new();
+    let Config { pool, name, tags, timing, coordinates, .. } = config();
     let options = agent_gossip::Options {
         pool,
         name,
@@ -152,7 +153,8 @@ pub(crate) fn rules(bytes: &[u8]) {
 pub(crate) fn certificate(bytes: &[u8]) {
     const KEY: &str = include_str!("../../../../shared/x509/tests/certificates/authority.key");
     const NOW_SECONDS: u32 = 1_800_000_000;
-    let (shown, name) = (CertificateDer::from(bytes.to_vec()), "localhost".try_into().expect("a name"));
+    let shown = CertificateDer::from(bytes.to_vec());
+    let name = "localhost".try_into().expect("a name");
     let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW_SECONDS.into()));
     let _ = Verifier::with_roots([shown.clone()]).verify_server_cert(&shown, &[], &name, &[], now);
     assert!(Verifier::with_roots([]).for_any_name().verify_server_cert(&shown, &[], &name, &[], now).is_err());
@@ -286,7 +288,9 @@ pub(crate) fn sealed(bytes: &[u8]) {
 /// Feeds a sequence of inputs to one member, while time passes. Each input is a byte for its kind, two for the length,
 /// and the payload.
 pub(crate) fn member(bytes: &[u8]) {
-    let (mut now, mut rest, mut dial) = (Moment::from_micros(1_000_000), bytes, 0);
+    let mut now = Moment::from_micros(1_000_000);
+    let mut rest = bytes;
+    let mut dial = 0;
     let from = ([127, 0, 0, 92], 7946).into();
     let mut swim = Swim::new(config(), now, 7, &mut Output::default());
     while let [kind, low, high, others @ ..] = rest {

@@ -139,7 +139,8 @@ impl Search {
 
     /// Returns the possible next steps. The last one, which is tried first, ends first.
     fn after(&self, node: &Node) -> Vec<Node> {
-        let (mut candidates, mut limit) = (Vec::new(), u64::MAX);
+        let mut candidates = Vec::new();
+        let mut limit = u64::MAX;
         for (place, operation) in self.sure.iter().enumerate().skip(node.low) {
             if operation.began > limit {
                 break;
@@ -311,9 +312,12 @@ fn smallest_window(history: &[Operation]) -> Vec<Operation> {
 /// Returns the history as known at `moment`.
 fn until(history: &[Operation], moment: u64) -> Vec<Operation> {
     let known = history.iter().filter(|operation| operation.began <= moment);
-    let open = |operation: &Operation| match operation.ended > moment {
-        true => Operation { outcome: Outcome::Unknown, ended: u64::MAX, ..operation.clone() },
-        false => operation.clone(),
+    let open = |operation: &Operation| {
+        if operation.ended > moment {
+            Operation { outcome: Outcome::Unknown, ended: u64::MAX, ..operation.clone() }
+        } else {
+            operation.clone()
+        }
     };
     known.map(open).collect()
 }

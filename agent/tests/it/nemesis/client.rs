@@ -44,7 +44,9 @@ pub(super) struct Workload {
 
 impl Workload {
     pub(super) fn new(agents: Vec<SocketAddr>, reads: Reads, began: Instant) -> Self {
-        let (stop, acknowledged, values) = (AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));
+        let stop = AtomicBool::new(false);
+        let acknowledged = AtomicU64::new(0);
+        let values = AtomicU64::new(0);
         Self { agents, reads, began, stop, acknowledged, values }
     }
 

@@ -257,7 +257,8 @@ impl Drop for Cluster {
 
 /// Builds one of `count` servers, or the client after them.
 fn agent(lan: &Lan, place: usize, count: usize, library: &Path, dir: &Path, setup: Setup) -> Agent {
-    let (host, name) = (Arc::clone(&lan.hosts[place]), format!("s{place}"));
+    let host = Arc::clone(&lan.hosts[place]);
+    let name = format!("s{place}");
     let path = |what: &str| dir.join(format!("{name}{what}"));
     let (http, token) = match setup {
         Setup::Open => (host.address.as_str(), ""),

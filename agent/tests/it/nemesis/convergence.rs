@@ -102,7 +102,9 @@ pub(super) fn settle(cluster: &Cluster, workload: &Workload, history: &mut Histo
     for (key, operations) in history {
         let pair = pairs.as_array().into_iter().flatten().find(|pair| pair["Key"] == **key);
         let outcome = Outcome::Found(pair.and_then(read).map(|(value, _)| value));
-        let (client, agent, action) = (super::client::CLIENTS, count, Action::Read);
+        let client = super::client::CLIENTS;
+        let agent = count;
+        let action = Action::Read;
         operations.push(Operation { client, agent, action, outcome, began: micros(began), ended: micros(ended) });
     }
 }

@@ -50,7 +50,9 @@ struct ActiveFault {
 
 impl<'a> Nemesis<'a> {
     pub(super) fn new(cluster: &'a Cluster, terms: &'a Mutex<Terms>, rng: SmallRng, began: Instant) -> Self {
-        let (network_faults, counts, fault_log) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+        let network_faults = BTreeMap::new();
+        let counts = BTreeMap::new();
+        let fault_log = Vec::new();
         Self { cluster, terms, rng, network_faults, struck: 0, counts, fault_log, began }
     }
 
@@ -79,7 +81,8 @@ impl<'a> Nemesis<'a> {
 
     fn begin(&mut self, strike: &ScheduledFault) -> ActiveFault {
         self.struck += 1;
-        let (number, fault) = (self.struck, strike.fault);
+        let number = self.struck;
+        let fault = strike.fault;
         let target = self.target(fault);
         *self.counts.entry(fault.name()).or_default() += 1;
         self.note(&format!("{number} begins: {fault}, server {target}"));
@@ -187,7 +190,8 @@ impl<'a> Nemesis<'a> {
     }
 
     fn target(&mut self, fault: Fault) -> usize {
-        let (leader, count) = (self.leader(), self.cluster.servers().len());
+        let leader = self.leader();
+        let count = self.cluster.servers().len();
         match fault {
             Fault::Kill(target)
             | Fault::Pause(target)

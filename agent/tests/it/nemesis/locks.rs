@@ -105,7 +105,8 @@ pub(super) fn anomalies(mut seen: Vec<SeenLock>) -> Vec<String> {
     seen.dedup();
     let pairs = seen.windows(2).filter(|pair| pair[0].key == pair[1].key);
     let fault = |pair: &[SeenLock]| {
-        let (before, after) = (&pair[0], &pair[1]);
+        let before = &pair[0];
+        let after = &pair[1];
         let is_same_version = before.modify_index == after.modify_index;
         let have_two_holders = before.lock_index == after.lock_index
             && before.session.as_ref().zip(after.session.as_ref()).is_some_and(|(one, other)| one != other);

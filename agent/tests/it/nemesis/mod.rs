@@ -57,7 +57,8 @@ fn five_servers_keep_all_guarantees_under_faults() {
     let span = number_from_environment("NEMESIS_SECONDS").map(Duration::from_secs);
     let servers =
         number_from_environment("NEMESIS_SERVERS").map_or(5, |count| usize::try_from(count).expect("a few servers"));
-    let (began, repetitions) = (now(), if span.is_some() { ROUNDS_BY_HAND } else { 1 });
+    let began = now();
+    let repetitions = if span.is_some() { ROUNDS_BY_HAND } else { 1 };
     loop {
         let plan = Plan { servers, seed, repetitions, reads: Reads::Consistent };
         run(&plan).close();

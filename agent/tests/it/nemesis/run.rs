@@ -73,14 +73,17 @@ pub(super) fn run(plan: &Plan) -> Report {
     // Hosts for the servers, a client agent and the test clients.
     let lan = Lan::new(plan.servers + 2);
     let cluster = Cluster::start(lan, &library, dir, Setup::Open);
-    let (seen, began) = (Observations::default(), now());
+    let seen = Observations::default();
+    let began = now();
     let addresses = cluster.agents.iter().map(|agent| agent.address).collect();
     let workload = Workload::new(addresses, plan.reads, began);
     let mut history = History::new();
     let mut results = std::thread::scope(|scope| {
         let _end = StopWatchers(&seen, &cluster);
         for server in cluster.servers() {
-            let (cluster, seen, workload) = (&cluster, &seen, &workload);
+            let cluster = &cluster;
+            let seen = &seen;
+            let workload = &workload;
             scope.spawn(move || cluster.outside().within(|| seen.watch_leaders(cluster, server)));
             scope.spawn(move || cluster.outside().within(|| seen.watch_keys(server, workload)));
         }

@@ -24,7 +24,8 @@ pub(super) const ENOSPC: i64 = 28;
 
 /// Builds the library with the C compiler that Rust needs anyway.
 pub(super) fn make(dir: &Path) -> PathBuf {
-    let (source, library) = (dir.join("shim.c"), dir.join("shim.so"));
+    let source = dir.join("shim.c");
+    let library = dir.join("shim.so");
     std::fs::write(&source, SOURCE).expect("a file");
     let mut compiler = Command::new("cc");
     compiler.args(["-O1", "-Wall", "-shared", "-fPIC", "-o"]).arg(&library).arg(&source).arg("-ldl");

@@ -84,7 +84,8 @@ impl Truth {
         let leader = last_true(&|at| claim.leader.is_none() || claim.leader == self.leader(at))?;
         // Servers return one after the other, so the count passes through every number between two samples.
         let is_within = |at, (least, most)| {
-            let (now, next) = (self.spare(at), self.spare(at + STEP));
+            let now = self.spare(at);
+            let next = self.spare(at + STEP);
             least <= now.max(next) && now.min(next) <= most
         };
         let spare = last_true(&|at| claim.spare.is_none_or(|range| is_within(at, range)))?;

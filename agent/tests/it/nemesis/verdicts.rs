@@ -225,7 +225,9 @@ impl Run<'_> {
 
     /// Writes at a server while it leads. Returns when writes succeeded, and when the server had a newer one.
     fn write(&self, server: &Agent) -> (Vec<Duration>, Vec<Duration>) {
-        let (mut writes, mut replicated, mut index) = (Vec::new(), Vec::new(), None);
+        let mut writes = Vec::new();
+        let mut replicated = Vec::new();
+        let mut index = None;
         let ask = |line: &str, body: &str| server.ask(line, body, WRITE_WITHIN).ok();
         while self.is_writing.load(Ordering::SeqCst) {
             let value = self.elapsed().as_micros().to_string();

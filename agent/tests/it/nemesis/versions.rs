@@ -65,7 +65,8 @@ mod tests {
 
     #[track_caller]
     fn check(seen: &[(&str, u64, u64)], anomalies: &[&str]) {
-        let (mut versions, mut life) = (Versions::default(), ProcessIndexes::default());
+        let mut versions = Versions::default();
+        let mut life = ProcessIndexes::default();
         for (key, value, index) in seen {
             versions.see_in(&mut life, key, *value, *index, "s0");
         }

@@ -61,7 +61,10 @@ impl Observations {
 
     /// Runs on the host of the test clients.
     pub(super) fn watch_keys(&self, server: &Agent, workload: &Workload) {
-        let (mut life, mut lived, mut prefix, mut index) = (ProcessIndexes::default(), 0, String::new(), 0);
+        let mut life = ProcessIndexes::default();
+        let mut lived = 0;
+        let mut prefix = String::new();
+        let mut index = 0;
         while self.goes_on() {
             let lives = server.lives();
             if lives != lived || prefix != workload.prefix() {

@@ -39,7 +39,8 @@ pub(crate) struct Ended {
 pub(crate) fn own_address() -> String {
     const PER_BLOCK: u16 = 254;
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let (pid, next) = (std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
+    let pid = std::process::id();
+    let next = NEXT.fetch_add(1, Ordering::Relaxed);
     let block = u32::from(next / PER_BLOCK);
     assert!(block < 2, "this process has used up its addresses");
     format!("127.{}.{}.{}", 1 + (pid >> 8) % 125 + 125 * block, pid % 256, 1 + next % PER_BLOCK)

@@ -52,7 +52,8 @@ impl Mock {
     pub(crate) fn start(cloud: &Cloud, members: &[String; 3], first: &[Exchange]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let url = format!("http://{}", listener.local_addr().expect("bound"));
-        let (dir, log) = (tempfile::tempdir().expect("a directory"), Arc::default());
+        let dir = tempfile::tempdir().expect("a directory");
+        let log = Arc::default();
         let mock = Self { url, dir, log };
         std::fs::write(mock.dir.path().join("file"), mock.fill(cloud.file)).expect("written");
         let agent = UnixListener::bind(mock.dir.path().join("agent")).expect("a socket");
@@ -98,7 +99,8 @@ fn answer(
 ) -> std::io::Result<()> {
     client.set_read_timeout(Some(Duration::from_secs(10)))?;
     let mut reader = BufReader::new(client.try_clone()?);
-    let (mut request, mut length) = (String::new(), 0);
+    let mut request = String::new();
+    let mut length = 0;
     loop {
         let mut line = String::new();
         reader.read_line(&mut line)?;
@@ -121,7 +123,8 @@ fn answer(
         exchange.unwrap_or(Exchange { request: "", head: "418", body: "the mock has no answer", is_once: false });
     log.lock().expect("no panic").push(request);
     let fill = |text: &str| places.iter().fold(text.to_owned(), |text, (name, value)| text.replace(name, value));
-    let (head, body) = (fill(exchange.head), fill(exchange.body));
+    let head = fill(exchange.head);
+    let body = fill(exchange.body);
     let (status, headers) = head.split_once(' ').unwrap_or((&head, "x-none: 0"));
     write!(
         client,

@@ -52,9 +52,10 @@ fn mount(path: &Path, mib: u32) -> Result<(), String> {
     unsafe { unshare_unsafe(UnshareFlags::NEWNS) }.map_err(|e| format!("no mount namespace: {e}"))?;
     let run = |arguments: &[&str]| {
         let made = Command::new("mount").args(arguments).output().map_err(|e| format!("no `mount`: {e}"))?;
-        match made.status.success() {
-            true => Ok(()),
-            false => Err(format!("`mount`: {}", String::from_utf8_lossy(&made.stderr).trim())),
+        if made.status.success() {
+            Ok(())
+        } else {
+            Err(format!("`mount`: {}", String::from_utf8_lossy(&made.stderr).trim()))
         }
     };
     // Otherwise the mount would be visible everywhere.

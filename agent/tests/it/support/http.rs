@@ -29,7 +29,8 @@ fn connect(address: &str, timeout: Duration) -> std::io::Result<TcpStream> {
 }
 
 fn send(stream: &mut TcpStream, line: &str, headers: &str, body: &str) -> std::io::Result<()> {
-    let (host, length) = (stream.peer_addr()?, body.len());
+    let host = stream.peer_addr()?;
+    let length = body.len();
     write!(
         stream,
         "{line} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}\r\n{body}"

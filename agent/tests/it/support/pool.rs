@@ -26,7 +26,8 @@ impl PoolOf {
     pub(crate) fn strangers(count: usize, hosts: &[Arc<Host>], more: &[&str]) -> Self {
         let mut pool = Self { agents: Vec::new(), dir: super::scratch() };
         for place in 0..count {
-            let (role, host) = (if place == 0 { &["-server", "-bootstrap"][..] } else { &[] }, hosts.get(place));
+            let role = if place == 0 { &["-server", "-bootstrap"][..] } else { &[] };
+            let host = hosts.get(place);
             pool.launch(&format!("n{}", place + 1), host, &[role, more].concat());
         }
         for (_, agent) in &pool.agents {
@@ -40,7 +41,8 @@ impl PoolOf {
     pub(crate) fn launch(&mut self, name: &str, host: Option<&Arc<Host>>, more: &[&str]) {
         let dir = self.dir.path().join(name);
         std::fs::create_dir(&dir).expect("a directory");
-        let (node, data) = (format!("-node={name}"), format!("-data-dir={}", dir.join("data").display()));
+        let node = format!("-node={name}");
+        let data = format!("-data-dir={}", dir.join("data").display());
         let address = host.map_or_else(own_address, |host| host.address.clone());
         let agent = Agent::launch_at(address, host, &dir, &[&[&*node, &*data], more].concat());
         self.agents.push((name.to_owned(), agent));

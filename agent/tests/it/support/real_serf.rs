@@ -25,7 +25,8 @@ pub(crate) struct RealSerf {
 impl RealSerf {
     /// Starts an agent that logs to `dir/NAME.log`.
     pub(crate) fn start(program: &Path, name: &str, dir: &Path, more: &[&str]) -> Self {
-        let (ip, log) = (own_address(), dir.join(format!("{name}.log")));
+        let ip = own_address();
+        let log = dir.join(format!("{name}.log"));
         let file = File::create(&log).expect("a log file");
         let id = format!("id={}", uuid::Uuid::new_v4());
         let tags =

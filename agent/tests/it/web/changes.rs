@@ -124,7 +124,8 @@ fn members_join_are_forced_out_and_leave() {
 fn the_leadership_is_transferred_and_a_fatal_leave_asks_for_words() {
     let browser = Browser::start("en");
     let mut cluster = Cluster::started();
-    let (leader, next) = (cluster.leader(), (cluster.leader() + 1) % 3);
+    let leader = cluster.leader();
+    let next = (cluster.leader() + 1) % 3;
     browser.open(&page(&cluster.servers[leader], &format!("dc1/nodes/srv-{}", next + 1)));
     browser.follow("Transfer leadership");
     browser.wait_for("has all log entries");
@@ -155,7 +156,8 @@ fn only_forms_of_our_pages_change_something() {
     let agent = Agent::start(dir.path(), &["-ui", "-server", "-bootstrap", "-node=one", &data]);
     agent.wait_for_leader();
     let send = |headers: &str, body: &str| {
-        let (line, limit) = ("POST /ui/dc1/kv/create", Duration::from_secs(60));
+        let line = "POST /ui/dc1/kv/create";
+        let limit = Duration::from_secs(60);
         http_request_with(&agent.http(), line, headers, body, limit).expect("an answer")
     };
     let form = agent.get("/ui/dc1/kv/create").body;

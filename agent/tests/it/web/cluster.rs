@@ -31,7 +31,8 @@ impl Cluster {
     #[track_caller]
     pub(super) fn start_next(&mut self) {
         let number = self.servers.len();
-        let (dir, address) = (scratch(), self.addresses[number].clone());
+        let dir = scratch();
+        let address = self.addresses[number].clone();
         let config = json!({
             "bootstrap_expect": 3,
             "data_dir": dir.path().join("data"),
@@ -61,8 +62,10 @@ impl Cluster {
     #[track_caller]
     pub(super) fn client(&self, name: &str) -> (Agent, TempDir) {
         let dir = scratch();
-        let (data, join) = (dir.path().join("data"), format!("-retry-join={}", self.addresses[0]));
-        let (data, node) = (format!("-data-dir={}", data.display()), format!("-node={name}"));
+        let data = dir.path().join("data");
+        let join = format!("-retry-join={}", self.addresses[0]);
+        let data = format!("-data-dir={}", data.display());
+        let node = format!("-node={name}");
         let agent = Agent::start(dir.path(), &["-ui", &data, &node, &join, "-retry-interval=100ms"]);
         let path = format!("/v1/catalog/node/{name}");
         eventually("the client in the catalog", || self.servers[0].get(&path).body, |body| body.contains(name));

@@ -23,7 +23,8 @@ fn the_holder_of_a_lock_is_shown_until_its_session_is_ended() {
     let data = format!("-data-dir={}", dir.path().join("data").display());
     let agent = Agent::start(dir.path(), &["-ui", "-server", "-bootstrap", "-node=one", &data]);
     agent.wait_for_leader();
-    let (job, _) = (create(&agent, "job"), create(&agent, "idle"));
+    let job = create(&agent, "job");
+    let _ = create(&agent, "idle");
     agent.put(&format!("/v1/kv/app/leader?acquire={job}"), "one");
 
     browser.open(&page(&agent, "dc1/sessions?filter=locks%3D1"));

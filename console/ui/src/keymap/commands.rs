@@ -262,7 +262,8 @@ fn without_keys(model: &Model) -> impl Iterator<Item = Command> {
     };
     tasks.into_iter().filter(works).map(|(task, help)| {
         let action = Action::OpenDialog(OperationKind::Task(task));
-        let (name, help) = (name(action), help.to_owned());
+        let name = name(action);
+        let help = help.to_owned();
         Command { name, run: Run::Action(action), takes: Argument::None, argument: None, help, key: String::new() }
     })
 }
@@ -312,7 +313,9 @@ fn of_binding(binding: &Binding) -> Vec<Command> {
     for (code, modifiers, action) in binding.presses {
         let name = name(*action);
         if !commands.iter().any(|known| known.name == name) {
-            let (run, takes, key) = (Run::Action(*action), takes(*action), key_name::name(*code, *modifiers));
+            let run = Run::Action(*action);
+            let takes = takes(*action);
+            let key = key_name::name(*code, *modifiers);
             commands.push(Command { name, run, takes, argument: None, help: help.to_owned(), key });
         }
     }

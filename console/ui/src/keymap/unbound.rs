@@ -21,7 +21,8 @@ pub fn unbound(model: &Model, key: KeyEvent) -> Option<String> {
         Some((_, None)) => return Some(t!("{name} is turned off in console.toml", name)),
         Some((_, Some(action))) => {
             let binding = TABLE.iter().find(|binding| binding.presses.iter().any(|(_, _, it)| it == action))?;
-            let (help, reason) = (super::commands::name(*action), reason(model, binding));
+            let help = super::commands::name(*action);
+            let reason = reason(model, binding);
             return Some(t!("{name} ({help}) {reason}", name, help, reason));
         }
         None => {}

@@ -33,7 +33,8 @@ impl Attention {
 pub fn gather(model: &Model) -> Vec<Concern> {
     let mut own = Vec::new();
     if let Some(lost) = &model.raft.lost_voters {
-        let (before, now) = (wording::servers(lost.before), Quorum::of(&model.servers).voters);
+        let before = wording::servers(lost.before);
+        let now = Quorum::of(&model.servers).voters;
         let text = t!("was {before}, is {now}; A: dismiss", before, now);
         own.push(Concern::warning("removed", &lost.node, text, Some(lost.since)));
     }

@@ -179,7 +179,8 @@ impl Checks {
 
     /// Returns the new or changed rows, and the keys of the checks that `rows` lacks.
     pub fn diff(&self, rows: &[Arc<Check>]) -> (Vec<Arc<Check>>, Vec<CheckKey>) {
-        let (mut changed, mut is_present) = (Vec::new(), vec![false; self.rows.len()]);
+        let mut changed = Vec::new();
+        let mut is_present = vec![false; self.rows.len()];
         for row in rows {
             let old = self.position(&row.node, &row.id).inspect(|at| is_present[*at] = true);
             if !old.is_some_and(|at| self.rows[at].has_same_report(row)) {
@@ -338,7 +339,8 @@ mod tests {
             assert_eq!(checks.find(node, "serfHealth").map(|it| it.status.as_str()), Some(status));
         }
         assert_eq!(checks.find("a", "other"), None);
-        let (before, mut next) = (checks.clone(), rows());
+        let before = checks.clone();
+        let mut next = rows();
         Arc::make_mut(&mut next[4]).output = "slow".into();
         assert_eq!(checks.diff(&next[1..]), (next[4..].to_vec(), vec![("a".into(), "serfHealth".into())]));
         checks.replace(next, WallTime::from_micros(2));
@@ -348,7 +350,8 @@ mod tests {
 
     #[test]
     fn status_changes_are_returned_once_and_dated() {
-        let (t1, t2) = (WallTime::from_micros(1), WallTime::from_micros(2));
+        let t1 = WallTime::from_micros(1);
+        let t2 = WallTime::from_micros(2);
         let mut checks = Checks::default();
         assert_eq!(checks.replace(vec![check("a", "passing")], t1).len(), 0);
         assert_eq!(checks.rows()[0].since, None);

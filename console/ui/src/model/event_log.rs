@@ -527,7 +527,8 @@ mod tests {
     #[test]
     fn merged_log_has_each_event_once_in_order_of_time() {
         let at = |s: i64, text: &str| NewEntry { at: WallTime::from_micros(s * 1_000_000), ..news(text, Level::Info) };
-        let (mut event_log, mut other) = (EventLog::default(), EventLog::default());
+        let mut event_log = EventLog::default();
+        let mut other = EventLog::default();
         [at(100, "won"), at(500, "failed")].into_iter().for_each(|entry| event_log.push(entry));
         other.push(news("request", Level::Debug));
         [at(10, "failed"), at(101, "won"), at(600, "left"), at(601, "left")].into_iter().for_each(|it| other.push(it));

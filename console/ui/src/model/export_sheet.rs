@@ -10,7 +10,8 @@ use super::panes::Pane;
 const ROWS_MAX: usize = 50_000;
 
 const METRICS: [&str; CHARTS.len() + 2] = {
-    let (mut names, mut at) = (["node"; CHARTS.len() + 2], 0);
+    let mut names = ["node"; CHARTS.len() + 2];
+    let mut at = 0;
     names[1] = "time";
     while at < CHARTS.len() {
         names[at + 2] = CHARTS[at].field;
@@ -46,7 +47,8 @@ fn metrics((node, at, sample): (&str, WallTime, &Sample)) -> Vec<String> {
 }
 
 fn suspicions(model: &Model) -> Vec<Vec<String>> {
-    let (network, nodes) = (&model.network, &model.network.nodes);
+    let network = &model.network;
+    let nodes = &model.network.nodes;
     let pairs = nodes.iter().flat_map(|accuser| nodes.iter().map(move |target| (accuser, target)));
     let rows = pairs.filter_map(|(accuser, target)| {
         let known = network.between(accuser, target);
@@ -59,7 +61,8 @@ fn suspicions(model: &Model) -> Vec<Vec<String>> {
 }
 
 fn round_trips(model: &Model) -> Vec<Vec<String>> {
-    let (network, nodes) = (&model.network, &model.network.nodes);
+    let network = &model.network;
+    let nodes = &model.network.nodes;
     let pairs = nodes.iter().enumerate().flat_map(|(at, one)| nodes[at + 1..].iter().map(move |other| (one, other)));
     let row = |(one, other): (&String, &String)| {
         let rtt = network.rtt_us(one, other).map_or(String::new(), |us| format!("{}.{:03}", us / 1_000, us % 1_000));

@@ -133,10 +133,13 @@ impl Instance {
     pub fn host_port(&self) -> String {
         match self.port {
             0 => self.address.clone(),
-            port => match self.address.contains(':') {
-                true => format!("[{}]:{port}", self.address),
-                false => format!("{}:{port}", self.address),
-            },
+            port => {
+                if self.address.contains(':') {
+                    format!("[{}]:{port}", self.address)
+                } else {
+                    format!("{}:{port}", self.address)
+                }
+            }
         }
     }
 

@@ -114,7 +114,8 @@ impl KeyValues {
     /// Opens the folder above and selects the one that was left. Returns whether there is one.
     pub fn up(&mut self) -> bool {
         let Some(inner) = self.folder.strip_suffix('/') else { return false };
-        let (folder, left) = (inner.rfind('/').map_or(0, |at| at + 1), self.folder.clone());
+        let folder = inner.rfind('/').map_or(0, |at| at + 1);
+        let left = self.folder.clone();
         let above = self.folder[..folder].to_owned();
         self.open(&above, Some(left));
         true
@@ -170,7 +171,8 @@ impl KeyValues {
             Mark::Good,
             match self.holder(id) {
                 Some(Holder { name, node }) => {
-                    let (holder, id) = (locks::holder(id, name, node), if name.is_empty() { "" } else { id });
+                    let holder = locks::holder(id, name, node);
+                    let id = if name.is_empty() { "" } else { id };
                     t!("locked by {holder}{since}  {id}", holder, since, id).trim_end().to_owned()
                 }
                 None => t!("locked by session {id}{since}", id, since),

@@ -456,9 +456,10 @@ impl Model {
 
     pub fn set_filtered(&mut self, agent: AgentId, list: Listing, is_filtered: bool) {
         let Some(agent) = self.agent_mut(agent) else { return };
-        match is_filtered {
-            true => agent.filtered.insert(list),
-            false => agent.filtered.remove(&list),
+        if is_filtered {
+            agent.filtered.insert(list)
+        } else {
+            agent.filtered.remove(&list)
         };
     }
 

@@ -214,7 +214,8 @@ mod tests {
     fn network(suspicions: &str) -> Network {
         let mut network = Network::default();
         for word in suspicions.split_whitespace() {
-            let (accuser, target) = (&word[..1], &word[1..2]);
+            let accuser = &word[..1];
+            let target = &word[1..2];
             network.suspect(accuser, target, WallTime::from_micros(1));
             network.suspect(accuser, target, WallTime::from_micros(2));
             network.settle(target, word.ends_with('-'));

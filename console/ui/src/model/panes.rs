@@ -148,7 +148,8 @@ pub struct Network {
 }
 
 pub fn network(model: &Model) -> Network {
-    let (body, focus) = (model.body_height(), model.pane());
+    let body = model.body_height();
+    let focus = model.pane();
     // While the agents agree, their comparison is one line.
     let compare = match () {
         () if focus == Pane::Compare => {

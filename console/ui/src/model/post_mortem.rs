@@ -52,7 +52,8 @@ pub fn markdown(model: &Model, election: &Election) -> String {
 
 /// `Election of term 41: srv-1 won`
 fn title(election: &Election) -> String {
-    let (term, candidate) = (election.term, escaped(&election.candidate));
+    let term = election.term;
+    let candidate = escaped(&election.candidate);
     match election.outcome {
         Outcome::Open => t!("Election of term {term}: {candidate} open", term, candidate),
         Outcome::Won => t!("Election of term {term}: {candidate} won", term, candidate),

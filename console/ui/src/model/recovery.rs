@@ -77,7 +77,8 @@ impl<'m> Plan<'m> {
             return None;
         }
         let line = |row: &ServerRow| {
-            let (id, address) = (quoted(&row.id), quoted(&row.address));
+            let id = quoted(&row.id);
+            let address = quoted(&row.address);
             format!("  {{\"id\": {id}, \"address\": {address}, \"non_voter\": {}}}", row.vote != Some(true))
         };
         let lines: Vec<String> = self.survivors().map(line).collect();

@@ -26,7 +26,8 @@ fn hcl(text: &str) -> Result<bool, String> {
 
 /// Reads the events only, so that aliases are not expanded.
 fn yaml(text: &str) -> Result<bool, String> {
-    let (mut parser, mut has_structure) = (Parser::new_from_str(text), false);
+    let mut parser = Parser::new_from_str(text);
+    let mut has_structure = false;
     loop {
         match parser.next_token().map_err(|error| error.to_string())?.0 {
             Event::StreamEnd => return Ok(has_structure),

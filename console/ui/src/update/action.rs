@@ -300,9 +300,10 @@ fn find(model: &mut Model, is_forward: bool) -> Vec<Effect> {
         effects = super::refresh_derived(model);
         let found: Vec<usize> = (0..list.len(model)).filter(|at| list.matches(model, *at)).collect();
         let at = list.position(model).1.unwrap_or(0);
-        let next = match is_forward {
-            true => found.iter().position(|found| *found > at).unwrap_or(0),
-            false => found.iter().rposition(|found| *found < at).unwrap_or(found.len().saturating_sub(1)),
+        let next = if is_forward {
+            found.iter().position(|found| *found > at).unwrap_or(0)
+        } else {
+            found.iter().rposition(|found| *found < at).unwrap_or(found.len().saturating_sub(1))
         };
         message = t!("no match").to_owned();
         if let Some(at) = found.get(next) {
@@ -351,7 +352,8 @@ fn copy(model: &mut Model, format: CopyFormat) -> Vec<Effect> {
     let text = clipboard::text(model, format);
     let (mark, message) = match &text {
         Some(text) if text.contains('\n') => {
-            let (count, first) = (text.lines().count(), text.lines().next().unwrap_or_default());
+            let count = text.lines().count();
+            let first = text.lines().next().unwrap_or_default();
             (Mark::Good, t!("copied {count} lines: {first}", count, first))
         }
         Some(text) => (Mark::Good, t!("copied: {text}", text)),

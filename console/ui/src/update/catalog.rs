@@ -116,7 +116,10 @@ pub(super) fn checks(model: &mut Model, at: WallTime, rows: Vec<Arc<Check>>) {
             Health::Passing => (Mark::Good, Level::Info),
             Health::Other => (Mark::Unknown, Level::Info),
         };
-        let (subject, node, status, output) = (check.subject(), &check.node, &check.status, check.words());
+        let subject = check.subject();
+        let node = &check.node;
+        let status = &check.status;
+        let output = check.words();
         let text = t!("{subject} on {node}: {before} to {status}{output}", subject, node, before, status, output);
         model.event_log.push(NewEntry { at, node: check.node, kind: Kind::Check, level, mark, text });
     }

@@ -15,7 +15,8 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
     model.now = model.now.max(at);
     let Some(agent) = model.agent_mut(id) else { return false };
     let was_live = matches!(agent.connection, ConnectionState::Live { .. });
-    let (was_lost, had_contact) = (agent.lost_at.is_some(), agent.last_contact.is_some());
+    let was_lost = agent.lost_at.is_some();
+    let had_contact = agent.last_contact.is_some();
     let address = shared_api::address::node(&agent.address).unwrap_or(&agent.address).to_owned();
     match &state {
         ConnectionState::Live { kind } => {
@@ -35,9 +36,10 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
     let was_unobserved = matches!(agent.connection, ConnectionState::Unobserved { .. });
     let message = match &state {
         ConnectionState::Live { .. } if was_lost => {
-            let text = match had_contact {
-                true => t!("connected again to {address}", address),
-                false => t!("connected to {address}", address),
+            let text = if had_contact {
+                t!("connected again to {address}", address)
+            } else {
+                t!("connected to {address}", address)
             };
             Some((Level::Info, Mark::Good, text))
         }

@@ -44,7 +44,8 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     }
     let on_screen = screens::row(model.screen).panes;
     for pane in ALWAYS.iter().chain(on_screen.iter().filter(|pane| !ALWAYS.contains(pane))) {
-        let (page, mode) = (page(model, *pane), selection_mode(model, *pane));
+        let page = page(model, *pane);
+        let mode = selection_mode(model, *pane);
         panes::refresh(model, *pane, page, mode);
     }
     // Operations and dialogs always refer to the present.
@@ -102,7 +103,8 @@ fn page(model: &Model, pane: Pane) -> usize {
 
 /// Records the current role of each server on the timeline. More precise records from events are kept.
 fn timeline(model: &mut Model) {
-    let (now, has_leader) = (model.now, model.raft.has_leader());
+    let now = model.now;
+    let has_leader = model.raft.has_leader();
     // Polling reports the term after the leader's name.
     if let Some((term, since)) = model.raft.leader_info().and_then(|info| info.term.zip(info.since)) {
         model.raft.timeline.terms.entry(term).or_insert(since);

@@ -63,7 +63,8 @@ fn is_due(model: &Model, last: WallTime, (with_leader, without): (u64, u64)) -> 
 fn search(model: &mut Model) -> Vec<Effect> {
     let servers = discovery::undiscovered(model);
     model.discovery.attempts.retain(|node, _| servers.iter().any(|server| server.node == *node));
-    let (agent, with_token) = (given_agent(model), model.setup.discover == Discover::WithToken);
+    let agent = given_agent(model);
+    let with_token = model.setup.discover == Discover::WithToken;
     let mut effects = Vec::new();
     for server in servers.into_iter().take(SERVERS_MAX) {
         let last = model.discovery.attempts.get(&server.node);
@@ -120,7 +121,9 @@ pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: 
     model.now = model.now.max(at);
     let like = given_agent(model);
     let is_asked = servers.iter().filter(|server| model.discovery.asked.remove(&server.node)).count() > 0;
-    let (mut connected, mut refused, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+    let mut connected = Vec::new();
+    let mut refused = Vec::new();
+    let mut failed = Vec::new();
     for DiscoveredServer { node, address, error } in servers {
         let before =
             model.discovery.attempts.insert(node.clone(), Attempt { at, is_running: false, error: error.clone() });
@@ -169,7 +172,9 @@ fn connect(model: &mut Model) -> Vec<Effect> {
         if let Some(Discovered { like, with_token, is_requested }) = &mut agent.discovered
             && !std::mem::replace(is_requested, true)
         {
-            let (like, with_token, address) = (*like, *with_token, agent.address.clone());
+            let like = *like;
+            let with_token = *with_token;
+            let address = agent.address.clone();
             effects.push(Effect::Connect { agent: AgentId(id), like, address, with_token });
         }
     }

@@ -29,7 +29,9 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
     let mut history = std::mem::take(&mut model.history);
     if history.is_due() {
         // Copies of the model contain neither the displayed past, nor the history, nor keys and values.
-        let (past, chapter, keys) = (model.past.take(), model.chapter.take(), std::mem::take(&mut model.keys));
+        let past = model.past.take();
+        let chapter = model.chapter.take();
+        let keys = std::mem::take(&mut model.keys);
         let private = (std::mem::take(&mut model.access), model.lookup.take(), model.task.take());
         history.store_model(model.clone());
         (model.access, model.lookup, model.task) = private;
@@ -45,7 +47,8 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
         }
         msg => history.store(msg),
     };
-    let (told, led) = (model.event_log.next_seq(), model.raft.leader_id().map(str::to_owned));
+    let told = model.event_log.next_seq();
+    let led = model.raft.leader_id().map(str::to_owned);
     let repetition = last_repetition(model);
     let is_opening = model.is_loading_snapshot && model.raft.leader == Leader::Unknown;
     super::apply(model, msg);
@@ -200,7 +203,8 @@ pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<Chapter>, String
         return report(model, t!("the recording on this machine is of another cluster"));
     }
     let history = &chapter.history;
-    let (filter, steps) = (StepFilter::from(seek), |index: Option<usize>| index.map(|index| history.steps[index]));
+    let filter = StepFilter::from(seek);
+    let steps = |index: Option<usize>| index.map(|index| history.steps[index]);
     let found = match seek.to {
         SeekTo::Before(end) => {
             let index = history.steps.iter().rposition(|step| step.at < end && filter.matches(step));
@@ -231,7 +235,8 @@ fn first_message(history: &History) -> Option<(u64, WallTime)> {
 
 fn show_step(model: &mut Model, index: usize) -> Vec<Effect> {
     let history = shown_history(model);
-    let (step, back) = (history.steps[index], history.steps.len() - index);
+    let step = history.steps[index];
+    let back = history.steps.len() - index;
     show(model, Moment { at: step.at, back, seq: step.seq, is_recorded: model.chapter.is_some(), speed: 0 })
 }
 
@@ -288,7 +293,8 @@ pub(super) fn play(model: &mut Model, elapsed_us: u64) -> Vec<Effect> {
     let played = elapsed_us.min(PLAYED_US_MAX) * u64::from(moment.speed);
     let until = WallTime::from_micros(moment.at.micros().saturating_add(i64::try_from(played).unwrap_or(i64::MAX)));
     let Some(mut past) = model.past.take() else { return Vec::new() };
-    let (mut refreshed, mut is_over) = (past.now, true);
+    let mut refreshed = past.now;
+    let mut is_over = true;
     for (seq, msg) in shown_history(model).after(moment.seq) {
         if msg.at().is_some_and(|at| at > until) {
             is_over = false;

@@ -161,7 +161,8 @@ fn configure_from_leader(model: &mut Model, leadership: &Leadership) -> bool {
     let side = raft.reports.iter().filter(|it| raft.leader_of(it).is_some_and(|named| named.is_same_term(leader)));
     let source = side.max_by_key(|it| (it.is_active && !it.id.is_empty(), Some(&it.id) == leader.id.as_ref()));
     let Some(source) = source.filter(|it| !it.peers.is_empty() || it.is_active) else { return false };
-    let (is_remote, peers) = (!source.is_active, source.peers.clone());
+    let is_remote = !source.is_active;
+    let peers = source.peers.clone();
     let was_remote = std::mem::replace(&mut model.raft.is_configured_remotely, is_remote);
     (is_remote || was_remote) && raft_configuration::adopt(model, peers)
 }
@@ -264,9 +265,10 @@ fn close_gap(model: &mut Model, gap: &Gap, mut leader: LeaderInfo) {
         }
     } else if let Some(previous) = previous {
         leader.since = leader.since.into_iter().chain(previous.since).min();
-        match gap.was_certain {
-            true => model.raft.record_outage(at, Some(outage)),
-            false => was_cut_off(model, gap.start(), &node),
+        if gap.was_certain {
+            model.raft.record_outage(at, Some(outage))
+        } else {
+            was_cut_off(model, gap.start(), &node)
         }
         model.raft.timeline.record_leader(&node, 0, at, false);
     } else {

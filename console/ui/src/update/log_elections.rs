@@ -34,7 +34,8 @@ pub(super) struct Reporter<'a> {
 
 /// Applies a line about an election. Returns false if it is about something else.
 pub(super) fn apply(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) -> bool {
-    let (node, at) = (from.node, from.at);
+    let node = from.node;
+    let at = from.at;
     report(model, from, fact);
     match fact {
         Fact::HeartbeatLost { last_leader } => heartbeat_lost(model, from, last_leader),
@@ -54,7 +55,9 @@ pub(super) fn apply(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) -> b
             model.raft.elections.complete_votes(term);
         }
         Fact::VoteRefused { candidate, reason, is_pre_vote } => {
-            let (candidate, voter, reason) = (node_at(model, candidate), node.to_owned(), reason.to_owned());
+            let candidate = node_at(model, candidate);
+            let voter = node.to_owned();
+            let reason = reason.to_owned();
             let refusals = &mut model.raft.elections.refusals;
             if refusals.len() < REFUSALS_MAX {
                 refusals.push(Refusal { at, received: from.received, voter, candidate, reason, is_pre_vote });
@@ -197,7 +200,8 @@ fn count(
     tally: u32,
     pre_vote: bool,
 ) {
-    let (answer, tally) = (Some(answer), Some((tally, election.need)));
+    let answer = Some(answer);
+    let tally = Some((tally, election.need));
     let vote = Vote { term: election.term, candidate: from.node, voter, answer, tally, pre_vote, reason: "" };
     election.count(&vote);
     election.step(from.at, from.node, election_text::vote(&vote));
@@ -215,9 +219,10 @@ fn no_answer(model: &mut Model, from: &Reporter<'_>, voter: &str, is_refused: bo
     }
     let Some(election) = model.raft.elections.newest_of(from.node) else { return };
     election.votes.entry(voter.clone()).or_insert(VoteAnswer::Silent);
-    let text = match is_refused {
-        true => t!("no response from {voter}: connection refused", voter),
-        false => t!("no response from {voter}", voter),
+    let text = if is_refused {
+        t!("no response from {voter}: connection refused", voter)
+    } else {
+        t!("no response from {voter}", voter)
     };
     election.step(from.at, from.node, text);
 }
@@ -273,7 +278,8 @@ fn apply_refusals(elections: &mut Elections, now: WallTime) {
         let Some(election) = elections.newest_of(candidate).filter(|it| is_recent(it) && !is_early(it)) else {
             return now.micros_since(*received) < REFUSAL_DELAY_US;
         };
-        let (term, answer) = (election.term, Some(VoteAnswer::Refused));
+        let term = election.term;
+        let answer = Some(VoteAnswer::Refused);
         let vote = Vote { term, candidate, voter, answer, tally: None, pre_vote: *is_pre_vote, reason };
         if election.votes.get(voter) != Some(&VoteAnswer::Granted) {
             election.count(&vote);

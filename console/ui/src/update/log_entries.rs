@@ -106,7 +106,8 @@ pub(super) fn election_ended(model: &mut Model, at: WallTime, from: &str, record
         LogMode::Now if record.result == ElectionResult::Won => election_step(model, at, from, mark, text),
         LogMode::Now => raft(model, at, from, mark, text),
         LogMode::Past => {
-            let (node, level) = (from.to_owned(), Level::Info);
+            let node = from.to_owned();
+            let level = Level::Info;
             model.event_log.insert(NewEntry { at, node, kind: Kind::Raft, level, mark, text });
         }
     }
@@ -195,6 +196,7 @@ fn gossip(at: WallTime, from: &str, mark: Mark, text: String) -> NewEntry {
 
 /// Logs a line that has no meaning beyond its text.
 pub(super) fn log(model: &mut Model, at: WallTime, from: &str, level: Level, kind: Kind, text: String) {
-    let (mark, level) = (event_text::level_mark(level), raw_level(level));
+    let mark = event_text::level_mark(level);
+    let level = raw_level(level);
     model.event_log.push_detail(NewEntry { at, node: from.into(), kind, level, mark, text });
 }

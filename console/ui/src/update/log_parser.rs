@@ -181,7 +181,8 @@ fn pre_vote(message: &str) -> Option<Fact<'_>> {
     } else if starts("pre-vote denied: found newer term") {
         Some(Fact::PreVoteOutdated { term: term()? })
     } else if starts("pre-vote granted") || starts("pre-vote denied") {
-        let (from, tally) = (field(message, "from")?, field(message, "tally")?.parse().ok()?);
+        let from = field(message, "from")?;
+        let tally = field(message, "tally")?.parse().ok()?;
         Some(Fact::PreVoteAnswered { from, is_granted: starts("pre-vote granted"), tally })
     } else if starts("pre-vote successful") {
         Some(Fact::PreVoteWon { term: term()? })

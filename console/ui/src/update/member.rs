@@ -20,7 +20,8 @@ pub(super) fn event(model: &mut Model, time: WallTime, from: &str, event: Member
         log(model, time, from, &event, change);
     }
     let MemberReport { state, provenance } = event.report().clone();
-    let (pool, name) = (state.pool, state.name.clone());
+    let pool = state.pool;
+    let name = state.name.clone();
     match event {
         MemberEvent::Reaped(_) => return model.members.remove(pool, &name),
         // These nodes are not members.
@@ -85,14 +86,16 @@ pub(super) fn status_polled(model: &mut Model, at: WallTime, pool: Pool, name: &
     model.members.record_change(pool, name, MemberChange { at, mark: status.into(), word: word.to_owned(), text });
     // Otherwise the agent's log has this change, with its cause.
     if pool == Pool::Wan || model.poll_errors.contains_key(&Source::Monitor) {
-        let (reporter, pool) = (model.agent_node().to_owned(), pool_suffix(pool));
+        let reporter = model.agent_node().to_owned();
+        let pool = pool_suffix(pool);
         log_entries::member(model, at, &reporter, &state, Mark::from(status), format!("{name}{pool} {word}"));
     }
 }
 
 /// Logs that a member is no longer listed.
 pub(super) fn unlisted(model: &mut Model, at: WallTime, member: &Member) {
-    let (reporter, pool) = (model.agent_node().to_owned(), pool_suffix(member.state.pool));
+    let reporter = model.agent_node().to_owned();
+    let pool = pool_suffix(member.state.pool);
     let text = t!("{name}{pool} is no longer listed", name = member.state.name, pool);
     log_entries::member(model, at, &reporter, &member.state, Mark::Quiet, text);
 }

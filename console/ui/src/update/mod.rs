@@ -149,15 +149,21 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::PortClosed { agent } => task::port_closed(model, agent),
         Msg::Allocations { agent, count } => task::allocations(model, agent, count),
         Msg::Contact { agent, at, rtt_us } => connection::contact(model, agent, at, rtt_us),
-        Msg::Event { agent, at, event } => match is_from_active_agent(model, agent, at) {
-            true => event::event(model, agent, at, *event),
-            false => event::other_agent_event(model, agent, at, *event),
-        },
+        Msg::Event { agent, at, event } => {
+            if is_from_active_agent(model, agent, at) {
+                event::event(model, agent, at, *event)
+            } else {
+                event::other_agent_event(model, agent, at, *event)
+            }
+        }
         Msg::Frame { agent, at, frame } => is_from_active_agent(model, agent, at) && event::frame(model, at, frame),
-        Msg::Polled { agent, at, polled } => match is_from_active_agent(model, agent, at) {
-            true => polled::polled(model, agent, at, polled),
-            false => polled::other_agent_polled(model, agent, at, polled),
-        },
+        Msg::Polled { agent, at, polled } => {
+            if is_from_active_agent(model, agent, at) {
+                polled::polled(model, agent, at, polled)
+            } else {
+                polled::other_agent_polled(model, agent, at, polled)
+            }
+        }
         Msg::PollFailed { agent, at, source, error } => {
             is_from_active_agent(model, agent, at) && polled::poll_failed(model, at, source, error)
         }

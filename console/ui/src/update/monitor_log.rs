@@ -195,7 +195,8 @@ fn apply(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
 
 fn gone(model: &mut Model, at: WallTime, node: &str, status: MemberStatus) {
     let Some(member) = model.members.find(Pool::Lan, node) else { return };
-    let (is_server, note) = (member.is_server(), member.note.clone());
+    let is_server = member.is_server();
+    let note = member.note.clone();
     let why = note.clone().filter(|_| status == MemberStatus::Failed).unwrap_or_default();
     member::log_line(model, node, at, status.into(), status_word(status), why);
     model.members.note(node, at, Some(status), note.filter(|_| status == MemberStatus::Failed));

@@ -23,10 +23,7 @@ pub(super) fn paste(model: &mut Model, text: &str) -> Vec<Effect> {
         return dialog::paste(model, &text);
     }
     if model.overlay == Overlay::Palette {
-        return match model.palette.insert(&text) {
-            true => Vec::new(),
-            false => dialog::reject(model, dialog::too_long(&text)),
-        };
+        return if model.palette.insert(&text) { Vec::new() } else { dialog::reject(model, dialog::too_long(&text)) };
     }
     let is_covered = model.overlay != Overlay::None;
     match model.filter_mut().filter(|filter| filter.open && !is_covered).map(|filter| filter.paste(&text)) {

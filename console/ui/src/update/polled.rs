@@ -213,9 +213,10 @@ fn configure(model: &mut Model, at: WallTime, peers: Vec<Peer>) {
         for peer in peers.iter().filter(|peer| !before.iter().any(|old| old.id == peer.id)) {
             let role = if peer.voter == Some(true) { "voter" } else { "learner" };
             let Peer { node, id, .. } = peer;
-            let text = match before.iter().any(|old| old.node == *node) {
-                true => t!("{node} has a new ID, {id}: a {role} of the Raft configuration", node, id, role),
-                false => t!("{node} is a {role} of the Raft configuration", node, role),
+            let text = if before.iter().any(|old| old.node == *node) {
+                t!("{node} has a new ID, {id}: a {role} of the Raft configuration", node, id, role)
+            } else {
+                t!("{node} is a {role} of the Raft configuration", node, role)
             };
             log_entries::raft(model, at, &reporter, Mark::Good, text);
         }
@@ -244,9 +245,10 @@ fn autopilot(model: &mut Model, at: WallTime, health: OperatorHealth) {
         if !is_pushed {
             progress.term = Some(last_term).filter(|term| *term > 0);
             progress.last_log = Some(last_index).filter(|index| *index > 0);
-            match leader {
-                true => (progress.contact_ms, progress.answered_at, progress.polled_contact) = (None, None, None),
-                false => autopilot_contact(progress, at, last_contact, repeats),
+            if leader {
+                (progress.contact_ms, progress.answered_at, progress.polled_contact) = (None, None, None)
+            } else {
+                autopilot_contact(progress, at, last_contact, repeats)
             }
             progress.serf_alive = Some(serf_status == "alive");
         }

@@ -18,7 +18,8 @@ pub(super) fn resolve(model: &Model, given: String) -> String {
 /// The leader with this Raft address, named by gossip if the configuration does not have it.
 pub(super) fn leader_at(model: &Model, address: String) -> LeaderInfo {
     let member = model.raft.peer_at(&address).is_none().then(|| member_at(model, &address)).flatten();
-    let (id, node) = (member.and_then(Member::id).map(str::to_owned), member.map(|it| it.state.name.clone()));
+    let id = member.and_then(Member::id).map(str::to_owned);
+    let node = member.map(|it| it.state.name.clone());
     LeaderInfo { id, node, address: Some(address), ..LeaderInfo::default() }
 }
 

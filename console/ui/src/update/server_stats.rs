@@ -38,7 +38,8 @@ pub(super) fn active(model: &mut Model, agent: AgentId, at: WallTime, stats: &St
     if model.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate)) {
         return;
     }
-    let (node, term) = (model.agent_node().to_owned(), number(stats, "term"));
+    let node = model.agent_node().to_owned();
+    let term = number(stats, "term");
     if term.is_some_and(|term| model.raft.has_term_regressed(&node, term)) {
         let peers = std::mem::take(&mut model.raft.peers);
         log_entries::other_cluster(model, at, &peers);
@@ -85,7 +86,8 @@ fn silence_ms(stats: &Stats) -> Option<u64> {
 
 /// Takes the server's report from its state.
 fn report(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
-    let (term, address) = (number(stats, "term"), stats.get("leader_addr"));
+    let term = number(stats, "term");
+    let address = stats.get("leader_addr");
     if let Some(address) = address {
         let leader =
             (!address.is_empty()).then(|| LeaderInfo { term, ..server_names::leader_at(model, address.clone()) });
@@ -112,7 +114,8 @@ fn report(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
 fn configuration(text: &str) -> Vec<Peer> {
     let peer = |entry: &str| {
         let field = |name| entry.split(' ').find_map(|word| word.strip_prefix(name));
-        let (id, address) = (field("ID:")?.to_owned(), field("Address:")?.to_owned());
+        let id = field("ID:")?.to_owned();
+        let address = field("Address:")?.to_owned();
         Some(Peer { id, node: String::new(), address, voter: Some(field("Suffrage:")? == "Voter") })
     };
     text.split(['{', '}']).filter_map(peer).collect()

@@ -30,7 +30,9 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 pub(super) fn single_pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
-    let (model, theme, access) = (scene.model, scene.theme, &scene.model.access);
+    let model = scene.model;
+    let theme = scene.theme;
+    let access = &scene.model.access;
     let (name, source, is_known, hint) = match pane {
         Pane::Sessions => (t!("Sessions"), Source::Sessions, access.sessions.known, t!("enter shows its locks")),
         Pane::Tokens => (t!("Tokens"), Source::Tokens, access.tokens.known, t!("W why is it refused")),
@@ -39,7 +41,8 @@ pub(super) fn single_pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Bu
         }
         _ => (t!("Policies"), Source::Policies, access.policies.known, t!("enter shows its rules")),
     };
-    let (count, focused) = (lists::of(pane).map_or(0, |list| list.total(model)), scene.focused(pane));
+    let count = lists::of(pane).map_or(0, |list| list.total(model));
+    let focused = scene.focused(pane);
     let mut title = vec![piece(name, theme.part(Part::Strong))];
     if count > 0 {
         title.push(piece(format!(" {count}"), theme.part(Part::Text)));
@@ -60,7 +63,8 @@ pub(super) fn single_pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Bu
 
 /// The details of the selected row. A lookup adds locks and rules.
 pub(super) fn details(scene: Scene<'_>) -> Option<(String, Details)> {
-    let (access, pane) = (&scene.model.access, scene.model.pane());
+    let access = &scene.model.access;
+    let pane = scene.model.pane();
     let (title, rows) = if let Some(session) = access.selected_session(pane) {
         let delay = shared_go::duration::format(Duration::from_nanos(session.lock_delay.try_into().unwrap_or(0)));
         let checks = session.node_checks.as_ref().unwrap_or(&session.checks).join(" ");

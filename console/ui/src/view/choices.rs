@@ -15,7 +15,8 @@ use crate::widget::{Piece, piece};
 const WIDTH: u16 = 52;
 
 pub(super) fn columns(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let Some(list) = lists::of(model.pane()) else { return };
     let line = |column: usize| {
         let mark = if list.is_visible(model, column) { "[x]" } else { "[ ]" };
@@ -27,7 +28,8 @@ pub(super) fn columns(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 
 /// The formats in which the focused list can be saved.
 pub(super) fn export(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let line = |format: Format| {
         vec![
             piece(format!("{:6}", format.word()), theme.part(Part::Text)),

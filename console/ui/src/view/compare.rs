@@ -23,7 +23,8 @@ const MARK_WIDTH: u16 = 3;
 type Line<'a> = (Cow<'a, str>, [Cow<'a, str>; 2], Option<Mark>);
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let title = vec![piece(t!("Compare"), theme.part(Part::Strong)), piece(t!("  two agents"), theme.part(Part::Text))];
     let focused = scene.focused(Pane::Compare);
     let hint = if focused { t!("v next agent") } else { t!("| opens") };
@@ -119,16 +120,20 @@ fn differences<'a>(a: &'a View, b: &'a View) -> Vec<Line<'a>> {
         (t!("catalog index").into(), [number(a.catalog_index), number(b.catalog_index)], None),
         (
             t!("members").into(),
-            both(|view| match view.hides_members() {
-                true => "?".into(),
-                false => t!("{all}: {alive} alive", all = view.members.len(), alive = view.alive()).into(),
+            both(|view| {
+                if view.hides_members() {
+                    "?".into()
+                } else {
+                    t!("{all}: {alive} alive", all = view.members.len(), alive = view.alive()).into()
+                }
             }),
             unlike(a.members != b.members, Mark::Failed),
         ),
     ];
     let names: BTreeSet<&String> = a.members.keys().chain(b.members.keys()).collect();
     for name in names {
-        let (one, other) = (a.members.get(name), b.members.get(name));
+        let one = a.members.get(name);
+        let other = b.members.get(name);
         if one != other {
             let status = |status: Option<&'a String>| status.map_or(t!("not listed"), String::as_str).into();
             lines.push((format!("  {name}").into(), [status(one), status(other)], Some(Mark::Warning)));

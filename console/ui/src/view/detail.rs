@@ -115,8 +115,10 @@ fn server(scene: Scene<'_>) -> (String, Details) {
 }
 
 fn member_details(scene: Scene<'_>, member: &Member) -> (String, Details) {
-    let (model, state) = (scene.model, &member.state);
-    let (status, age) = (status_word(state.status), labels::age(scene, member.since));
+    let model = scene.model;
+    let state = &member.state;
+    let status = status_word(state.status);
+    let age = labels::age(scene, member.since);
     let mut details = vec![
         detail(t!("status"), t!("{status} for {age}", status, age)),
         detail(t!("type"), member.kind()),

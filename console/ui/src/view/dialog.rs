@@ -101,7 +101,8 @@ impl DialogView<'_> {
     }
 
     fn title(&self) -> Line {
-        let (model, dialog) = (self.scene.model, self.dialog);
+        let model = self.scene.model;
+        let dialog = self.dialog;
         let subject = &dialog.subject;
         let since = |member: &Member| {
             let age = member.since.map(|at| format::age_whole(model.now.micros_since(at)));
@@ -117,7 +118,8 @@ impl DialogView<'_> {
         let cluster = model.datacenter.as_deref().unwrap_or(t!("the cluster"));
         let (head, what, rest) = match dialog.kind {
             OperationKind::Join => {
-                let (node, address) = (model.agent_node(), agent_address(model));
+                let node = model.agent_node();
+                let address = agent_address(model);
                 (t!("Join"), String::new(), t!("through {node}, {address}", node, address))
             }
             OperationKind::Leave => {
@@ -194,7 +196,8 @@ impl DialogView<'_> {
     }
 
     fn join(&self) -> Vec<Line> {
-        let (dialog, theme) = (self.dialog, self.scene.theme);
+        let dialog = self.dialog;
+        let theme = self.scene.theme;
         let mut first = self.field(t!("Address"), &dialog.address, Field::Address);
         let is_here = dialog.focus == Field::Pool;
         let chosen = |pool: Pool, word: &str| {
@@ -221,20 +224,22 @@ impl DialogView<'_> {
 
     /// Whether the address at this position can be reached, and whether a member has it.
     fn join_address(&self, at: usize, address: &str) -> Vec<Line> {
-        let (model, dialog, mut lines) = (self.scene.model, self.dialog, Vec::new());
+        let model = self.scene.model;
+        let dialog = self.dialog;
+        let mut lines = Vec::new();
         let full = gossip_address(address, dialog.pool);
-        let default_port_note = match full == address {
-            true => String::new(),
-            false => {
-                let port = full.rsplit(':').next().unwrap_or_default();
-                t!(" (port {port} is the default; 8500 is for HTTP)", port)
-            }
+        let default_port_note = if full == address {
+            String::new()
+        } else {
+            let port = full.rsplit(':').next().unwrap_or_default();
+            t!(" (port {port} is the default; 8500 is for HTTP)", port)
         };
         let probed = if let Some(ProbeResult::Ports(ports)) = &dialog.probe_result { ports.get(at) } else { None };
         match probed {
             None => lines.push(vec![self.faint(t!("checking {full} ...", full))]),
             Some(Ok(OpenPort { address, took_us })) => {
-                let (took, note) = (format::rtt(*took_us), default_port_note);
+                let took = format::rtt(*took_us);
+                let note = default_port_note;
                 let text = t!("{address} accepts connections, in {took}{note}", address, took, note);
                 lines.extend(self.marked(Mark::Good, &text));
             }
@@ -250,7 +255,8 @@ impl DialogView<'_> {
         let known = known.min_by_key(|m| m.state.status);
         let (mark, text) = match known {
             Some(member) => {
-                let (name, status) = (&member.state.name, member.state.status);
+                let name = &member.state.name;
+                let status = member.state.status;
                 let is_here = matches!(status, MemberStatus::Alive | MemberStatus::Suspect);
                 let mark = if is_here { Mark::Warning } else { Mark::Quiet };
                 let status = status_word(status);
@@ -263,7 +269,8 @@ impl DialogView<'_> {
     }
 
     fn leave(&self) -> Vec<Line> {
-        let (model, dialog) = (self.scene.model, self.dialog);
+        let model = self.scene.model;
+        let dialog = self.dialog;
         let mut lines = self.impact(dialog.cost(model).as_ref());
         if let Some(why) = &dialog.blocked_reason {
             lines.extend(self.marked(Mark::Failed, why));
@@ -280,7 +287,8 @@ impl DialogView<'_> {
     ///
     /// `consequence` continues the sentence that another agent answers, `alternative` the one that none does.
     pub(super) fn own_agent(&self, consequence: &str, alternative: &str) -> Vec<Line> {
-        let (node, address) = (&self.dialog.subject, &self.dialog.address);
+        let node = &self.dialog.subject;
+        let address = &self.dialog.address;
         let mut lines = vec![self.field(t!("HTTP address of its agent"), address, Field::Address)];
         lines.extend(match &self.dialog.probe_result {
             None if self.dialog.is_typing_login() => vec![vec![self.faint(t!("  tab logs in there"))]],
@@ -315,7 +323,9 @@ impl DialogView<'_> {
     }
 
     fn removal_from_pool(&self) -> Vec<Line> {
-        let (model, dialog, theme) = (self.scene.model, self.dialog, self.scene.theme);
+        let model = self.scene.model;
+        let dialog = self.dialog;
+        let theme = self.scene.theme;
         let node = &dialog.subject;
         let mut lines = self.impact(dialog.cost(model).as_ref());
         if let Some(why) = &dialog.blocked_reason {
@@ -342,7 +352,9 @@ impl DialogView<'_> {
 
     /// The impact on the quorum.
     pub(super) fn impact(&self, impact: Option<&QuorumImpact>) -> Vec<Line> {
-        let (model, theme, node) = (self.scene.model, self.scene.theme, &self.dialog.subject);
+        let model = self.scene.model;
+        let theme = self.scene.theme;
+        let node = &self.dialog.subject;
         let cluster = model.datacenter.as_deref().unwrap_or(t!("the cluster"));
         let sentences = consequences::quorum(node, cluster, impact);
         let Some(impact) = impact else {
@@ -417,18 +429,18 @@ impl DialogView<'_> {
 
     fn spare_voters(&self, quorum: &Quorum) -> Line {
         let theme = self.scene.theme;
-        match quorum.is_met() {
-            true => vec![self.text(quorum.spare().to_string())],
-            false => {
-                let text = format!("{} {}", theme.glyph(Mark::Failed), t!("no quorum"));
-                vec![piece(text, theme.mark(Mark::Failed))]
-            }
+        if quorum.is_met() {
+            vec![self.text(quorum.spare().to_string())]
+        } else {
+            let text = format!("{} {}", theme.glyph(Mark::Failed), t!("no quorum"));
+            vec![piece(text, theme.mark(Mark::Failed))]
         }
     }
 
     /// The text to type for confirmation, and the buttons.
     fn footer(&self) -> Vec<Line> {
-        let (dialog, theme) = (self.dialog, self.scene.theme);
+        let dialog = self.dialog;
+        let theme = self.scene.theme;
         let mut footer = vec![Vec::new()];
         if let Confirmation::Words(words) = &dialog.confirmation {
             let style = if words == LOSE_QUORUM { theme.part(Part::Alarm) } else { theme.part(Part::Strong) };
@@ -484,7 +496,8 @@ impl DialogView<'_> {
     }
 
     pub(super) fn steps(&self, steps: &[Step]) -> Vec<Line> {
-        let (model, theme) = (self.scene.model, self.scene.theme);
+        let model = self.scene.model;
+        let theme = self.scene.theme;
         let mut lines = Vec::new();
         for step in steps {
             let at = format::clock_millis(step.at, model.setup.utc_offset_s);
@@ -500,7 +513,8 @@ impl DialogView<'_> {
 
     /// The progress of the operation.
     fn progress(&self, operation: &Operation) -> Vec<Line> {
-        let (model, mut lines) = (self.scene.model, self.steps(&operation.steps));
+        let model = self.scene.model;
+        let mut lines = self.steps(&operation.steps);
         if operation.finished.is_none() {
             let age = format::age_whole(model.now.micros_since(operation.started));
             let text = match operation.accepted {

@@ -17,7 +17,8 @@ use crate::widget::table::{Cell, Column, Table};
 use crate::widget::{Piece, piece, row};
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let event_log = &model.event_log;
     filter_line::draw(scene, row(area, 0), buf, Pane::Events, &follow_state(scene));
     let area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
@@ -35,12 +36,11 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if event_log.shown() == 0 {
         let is_unfiltered =
             event_log.level <= Level::Info && event_log.kinds == Kinds::All && !event_log.settings.filter.is_active();
-        let words = match event_log.is_empty() || is_unfiltered {
-            true => nothing_yet(scene),
-            false => {
-                let count = count(event_log.len());
-                t!("none of the {count} events matches the level, kinds and filter", count)
-            }
+        let words = if event_log.is_empty() || is_unfiltered {
+            nothing_yet(scene)
+        } else {
+            let count = count(event_log.len());
+            t!("none of the {count} events matches the level, kinds and filter", count)
         };
         return placeholder::draw(scene, inner, &words, buf);
     }
@@ -48,7 +48,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 fn cell<'a>(scene: Scene<'a>, entry: &'a Entry, column: usize, wide: bool) -> Cell<'a> {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let offset = model.setup.utc_offset_s;
     match column {
         0 if wide => Cell::new(format::clock_millis(entry.at, offset), theme.part(Part::Faint)),
@@ -95,7 +96,8 @@ fn count(n: usize) -> String {
 
 /// `following`, or `frozen, 12 newer  f follows`.
 fn follow_state(scene: Scene<'_>) -> Vec<Piece<'static>> {
-    let (event_log, theme) = (&scene.model.event_log, scene.theme);
+    let event_log = &scene.model.event_log;
+    let theme = scene.theme;
     if event_log.follow {
         return vec![
             piece(theme.glyph(Mark::Good), theme.mark(Mark::Good)),
@@ -114,7 +116,8 @@ fn follow_state(scene: Scene<'_>) -> Vec<Piece<'static>> {
 
 /// The newest events. Sessions and locks are frequent, so only their warnings appear.
 pub(super) fn recent(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let focused = scene.focused(Pane::RecentEvents);
     let order = format!("   {}", t!("newest last"));
     let title = vec![piece(t!("Events"), theme.part(Part::Strong)), piece(order, theme.part(Part::Text))];

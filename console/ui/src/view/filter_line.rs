@@ -19,7 +19,8 @@ pub(super) fn has_line(pane: Pane) -> bool {
 
 /// Draws `/ text▏` and `summary`.
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer, pane: Pane, summary: &[Piece<'_>]) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let Some(list) = lists::of(pane) else { return };
     let filter = &list.settings(model).filter;
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };

@@ -28,7 +28,8 @@ const FLAPS: usize = 3;
 const FLAPPING_US: u64 = 600_000_000;
 
 pub(super) fn status(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let pane = model.pane();
     if model.overlay == Overlay::None && !filter_line::has_line(pane) && model.filter().is_some_and(|it| it.open) {
         return filter_line::draw(scene, area, buf, pane, &[]);
@@ -58,8 +59,8 @@ fn last_action(scene: Scene<'_>) -> Option<(Mark, String)> {
         return Some((remark.mark, remark.text.clone()));
     }
     if let Some(run) = model.task.as_ref().filter(|run| !run.has_ended() && model.dialog.is_none()) {
-        let (title, name) =
-            (tasks::words(run.task).0, commands::name(Action::OpenDialog(OperationKind::Task(run.task))));
+        let title = tasks::words(run.task).0;
+        let name = commands::name(Action::OpenDialog(OperationKind::Task(run.task)));
         let last = run.steps.last().map_or("", |step| &step.text);
         return Some((Mark::Candidate, t!("{title} goes on, :{name} shows it: {last}", title, name, last)));
     }
@@ -148,7 +149,8 @@ fn slow_member(scene: Scene<'_>) -> Option<String> {
     let model = scene.model;
     let is_slow = |member: &&Member| member.refutations(model.now, FLAPPING_US) >= FLAPS;
     let member = model.members.lan().find(is_slow)?;
-    let (name, count) = (&member.state.name, member.refutations(model.now, FLAPPING_US));
+    let name = &member.state.name;
+    let count = member.refutations(model.now, FLAPPING_US);
     let port = member.state.port;
     Some(t!(
         "{name} refuted {count} suspicions in 10 min: it is alive but slow; check its CPU and UDP port {port}",
@@ -159,7 +161,8 @@ fn slow_member(scene: Scene<'_>) -> Option<String> {
 }
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
     let mut keys: Vec<(&str, &str)> = match () {
         () if model.dialog.is_some() => vec![("tab", t!("next")), ("enter", t!("select")), ("esc", t!("cancel"))],

@@ -30,8 +30,11 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 fn left(scene: Scene<'_>, room: u16) -> Vec<Piece<'static>> {
-    let (model, theme) = (scene.model, scene.theme);
-    let (text, strong, faint) = (theme.part(Part::Text), theme.part(Part::Strong), theme.part(Part::Faint));
+    let model = scene.model;
+    let theme = scene.theme;
+    let text = theme.part(Part::Text);
+    let strong = theme.part(Part::Strong);
+    let faint = theme.part(Part::Faint);
     let Some(agent) = model.agent() else { return vec![piece(format!(" {}", t!("no agent is configured")), text)] };
     let columns = |pieces: &[Piece<'_>]| pieces.iter().map(|(text, _)| text_width::of(text)).sum::<usize>();
     let fits = |columns: usize, more: &str| columns + text_width::of(more) <= usize::from(room);
@@ -101,8 +104,10 @@ fn describe_agent(scene: Scene<'_>) -> String {
 }
 
 fn right(scene: Scene<'_>) -> Vec<Piece<'static>> {
-    let (model, theme) = (scene.model, scene.theme);
-    let (text, faint) = (theme.part(Part::Text), theme.part(Part::Faint));
+    let model = scene.model;
+    let theme = scene.theme;
+    let text = theme.part(Part::Text);
+    let faint = theme.part(Part::Faint);
     let Some(agent) = model.agent() else { return Vec::new() };
     let age = |since: Option<shared_time::WallTime>| {
         since.map_or("?".to_owned(), |since| format::age_whole(model.now.micros_since(since)))
@@ -141,7 +146,8 @@ fn right(scene: Scene<'_>) -> Vec<Piece<'static>> {
 
 /// The displayed moment, how time passes there, and the key that leads back.
 fn past(scene: Scene<'_>, moment: Moment) -> Vec<Piece<'static>> {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let offset = model.setup.utc_offset_s;
     let date = if moment.is_recorded { format!("{} ", format::date(moment.at, offset)) } else { String::new() };
     let at = format!("{date}{}", format::clock_millis(moment.at, offset));
@@ -179,7 +185,8 @@ enum Titles {
 }
 
 fn tab_pieces(scene: Scene<'_>, titles: Titles) -> Vec<Piece<'static>> {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let mut pieces = vec![piece(" ", theme.part(Part::Text))];
     for row in SCREENS {
         let is_current = row.screen == model.screen;
@@ -200,7 +207,8 @@ fn tab_pieces(scene: Scene<'_>, titles: Titles) -> Vec<Piece<'static>> {
 }
 
 pub(super) fn tabs(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let room = usize::from(area.width.saturating_sub(HELP_WIDTH));
     let fits = |pieces: &Vec<Piece<'_>>| pieces.iter().map(|(text, _)| text_width::of(text)).sum::<usize>() <= room;
     let widths = [Titles::Full, Titles::Short, Titles::Tight].map(|titles| tab_pieces(scene, titles));

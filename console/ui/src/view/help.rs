@@ -47,9 +47,10 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let column_width = usize::from(width.saturating_sub(4)) / columns;
     let mut lines = side_by_side(&blocks(scene, column_width.saturating_sub(2)), columns, column_width);
     let has_change = TABLE.iter().any(|binding| binding.group == Group::Change && binding.is_valid(scene.model));
-    let words = match has_change {
-        true => t!("Only the CHANGE keys affect the cluster, and each asks for confirmation."),
-        false => t!("No key on this screen changes the cluster. Closing the console does not either."),
+    let words = if has_change {
+        t!("Only the CHANGE keys affect the cluster, and each asks for confirmation.")
+    } else {
+        t!("No key on this screen changes the cluster. Closing the console does not either.")
     };
     lines.push(Vec::new());
     lines.push(vec![piece(words, theme.part(Part::Text))]);
@@ -59,7 +60,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 /// The sections, each with its head.
 fn blocks(scene: Scene<'_>, width: usize) -> Vec<Vec<Line>> {
     let theme = scene.theme;
-    let (text, faint) = (theme.part(Part::Text), theme.part(Part::Faint));
+    let text = theme.part(Part::Text);
+    let faint = theme.part(Part::Faint);
     let mut blocks = Vec::new();
     for (group, head) in HEADS {
         let mut block: Vec<Line> = vec![vec![piece(translate(head), faint)]];

@@ -23,8 +23,10 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 fn lines(scene: Scene<'_>) -> Vec<Vec<Piece<'static>>> {
-    let (model, theme) = (scene.model, scene.theme);
-    let (text, faint) = (theme.part(Part::Text), theme.part(Part::Faint));
+    let model = scene.model;
+    let theme = scene.theme;
+    let text = theme.part(Part::Text);
+    let faint = theme.part(Part::Faint);
     if model.impacts.is_empty() {
         return vec![vec![piece(t!("the voters are unknown"), faint)]];
     }
@@ -56,7 +58,9 @@ fn lines(scene: Scene<'_>) -> Vec<Vec<Piece<'static>>> {
             false => (Mark::Good, t!("ok, {spare} spare", spare = after.spare())),
         };
         lines.push(Vec::new());
-        let (voters, up, need) = (wording::voters(after.voters), after.up, after.need());
+        let voters = wording::voters(after.voters);
+        let up = after.up;
+        let need = after.need();
         let counts = t!("if {node} leaves instead: {voters}, {up} up, {need} needed  ", node, voters, up, need);
         lines.push(vec![piece(counts, text), piece(format!("{} {words}", theme.glyph(mark)), theme.mark(mark))]);
     }

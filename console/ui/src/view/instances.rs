@@ -27,7 +27,8 @@ const DEREGISTRATION_PERIOD_S: u64 = 30;
 const LABEL_WIDTH: usize = 8;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let instances = &model.instances;
     let focused = scene.focused(Pane::Instances);
     // A service of the catalog has instances.
@@ -62,9 +63,10 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             false if is_hidden && instances.known => t!("the token can read none").to_owned(),
             false => {
                 let is_filtered = instances.table.settings.filter.is_active() && instances.count() > 0;
-                let none = match model.services.known && !is_listed {
-                    true => t!("the service was removed from the catalog"),
-                    false => t!("the service has no instances"),
+                let none = if model.services.known && !is_listed {
+                    t!("the service was removed from the catalog")
+                } else {
+                    t!("the service has no instances")
                 };
                 placeholder::reason(scene, Source::Instances, instances.known, is_filtered, none)
             }
@@ -87,7 +89,8 @@ fn history_of<'p>(
     checks: impl Iterator<Item = &'p InstanceCheck>,
     node: &str,
 ) -> Vec<(&'static str, Style)> {
-    let (known, theme) = (&scene.model.checks, scene.theme);
+    let known = &scene.model.checks;
+    let theme = scene.theme;
     let histories = checks.filter_map(|check| known.find(node, &check.id)).map(|check| &check.history);
     let one = |cell: Option<Health>| match cell.map(wording::health_mark) {
         Some(mark) => (theme.glyph(mark), theme.mark(mark)),

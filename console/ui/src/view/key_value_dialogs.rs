@@ -65,7 +65,8 @@ impl DialogView<'_> {
 fn changed_lines<'a>(before: &'a str, after: &'a str) -> (Vec<&'a str>, Vec<&'a str>) {
     let (before, after): (Vec<&str>, Vec<&str>) = (before.lines().collect(), after.lines().collect());
     let start = before.iter().zip(&after).take_while(|(a, b)| a == b).count();
-    let (before, after) = (&before[start..], &after[start..]);
+    let before = &before[start..];
+    let after = &after[start..];
     let end = before.iter().rev().zip(after.iter().rev()).take_while(|(a, b)| a == b).count();
     (before[..before.len() - end].to_vec(), after[..after.len() - end].to_vec())
 }

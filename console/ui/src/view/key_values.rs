@@ -38,7 +38,9 @@ fn filter(scene: Scene<'_>, area: Rect, buf: &mut Buffer) -> Rect {
 }
 
 fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme, keys) = (scene.model, scene.theme, &scene.model.keys);
+    let model = scene.model;
+    let theme = scene.theme;
+    let keys = &scene.model.keys;
     let focused = scene.focused(Pane::Keys);
     let count = match (keys.known, keys.table.len() == keys.total) {
         (false, _) => String::new(),
@@ -46,7 +48,8 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         _ if keys.total == 0 && model.may_hide_catalog() => "   ?".to_owned(),
         (true, true) => format!("   {}", format::count(keys.total as u64)),
         (true, false) => {
-            let (shown, count) = (format::count(keys.table.len() as u64), format::count(keys.total as u64));
+            let shown = format::count(keys.table.len() as u64);
+            let count = format::count(keys.total as u64);
             format!("   {}", t!("{shown} of {count}", shown, count))
         }
     };
@@ -76,7 +79,9 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 fn value(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme, keys) = (scene.model, scene.theme, &scene.model.keys);
+    let model = scene.model;
+    let theme = scene.theme;
+    let keys = &scene.model.keys;
     let focused = scene.focused(Pane::Value);
     let mut title = vec![piece(t!("Value"), theme.part(Part::Strong))];
     if let Some(value) = &keys.value {
@@ -110,7 +115,8 @@ fn value(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         };
         return placeholder::draw(scene, inner, &text, buf);
     };
-    let (changed, created) = (value.modify_index, value.create_index);
+    let changed = value.modify_index;
+    let created = value.create_index;
     let mut head = t!("changed at index {changed}, created at {created}", changed, created);
     if value.flags != 0 {
         head.push_str(&format!(", flags {}", value.flags));

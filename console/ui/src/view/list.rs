@@ -31,7 +31,8 @@ const WRAPPED_MAX: usize = 12;
 /// Draws the visible rows. Lists on the Overview have no header.
 pub(super) fn draw(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
     let Some(list) = lists::of(pane) else { return };
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let has_header = has_header(pane);
     let (top, selected) = list.position(model);
     let rows = usize::from(area.height.saturating_sub(u16::from(has_header)));
@@ -139,7 +140,8 @@ struct Shown<'a> {
 
 fn columns<'a>(scene: Scene<'a>, pane: Pane, visible: &Range<usize>, with_ports: bool) -> Vec<Shown<'a>> {
     let Some(list) = lists::of(pane) else { return Vec::new() };
-    let (model, has_header) = (scene.model, has_header(pane));
+    let model = scene.model;
+    let has_header = has_header(pane);
     let shown = |(index, heading): (usize, &'static Heading)| {
         if !list.is_visible(model, index) {
             return None;
@@ -183,7 +185,8 @@ fn text<'a>(scene: Scene<'a>, value: Value<'a>) -> Styled<'a> {
     match value {
         Value::Bar(value, max) => (sparkline::bar(value, max, BAR_WIDTH, theme.lines()).into(), Vec::new()),
         Value::History(cells) => {
-            let (mut text, mut parts) = (String::new(), Vec::new());
+            let mut text = String::new();
+            let mut parts = Vec::new();
             for cell in cells {
                 let (glyph, style) = match cell.map(wording::health_mark) {
                     Some(mark) => (theme.glyph(mark), theme.mark(mark)),
@@ -232,7 +235,8 @@ impl<'a> Shown<'a> {
 /// `   by status ▲`, if the rows are sorted by a column. A remark on rows that ACLs hide comes first, and the filter
 /// follows in panes without a line for it.
 pub(super) fn order(scene: Scene<'_>, pane: Pane) -> Vec<Piece<'static>> {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let Some(list) = lists::of(pane) else { return Vec::new() };
     let settings = list.settings(model);
     let arrow = if settings.reversed { theme.lines().down } else { theme.lines().up };

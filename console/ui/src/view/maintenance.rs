@@ -19,7 +19,8 @@ impl DialogView<'_> {
     }
 
     pub(super) fn maintenance(&self) -> Vec<Line> {
-        let (dialog, theme) = (self.dialog, self.scene.theme);
+        let dialog = self.dialog;
+        let theme = self.scene.theme;
         let node = &dialog.subject;
         let mut lines = Vec::new();
         if let Some(service) = &dialog.service {

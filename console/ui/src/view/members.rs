@@ -13,7 +13,8 @@ use crate::widget::panel::Panel;
 use crate::widget::{Piece, piece, row};
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let members = &model.members;
     filter_line::draw(scene, row(area, 0), buf, Pane::Members, &counts(scene));
     let area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
@@ -35,13 +36,17 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 
 /// `LAN 9   WAN 3`, with the current pool in brackets. Empty if there is no WAN pool.
 fn pools(scene: Scene<'_>) -> Vec<Piece<'static>> {
-    let (members, theme) = (&scene.model.members, scene.theme);
+    let members = &scene.model.members;
+    let theme = scene.theme;
     if members.count(Pool::Wan) == 0 {
         return Vec::new();
     }
-    let one = |pool: Pool, word: &str| match members.pool == pool {
-        true => piece(format!("[{word} {}]", members.count(pool)), theme.part(Part::Strong)),
-        false => piece(format!("{word} {}", members.count(pool)), theme.part(Part::Faint)),
+    let one = |pool: Pool, word: &str| {
+        if members.pool == pool {
+            piece(format!("[{word} {}]", members.count(pool)), theme.part(Part::Strong))
+        } else {
+            piece(format!("{word} {}", members.count(pool)), theme.part(Part::Faint))
+        }
     };
     let gap = |text: &'static str| piece(text, theme.part(Part::Text));
     vec![gap("   "), one(Pool::Lan, "LAN"), gap("  "), one(Pool::Wan, "WAN")]
@@ -49,8 +54,11 @@ fn pools(scene: Scene<'_>) -> Vec<Piece<'static>> {
 
 /// `6 of 9   alive 7  suspect 1  failed 1  left 0`
 fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
-    let (model, theme) = (scene.model, scene.theme);
-    let (counts, text, faint) = (model.members.shown_counts(), theme.part(Part::Text), theme.part(Part::Faint));
+    let model = scene.model;
+    let theme = scene.theme;
+    let counts = model.members.shown_counts();
+    let text = theme.part(Part::Text);
+    let faint = theme.part(Part::Faint);
     if !model.members.known {
         return Vec::new();
     }

@@ -40,22 +40,25 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let (columns, rows) = if area.height < LOW { (3, 2) } else { (2, 3) };
     for (at, chart) in (0..).zip(&CHARTS) {
         let edge = |length: u16, part: u16, parts: u16| length / parts * part + (length % parts).min(part);
-        let (x, y) = (edge(area.width, at % columns, columns), edge(area.height, at / columns, rows));
-        let (right, bottom) = (edge(area.width, at % columns + 1, columns), edge(area.height, at / columns + 1, rows));
+        let x = edge(area.width, at % columns, columns);
+        let y = edge(area.height, at / columns, rows);
+        let right = edge(area.width, at % columns + 1, columns);
+        let bottom = edge(area.height, at / columns + 1, rows);
         panel(scene, chart, usize::from(at / 2), Rect::new(area.x + x, area.y + y, right - x, bottom - y), buf);
     }
 }
 
 fn panel(scene: Scene<'_>, chart: &Chart, hue: usize, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let is_client = |node: &str| model.members.find(Pool::Lan, node).is_some_and(|member| !member.is_server());
     if !CLIENT_CHARTS.contains(&chart.field) && model.metrics.latest().all(|(node, ..)| is_client(node)) {
         let title = vec![piece((chart.title)(), theme.part(Part::Strong))];
         let inner = Panel { title, note: Vec::new(), hint: "", focused: false }.draw(theme, area, buf);
         return placeholder::draw(scene, inner, t!("only servers measure this"), buf);
     }
-    let (span_us, points) =
-        (model.metrics.span_us(model.now).cast_signed(), i64::from(area.width.saturating_sub(2)) * 2);
+    let span_us = model.metrics.span_us(model.now).cast_signed();
+    let points = i64::from(area.width.saturating_sub(2)) * 2;
     let time = |point: i64| WallTime::from_micros(model.now.micros() - span_us + span_us * point / points.max(1));
     let values: Vec<Option<f64>> = (0..points).map(|at| model.metrics.value(chart, time(at), time(at + 1))).collect();
     let highest = values.iter().flatten().copied().reduce(f64::max);

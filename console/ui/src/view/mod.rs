@@ -64,7 +64,8 @@ use crate::widget::row;
 /// The layout uses the size in the model. Right after a resize, the terminal can differ; then the part that fits is
 /// drawn.
 pub fn draw(model: &Model, frame: &mut Frame<'_>) -> usize {
-    let (model, hidden_lines) = (model.shown(), Cell::new(0));
+    let model = model.shown();
+    let hidden_lines = Cell::new(0);
     let area = Rect::new(0, 0, model.width, model.height);
     if area == frame.area() {
         paint(model, &hidden_lines, None, area, frame.buffer_mut());

@@ -90,7 +90,8 @@ impl<'a> Matrix<'a> {
 }
 
 pub(super) fn suspicions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (network, theme) = (&scene.model.network, scene.theme);
+    let network = &scene.model.network;
+    let theme = scene.theme;
     let focused = scene.focused(Pane::Suspicions);
     let title = vec![piece(t!("Who suspects whom"), theme.part(Part::Strong))];
     let hint = if network.has_suspicions() { t!("refuted/all suspicions   ? undecided") } else { "" };
@@ -120,7 +121,8 @@ pub(super) fn suspicions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 
 /// Names the node whose suspicions are usually wrong, or the one that is suspected wrongly.
 fn finding(scene: Scene<'_>) -> Vec<Piece<'static>> {
-    let (network, theme) = (&scene.model.network, scene.theme);
+    let network = &scene.model.network;
+    let theme = scene.theme;
     let text = match network.culprit() {
         None if network.has_suspicions() => {
             return vec![piece(t!(" no node is usually wrong"), theme.part(Part::Faint))];
@@ -153,7 +155,8 @@ fn finding(scene: Scene<'_>) -> Vec<Piece<'static>> {
 }
 
 pub(super) fn round_trips(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (network, theme) = (&scene.model.network, scene.theme);
+    let network = &scene.model.network;
+    let theme = scene.theme;
     let focused = scene.focused(Pane::RoundTrips);
     let title =
         vec![piece(t!("Round trips"), theme.part(Part::Strong)), piece(t!("  estimated"), theme.part(Part::Text))];

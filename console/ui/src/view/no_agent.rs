@@ -12,7 +12,8 @@ use crate::widget::{Piece, piece};
 
 /// Draws nothing once there are data, or if an agent refuses this console for another reason.
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let Some(agent) = model.agent().filter(|agent| agent.lost_at.is_some()) else { return };
     let error = match &agent.connection {
         ConnectionState::Lost { error, .. } => Some(error),
@@ -26,7 +27,9 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if model.has_data() || model.setup.demo || !is_absent {
         return;
     }
-    let (text, strong, faint) = (theme.part(Part::Text), theme.part(Part::Strong), theme.part(Part::Faint));
+    let text = theme.part(Part::Text);
+    let strong = theme.part(Part::Strong);
+    let faint = theme.part(Part::Faint);
     let way = |what: &'static str, command: &'static str, more: &'static str| -> Vec<Piece<'_>> {
         vec![piece(what, text), piece(command, strong), piece(more, faint)]
     };

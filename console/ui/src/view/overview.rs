@@ -44,7 +44,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 pub(super) fn servers(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let focused = scene.focused(Pane::Servers);
     let mut title = vec![piece(t!("Servers"), theme.part(Part::Strong))];
     title.extend(list::order(scene, Pane::Servers));
@@ -112,7 +113,8 @@ fn no_trouble(scene: Scene<'_>) -> String {
 
 /// The quorum after a crash of each server.
 fn impact(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let title = vec![piece(t!("If this node fails"), theme.part(Part::Strong))];
     let inner = Panel { title, note: Vec::new(), hint: t!("i details"), focused: false }.draw(theme, area, buf);
     let columns = [
@@ -150,7 +152,8 @@ fn impact(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 pub(super) fn attention(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let focused = scene.focused(Pane::Attention);
     let rows = &model.attention.rows;
     let mut title = vec![piece(t!("Needs attention"), theme.part(Part::Strong))];

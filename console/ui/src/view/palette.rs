@@ -19,7 +19,8 @@ const ROWS_MAX: usize = 16;
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let theme = scene.theme;
     let palette = &scene.model.palette;
-    let (text, faint) = (theme.part(Part::Text), theme.part(Part::Faint));
+    let text = theme.part(Part::Text);
+    let faint = theme.part(Part::Faint);
     let commands = commands::find(scene.model, &palette.text);
     let at = palette.at.min(commands.len().saturating_sub(1));
     let page = usize::from(area.height.saturating_sub(OTHER_LINES)).clamp(1, ROWS_MAX);
@@ -55,7 +56,8 @@ fn command(scene: Scene<'_>, command: &Command, is_selected: bool, width: usize)
         let blanks = width.saturating_sub(text_width::of(&text));
         format!("{text}{}", " ".repeat(blanks))
     };
-    let (name_width, key_width) = (width / 3, 5);
+    let name_width = width / 3;
+    let key_width = 5;
     let help_width = width.saturating_sub(name_width + key_width + 4);
     let pointer = if is_selected { theme.lines().pointer } else { " " };
     let mut pieces = vec![

@@ -54,7 +54,9 @@ impl<'a> Popup<'a> {
         let hint = match hidden {
             0 => (*hint).to_owned(),
             _ => {
-                let (first, last, all) = (top + 1, top + page, lines.len());
+                let first = top + 1;
+                let last = top + page;
+                let all = lines.len();
                 t!("{first}-{last} of {all}   {keys}   {hint}", first, last, all, keys, hint)
             }
         };

@@ -39,7 +39,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 pub(super) fn replication(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let focused = scene.focused(Pane::Replication);
     let mut title = vec![piece(t!("Replication"), theme.part(Part::Strong))];
     title.extend(list::order(scene, Pane::Replication));
@@ -58,8 +59,10 @@ pub(super) fn replication(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 
 /// `follower contact ▁▁▂▁ median 11ms, worst 41ms (unhealthy above 200ms)   fsync here 0.4ms, max 4.0ms`
 fn contact_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
-    let (text, faint) = (theme.part(Part::Text), theme.part(Part::Faint));
+    let model = scene.model;
+    let theme = scene.theme;
+    let text = theme.part(Part::Text);
+    let faint = theme.part(Part::Faint);
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
     let Raft { contacts, sync_times, autopilot_limits: limits, .. } = &model.raft;
     let mut pieces = vec![piece(t!("follower contact "), faint)];
@@ -75,7 +78,8 @@ fn contact_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
                 limit.map_or(String::new(), |limit| t!(" (unhealthy above {limit})", limit = format::millis(limit)));
             let mark = if limit.is_some_and(|limit| max > limit) { Mark::Warning } else { Mark::Good };
             pieces.push(piece(bars, theme.mark(mark)));
-            let (median, max) = (format::millis(median), format::millis(max));
+            let median = format::millis(median);
+            let max = format::millis(max);
             let words = t!(" median {median}, worst {max}{of}", median, max, of);
             pieces.push(piece(words, text));
         }
@@ -83,7 +87,8 @@ fn contact_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if let Some(sync_times) = sync_times {
         let age = sync_times.age_us(model.now).map(format::age_whole);
         let age = age.map_or(String::new(), |age| t!(", {age} ago", age));
-        let (mean, max) = (format::rtt(sync_times.mean_us), format::rtt(sync_times.max_us));
+        let mean = format::rtt(sync_times.mean_us);
+        let max = format::rtt(sync_times.max_us);
         let words = t!("{mean}, max {max}{age}", mean, max, age);
         pieces.extend([piece(t!("   fsync here "), faint), piece(words, text)]);
     }
@@ -92,8 +97,10 @@ fn contact_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 
 /// Commits per second, the last snapshot, and the last time without writes.
 fn commit_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (raft, theme) = (&scene.model.raft, scene.theme);
-    let (text, faint) = (theme.part(Part::Text), theme.part(Part::Faint));
+    let raft = &scene.model.raft;
+    let theme = scene.theme;
+    let text = theme.part(Part::Text);
+    let faint = theme.part(Part::Faint);
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
     let rates = raft.commit_rates();
     let bars = sparkline::sparkline(&rates, usize::from(area.width / 10), theme.lines());
@@ -121,7 +128,8 @@ fn commit_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 pub(super) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let timeline = &model.raft.timeline;
     // Centred on the selected election, if the list of elections has the focus.
     let selected = model.raft.elections.selected().filter(|_| model.pane() == Pane::Elections);
@@ -177,7 +185,8 @@ pub(super) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 pub(super) fn elections(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let focused = scene.focused(Pane::Elections);
     let elections = &model.raft.elections;
     let wins = model.raft.timeline.wins();
@@ -213,7 +222,8 @@ fn leader_changes(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 
 /// The steps of the selected election.
 fn election(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let Some(election) = model.raft.elections.selected() else {
         let title = vec![piece(t!("Election"), theme.part(Part::Strong))];
         let inner = Panel { title, note: Vec::new(), hint: "", focused: false }.draw(theme, area, buf);

@@ -28,7 +28,8 @@ impl DialogView<'_> {
     }
 
     pub(super) fn transfer(&self) -> Vec<Line> {
-        let (model, dialog) = (self.scene.model, self.dialog);
+        let model = self.scene.model;
+        let dialog = self.dialog;
         let mut lines = self.candidates();
         lines.push(Vec::new());
         if let Some(why) = &dialog.blocked_reason {
@@ -52,7 +53,8 @@ impl DialogView<'_> {
 
     /// `to   (•) newest log   ( ) srv-2   ( ) srv-3`, wrapped.
     fn candidates(&self) -> Vec<Line> {
-        let (model, dialog) = (self.scene.model, self.dialog);
+        let model = self.scene.model;
+        let dialog = self.dialog;
         let servers = raft_servers::transfer_targets(model).map(|row| (Some(row.id.as_str()), row.name()));
         let all = std::iter::once((None, t!("newest log"))).chain(servers);
         let is_here = dialog.focus == crate::model::dialog::Field::Target;
@@ -75,7 +77,8 @@ impl DialogView<'_> {
     }
 
     pub(super) fn removal(&self) -> Vec<Line> {
-        let (model, dialog) = (self.scene.model, self.dialog);
+        let model = self.scene.model;
+        let dialog = self.dialog;
         let name = &dialog.subject;
         let mut lines = self.impact(dialog.cost(model).as_ref());
         if let Some(why) = &dialog.blocked_reason {

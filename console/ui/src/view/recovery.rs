@@ -21,7 +21,9 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let plan = Plan::of(scene.model);
     let view = RecoveryView { scene, plan: &plan, columns: usize::from(area.width.min(WIDTH_MAX)).saturating_sub(4) };
     let quorum = plan.quorum;
-    let (up, voters, need) = (quorum.up, quorum.voters, quorum.need());
+    let up = quorum.up;
+    let voters = quorum.voters;
+    let need = quorum.need();
     let up = t!("   {up} of {voters} voters up, {need} needed", up, voters, need);
     let theme = scene.theme;
     let title = vec![piece(t!("Recovery"), theme.part(Part::Strong)), piece(up, theme.part(Part::Text))];
@@ -108,7 +110,8 @@ impl RecoveryView<'_> {
 
     /// The table of voters and their log positions.
     fn voters(&self) -> Vec<Line> {
-        let (model, theme) = (self.scene.model, self.scene.theme);
+        let model = self.scene.model;
+        let theme = self.scene.theme;
         let name_width = self.plan.rows.iter().map(|row| text_width::of(row.name())).max().unwrap_or(4).clamp(4, 16);
         let shows_ids = self.columns >= 80;
         let id_header = if shows_ids { format!("{:37}", "ID") } else { String::new() };
@@ -126,7 +129,8 @@ impl RecoveryView<'_> {
             let name = text_width::fit(row.name(), name_width, self.scene.ellipsis()).into_owned();
             let id = if shows_ids { format!("{:37}", row.id) } else { String::new() };
             let address = text_width::fit(&row.address, 21, self.scene.ellipsis()).into_owned();
-            let (term, last) = (wording::number(row.progress.term), wording::number(row.progress.last_log));
+            let term = wording::number(row.progress.term);
+            let last = wording::number(row.progress.last_log);
             lines.push(vec![
                 piece(format!("{} ", theme.glyph(mark)), theme.mark(mark)),
                 piece(format!("{name:name_width$} "), theme.part(Part::Strong)),
@@ -136,14 +140,16 @@ impl RecoveryView<'_> {
         let seen = self.plan.seen.map(|at| format::clock(at, model.setup.utc_offset_s));
         let words = match (self.plan.furthest, seen) {
             (Some(row), Some(seen)) => {
-                let (name, last) = (row.name(), wording::number(row.progress.last_log));
+                let name = row.name();
+                let last = wording::number(row.progress.last_log);
                 t!("newest log of the remaining servers: {name}, index {last} (as of {seen})", name, last, seen)
             }
             _ => t!("the log positions of some remaining servers are unknown").to_owned(),
         };
         lines.extend(self.wrap("  ", &words));
         if let Some(ahead) = self.plan.ahead {
-            let (name, index) = (ahead.name(), wording::number(ahead.progress.last_log));
+            let name = ahead.name();
+            let index = wording::number(ahead.progress.last_log);
             let text = t!(
                 "{name}, which is down, had index {index}: without it, the entries up to there are lost",
                 name,
@@ -163,9 +169,10 @@ impl RecoveryView<'_> {
         let remaining = names(self.plan.survivors().collect());
         let first = self.plan.furthest.map_or(String::new(), |row| t!(", {name} first", name = row.name()));
         let steps = [
-            match failed.is_empty() {
-                true => t!("Make sure that no other server of this cluster is running.").to_owned(),
-                false => t!("Make sure that these servers stay down for good: {servers}.", servers = names(failed)),
+            if failed.is_empty() {
+                t!("Make sure that no other server of this cluster is running.").to_owned()
+            } else {
+                t!("Make sure that these servers stay down for good: {servers}.", servers = names(failed))
             },
             t!("Stop the agents of all remaining servers: {remaining}.", remaining),
             t!("Save this file as raft/peers.json in the data directory of each of them. It must be the same \

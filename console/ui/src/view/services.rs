@@ -53,7 +53,8 @@ fn filter_and_summary(scene: Scene<'_>, area: Rect, buf: &mut Buffer) -> Rect {
 
 /// The check counts, and which data are outdated. The latter comes first in narrow terminals.
 fn summary(scene: Scene<'_>, width: u16) -> Vec<Piece<'static>> {
-    let (mut pieces, counts) = (outdated(scene), counts(scene));
+    let mut pieces = outdated(scene);
+    let counts = counts(scene);
     let columns = |pieces: &[Piece<'_>]| pieces.iter().map(|(text, _)| text_width::of(text)).sum::<usize>();
     if pieces.is_empty() || columns(&pieces) + columns(&counts) + 5 <= usize::from(width) {
         pieces.extend(counts);
@@ -64,7 +65,8 @@ fn summary(scene: Scene<'_>, width: u16) -> Vec<Piece<'static>> {
 /// `▲ instances, checks outdated: no answer`: data that the connected agent no longer provides. While it is
 /// disconnected, the banner says so for all data.
 fn outdated(scene: Scene<'_>) -> Vec<Piece<'static>> {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let drawn = [
         (Source::Services, t!("services"), model.services.known),
         (Source::Instances, t!("instances"), model.instances.known),
@@ -84,7 +86,8 @@ fn outdated(scene: Scene<'_>) -> Vec<Piece<'static>> {
 
 /// `checks  12 passing  1 warning  2 critical`
 fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     if !model.checks.known {
         return Vec::new();
     }
@@ -103,7 +106,8 @@ fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
 }
 
 fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let services = &model.services;
     let focused = scene.focused(Pane::Services);
     let is_hidden = model.sees_no_services();
@@ -119,9 +123,10 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
     if services.shown() == 0 {
         let is_filtered = services.table.settings.filter.is_active();
-        let text = match is_hidden && services.known {
-            true => t!("the token can read none").to_owned(),
-            false => placeholder::reason(scene, Source::Services, services.known, is_filtered, t!("no services")),
+        let text = if is_hidden && services.known {
+            t!("the token can read none").to_owned()
+        } else {
+            placeholder::reason(scene, Source::Services, services.known, is_filtered, t!("no services"))
         };
         return placeholder::draw(scene, inner, &text, buf);
     }
@@ -129,9 +134,11 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 pub(super) fn checks(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let focused = scene.focused(Pane::Checks);
-    let (text, faint) = (theme.part(Part::Text), theme.part(Part::Faint));
+    let text = theme.part(Part::Text);
+    let faint = theme.part(Part::Faint);
     let mut title = vec![piece(t!("Checks"), theme.part(Part::Strong))];
     title.extend(super::list::order(scene, Pane::Checks));
     let rows = model.checks.rows();

@@ -154,9 +154,10 @@ impl TimelineView<'_> {
 
     /// Columns that start before now.
     fn columns_until_now(&self, columns: u16) -> u16 {
-        match self.window.to <= self.now {
-            true => columns,
-            false => self.window.column(self.now, columns).map_or(0, |column| column + 1),
+        if self.window.to <= self.now {
+            columns
+        } else {
+            self.window.column(self.now, columns).map_or(0, |column| column + 1)
         }
     }
 
@@ -233,7 +234,8 @@ impl TimelineView<'_> {
 
     /// Longer spans need less precise times.
     fn format_time(&self, at: WallTime) -> String {
-        let (span, offset) = (self.window.span_us(), self.utc_offset_s);
+        let span = self.window.span_us();
+        let offset = self.utc_offset_s;
         match span {
             ..=20_000_000 => format::clock_millis(at, offset),
             20_000_001..=3_600_000_000 => format::clock(at, offset),

@@ -18,13 +18,12 @@ use crate::widget::{Piece, line, piece, row};
 const TWO_LINES_FROM: u16 = 6;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let (model, theme) = (scene.model, scene.theme);
-    let (text, faint) = (theme.part(Part::Text), theme.part(Part::Faint));
+    let model = scene.model;
+    let theme = scene.theme;
+    let text = theme.part(Part::Text);
+    let faint = theme.part(Part::Faint);
     let ellipsis = scene.ellipsis();
-    let pieces = match model.is_live() {
-        true => verdict::verdict(scene, area.width),
-        false => verdict::banner(scene, area.width),
-    };
+    let pieces = if model.is_live() { verdict::verdict(scene, area.width) } else { verdict::banner(scene, area.width) };
     // Moves the leader to a second line if the verdict fills the first.
     let verdict_width: usize = pieces.iter().map(|(text, _)| text_width::of(text)).sum();
     let leader_at = pieces.iter().position(|(text, _)| text == theme.glyph(Mark::Leader));
@@ -61,7 +60,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 
 /// `members  alive 4  failed 1`
 fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let mut pieces = vec![piece(t!("members"), theme.part(Part::Faint))];
     if !model.members.known || model.sees_no_members() {
         pieces.push(piece("  ?", theme.part(Part::Text)));

@@ -46,7 +46,8 @@ pub(super) fn verdict<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
 }
 
 fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let advice = match () {
         () if discovery::needing_token(model).is_some() => t!("D asks them with the token"),
         () if model.setup.discover == Discover::Off && model.agents.len() == 1 => t!("d asks them"),
@@ -64,7 +65,8 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
         utc_offset_s: model.setup.utc_offset_s,
     };
     let line = verdict_line(facts, form);
-    let (text, style) = (theme.part(Part::Text), theme.mark(line.mark));
+    let text = theme.part(Part::Text);
+    let style = theme.mark(line.mark);
     let mut pieces = vec![piece(theme.glyph(line.mark), style), piece(" ", text), piece(line.heading, style)];
     if let Some(since) = line.since {
         pieces.push(piece(format!(" {}", format::age(model.now.micros_since(since))), text));
@@ -92,13 +94,15 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
 
 /// The problems, counted: `✖ 1 member  ✖ 2 checks`.
 fn problems<'a>(scene: Scene<'a>, short: bool) -> Vec<Piece<'a>> {
-    let (model, theme) = (scene.model, scene.theme);
+    let model = scene.model;
+    let theme = scene.theme;
     let text = theme.part(Part::Text);
     // The members that an agent behind a partition calls failed may be running.
     let counts = if model.raft.is_view_partial() { Default::default() } else { model.members.counts };
     let gap = if short { "" } else { " " };
     let many = |n: usize, one: &str, more: &str| fill(if n == 1 { one } else { more }, &[("n", &n)]);
-    let (critical, warning) = (model.checks.count(Health::Critical), model.checks.count(Health::Warning));
+    let critical = model.checks.count(Health::Critical);
+    let warning = model.checks.count(Health::Warning);
     let worst = if critical > 0 { Mark::Failed } else { Mark::Warning };
     let rows = [
         (Mark::Failed, counts.failed, t!("{n} member"), t!("{n} members")),
@@ -116,8 +120,10 @@ fn problems<'a>(scene: Scene<'a>, short: bool) -> Vec<Piece<'a>> {
 
 /// Replaces the verdict while no agent is connected. In narrow terminals, the time of the data is dropped last.
 pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
-    let (model, theme) = (scene.model, scene.theme);
-    let (text, faint) = (theme.part(Part::Text), theme.part(Part::Faint));
+    let model = scene.model;
+    let theme = scene.theme;
+    let text = theme.part(Part::Text);
+    let faint = theme.part(Part::Faint);
     let Some(agent) = model.agent() else { return vec![piece(t!("no agent is configured"), text)] };
     let mut head = Vec::new();
     let mut short_retry = String::new();
@@ -146,7 +152,8 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     }
     let reason = error.map_or(String::new(), |error| format!(" {}", error.text()));
     let heard = agent.last_contact.filter(|_| model.has_data()).map(|at| format::clock(at, model.setup.utc_offset_s));
-    let (from, data) = (t!("  data from {heard}"), t!("  data {heard}"));
+    let from = t!("  data from {heard}");
+    let data = t!("  data {heard}");
     let data_time = |text: &str| heard.as_ref().map_or(String::new(), |heard| fill(text, &[("heard", heard)]));
     let mut tail = data_time(from);
     let token_key = token_key(scene, error);

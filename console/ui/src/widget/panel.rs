@@ -24,7 +24,8 @@ impl Panel<'_> {
         let border = theme.part(if self.focused { Part::Text } else { Part::Faint });
         let (top_line, corners) =
             if self.focused { (lines.focused, lines.corners_focused) } else { (lines.horizontal, lines.corners) };
-        let (right, bottom) = (area.right() - 1, area.bottom() - 1);
+        let right = area.right() - 1;
+        let bottom = area.bottom() - 1;
         for x in area.x + 1..right {
             buf[(x, area.y)].set_symbol(top_line).set_style(border);
             buf[(x, bottom)].set_symbol(lines.horizontal).set_style(border);

@@ -176,7 +176,8 @@ impl Table<'_> {
             self.draw_text(buf, (x, area.y), *width, &text, style, self.columns[*at].right, area.right());
             for (part, style) in parts {
                 let column = |to: usize| u16::try_from(text_width::of(&format::clean(&text[..to]))).unwrap_or(u16::MAX);
-                let (start, end) = (column(part.start).min(*width), column(part.end).min(*width));
+                let start = column(part.start).min(*width);
+                let end = column(part.end).min(*width);
                 buf.set_style(Rect { x: x + start, width: end - start, ..area }.intersection(area), style);
             }
             x += width + fit.gap;

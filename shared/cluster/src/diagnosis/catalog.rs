@@ -48,7 +48,8 @@ pub(super) fn service_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
     for agent in &facts.survey.agents {
         let Some(services) = &agent.registrations else { continue };
         for id in services.at_agent.difference(&services.in_catalog).take(FINDINGS_MAX) {
-            let (node, (cause, fix)) = (&agent.node, sync_obstacle(facts, agent));
+            let node = &agent.node;
+            let (cause, fix) = sync_obstacle(facts, agent);
             let evidence =
                 t!("registered at the agent of {node}, missing in the catalog; likely cause: {cause}", node, cause);
             found.push(Finding::new(Warning, &format!("{node}/{id}"), evidence, fix).about(node));
@@ -67,12 +68,13 @@ pub(super) fn node_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
     }
     let program = facts.program();
     let has_acls = facts.members.iter().any(|it| it.state.tags.get("acls").is_some_and(|mode| mode != "0"));
-    let fix = match has_acls {
-        true => t!(
+    let fix = if has_acls {
+        t!(
             "ACLs probably block them and their services; on each: `{program} acl set-agent-token agent TOKEN`, with node:write",
             program
-        ),
-        false => t!("open port 8300 from them to the servers, and compare their TLS settings").to_owned(),
+        )
+    } else {
+        t!("open port 8300 from them to the servers, and compare their TLS settings").to_owned()
     };
     let only = unregistered.names.first().filter(|_| unregistered.count == 1);
     let finding =
@@ -166,7 +168,9 @@ pub(super) fn failing(facts: &Facts<'_>) -> Vec<Finding> {
     let program = facts.program();
     let finding = |check: &CheckReport<'_>| {
         let is_long = check.since.is_some_and(|since| facts.now.micros_since(since) >= LONG_CRITICAL_US);
-        let (id, node, status) = (check.id, check.node, check.health.word());
+        let id = check.id;
+        let node = check.node;
+        let status = check.health.word();
         if is_maintenance(id) {
             let service = id.split_once(':').map_or(String::new(), |(_, id)| format!(" -service={}", quoted(id)));
             return of_check(
@@ -192,7 +196,8 @@ pub(super) fn large_values(facts: &Facts<'_>) -> Vec<Finding> {
     large.sort_by_key(|value| std::cmp::Reverse(value.bytes));
     let Some(largest) = large.first() else { return Vec::new() };
     let severity = if largest.bytes >= VALUE_BYTES_MAX * 9 / 10 { Warning } else { Advice };
-    let (key, size) = (&largest.key, format::count(largest.bytes as u64 >> 10));
+    let key = &largest.key;
+    let size = format::count(largest.bytes as u64 >> 10);
     let evidence = t!(
         "{key} has {size} KiB; writes above 512 KiB are refused by default, and large ones delay heartbeats",
         key,

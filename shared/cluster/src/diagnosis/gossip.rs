@@ -120,7 +120,8 @@ pub(super) fn duplicates(facts: &Facts<'_>) -> Vec<Finding> {
     let members =
         running(facts).map(|it| (it.name.as_str(), it.tags.get("id").map_or("", String::as_str), &it.address));
     let asked = facts.survey.agents.iter().filter(|agent| !agent.id.is_empty());
-    let (mut by_id, mut by_name) = (HashMap::new(), HashMap::new());
+    let mut by_id = HashMap::new();
+    let mut by_name = HashMap::new();
     for (name, id, address) in members.chain(asked.map(|it| (it.node.as_str(), it.id.as_str(), &it.address))) {
         if let Some(other) = by_id.insert(id, name).filter(|other| *other != name && !id.is_empty()) {
             let evidence = t!("it has the node ID of {other}: {id}", other, id);
@@ -150,7 +151,8 @@ fn reserved_names(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(catalog) = &facts.survey.catalog else { return Vec::new() };
     let ids: HashMap<&str, &str> = catalog.iter().map(|node| (node.name.as_str(), node.id.as_str())).collect();
     let finding = |state: &MemberState| {
-        let (id, old) = (state.tags.get("id")?, ids.get(state.name.as_str()).filter(|old| !old.is_empty())?);
+        let id = state.tags.get("id")?;
+        let old = ids.get(state.name.as_str()).filter(|old| !old.is_empty())?;
         let evidence = t!("its node ID is {id}, and the catalog reserves its name for {old}", id, old);
         let body = quoted(&serde_json::json!({ "Node": state.name }).to_string());
         let fix = format!("`curl -X PUT -d {body} http://127.0.0.1:8500/v1/catalog/deregister`");
@@ -188,7 +190,8 @@ pub(super) fn version_skew(facts: &Facts<'_>) -> Vec<Finding> {
         builds.entry((state.tags.get("build"), state.tags.get("impl"), is_server(state))).or_default().push(state);
     }
     let mut versions: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    let (mut of_servers, mut of_clients) = (Vec::new(), Vec::new());
+    let mut of_servers = Vec::new();
+    let mut of_clients = Vec::new();
     for states in builds.values() {
         let Some(version) = program(&states[0].tags) else { continue };
         let numbers: Vec<u64> = version.split([' ', '.', '+', '-']).filter_map(|part| part.parse().ok()).collect();
@@ -231,8 +234,8 @@ pub(super) fn loopback_advertised(facts: &Facts<'_>) -> Vec<Finding> {
 pub(super) fn invalid_names(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |state: &MemberState| {
         let bad = state.name.chars().find(|c| !c.is_ascii_alphanumeric() && *c != '-')?;
-        let (evidence, fix) =
-            (t!("'{bad}' is invalid in DNS names", bad), t!("use letters, digits and `-` in `node_name`"));
+        let evidence = t!("'{bad}' is invalid in DNS names", bad);
+        let fix = t!("use letters, digits and `-` in `node_name`");
         Some(Finding::new(Advice, &state.name, evidence, fix).listed("name").about(&state.name))
     };
     let present = facts.members.iter().map(|member| member.state).filter(|state| state.status != MemberStatus::Left);

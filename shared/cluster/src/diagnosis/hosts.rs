@@ -38,7 +38,9 @@ pub(super) fn disk_nearly_full(facts: &Facts<'_>) -> Vec<Finding> {
             .as_ref()
             .filter(|it| it.used_percent >= DISK_PERCENT_MAX && it.free_bytes < DISK_BYTES_ENOUGH)?;
         let is_urgent = disk.free_bytes < DISK_BYTES_MIN && agent.is_server == Some(true);
-        let (path, percent, free) = (&disk.path, disk.used_percent.round(), format::count(disk.free_bytes >> 20));
+        let path = &disk.path;
+        let percent = disk.used_percent.round();
+        let free = format::count(disk.free_bytes >> 20);
         let evidence = t!("the file system {path} is {percent} % full, {free} MiB are free", path, percent, free);
         let fix = t!("make room: a server that cannot write its Raft log drops out");
         Some(Finding::new(if is_urgent { Critical } else { Warning }, &agent.node, evidence, fix))
@@ -66,9 +68,10 @@ pub(super) fn clock_skew(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(median) = middle.min_by_key(|offset| offset.abs()) else { return Vec::new() };
     let finding = |(node, offset): (&String, i64)| {
         let time = format::age_whole((offset - median).unsigned_abs().saturating_mul(1_000));
-        let evidence = match offset > *median {
-            true => t!("its clock is {time} ahead of the other agents'", time),
-            false => t!("its clock is {time} behind the other agents'", time),
+        let evidence = if offset > *median {
+            t!("its clock is {time} ahead of the other agents'", time)
+        } else {
+            t!("its clock is {time} behind the other agents'", time)
         };
         let fix = t!("run NTP on this host (`timedatectl set-ntp true`): certificates and tokens expire by the clock");
         Finding::new(Warning, node, evidence, fix)

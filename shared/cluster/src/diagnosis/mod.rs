@@ -89,7 +89,9 @@ pub struct Finding {
 impl Finding {
     /// [`diagnose`] adds the ID.
     pub fn new(severity: Severity, subject: &str, evidence: impl Into<String>, fix: impl Into<String>) -> Self {
-        let (subject, evidence, fix) = (subject.to_owned(), evidence.into(), fix.into());
+        let subject = subject.to_owned();
+        let evidence = evidence.into();
+        let fix = fix.into();
         Self { id: "", severity, subject, evidence, fix, effects: Vec::new(), row: None, since: None, member: None }
     }
 

@@ -34,7 +34,8 @@ pub(super) fn bootstrap_waiting(facts: &Facts<'_>) -> Vec<Finding> {
     let here: Vec<&ServerRow> = facts.servers.iter().filter(|row| row.up == Some(true)).collect();
     let own = facts.survey.agents.first().and_then(|agent| agent.bootstrap_expect);
     let expected: BTreeSet<usize> = here.iter().filter_map(|row| row.expects).chain(own).filter(|n| *n > 0).collect();
-    let (program, present) = (facts.program(), names(here.iter().map(|row| row.name())));
+    let program = facts.program();
+    let present = names(here.iter().map(|row| row.name()));
     let join = t!(
         "start the missing servers and join them: `{program} join ADDRESS`, or `retry_join`; open port 8301 for TCP and UDP",
         program
@@ -85,7 +86,10 @@ pub(super) fn no_leader(facts: &Facts<'_>) -> Vec<Finding> {
             Finding::new(Critical, CLUSTER, t!("no agent in reach has a leader"), start).since(since)
         }
         Verdict::NoQuorum { quorum, since } => {
-            let (up, voters, need, missing) = (quorum.up, quorum.voters, quorum.need(), missing());
+            let up = quorum.up;
+            let voters = quorum.voters;
+            let need = quorum.need();
+            let missing = missing();
             let evidence = t!(
                 "no quorum: {up} of {voters} voters are up, {need} are needed; missing: {missing}",
                 up,
@@ -143,16 +147,19 @@ pub(super) fn no_failure_tolerance(facts: &Facts<'_>) -> Vec<Finding> {
             let is_lacking =
                 |row: &&ServerRow| row.vote == Some(true) && (row.up != Some(true) || row.is_up_and_unhealthy());
             let lacking = names(facts.servers.iter().filter(is_lacking).map(ServerRow::name));
-            let (healthy, voters, need) = (quorum.healthy(), quorum.voters, quorum.need());
+            let healthy = quorum.healthy();
+            let voters = quorum.voters;
+            let need = quorum.need();
             let evidence = t!(
                 "{healthy} of {voters} voters are healthy, {need} are needed: the next failure stops all writes",
                 healthy,
                 voters,
                 need
             );
-            let fix = match lacking.is_empty() {
-                true => add.to_owned(),
-                false => t!("bring back {lacking}, and restart no other server until then", lacking),
+            let fix = if lacking.is_empty() {
+                add.to_owned()
+            } else {
+                t!("bring back {lacking}, and restart no other server until then", lacking)
             };
             vec![Finding::new(Warning, CLUSTER, evidence, fix)]
         }
@@ -212,7 +219,8 @@ pub(super) fn frequent_elections(facts: &Facts<'_>) -> Vec<Finding> {
         let fix = t!("check the servers for packet loss and a busy CPU; else raise `performance.raft_multiplier`");
         (t!("heartbeats arrive too late").to_owned(), fix)
     };
-    let (count, age) = (won.len(), format::age_whole(facts.now.micros_since(last.at)));
+    let count = won.len();
+    let age = format::age_whole(facts.now.micros_since(last.at));
     let evidence =
         t!("{count} elections within an hour, the last one {age} ago; likely cause: {cause}", count, age, cause);
     vec![Finding::new(Warning, CLUSTER, evidence, fix).listed("leader")]

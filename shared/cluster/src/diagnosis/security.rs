@@ -17,7 +17,9 @@ pub(super) fn keyring(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(keyring) = facts.survey.keyring.as_ref().filter(|keyring| keyring.installed.len() > 1) else {
         return Vec::new();
     };
-    let (program, keys, members) = (facts.program(), keyring.installed.len(), keyring.members);
+    let program = facts.program();
+    let keys = keyring.installed.len();
+    let members = keyring.members;
     let (state, step) = match keyring.installed.iter().min().filter(|count| **count < members) {
         Some(count) => (t!("one of them on only {count} of {members} members", count, members), "-install NEW"),
         None if keyring.primary.len() > 1 => (t!("the members encrypt with different ones").to_owned(), "-use NEW"),
@@ -92,7 +94,8 @@ pub(super) fn tokens(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// A login is refused, or gets too little, if its role or policy does not exist. Identities need not exist.
 pub(super) fn binding_rules(facts: &Facts<'_>) -> Vec<Finding> {
-    let (logins, program) = (&facts.survey.logins, facts.program());
+    let logins = &facts.survey.logins;
+    let program = facts.program();
     let finding = |rule: &Binding| {
         let existing = match &*rule.bind_type {
             "role" => &logins.roles,
@@ -119,7 +122,8 @@ pub(super) fn binding_rules(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// Whether some claims make this name of the pattern. Only the text around all of its variables is compared.
 fn can_name(pattern: &str, name: &str) -> bool {
-    let (pattern, name) = (pattern.to_lowercase(), name.to_lowercase());
+    let pattern = pattern.to_lowercase();
+    let name = name.to_lowercase();
     match (pattern.split_once("${"), pattern.rsplit_once('}')) {
         (Some((start, _)), Some((_, end))) => name.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
         _ => pattern == name,

@@ -16,12 +16,11 @@ pub(super) fn no_known_servers(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |agent: &AgentFacts| {
         let error = agent.leader.as_ref()?.as_ref().err().filter(|_| agent.is_server != Some(true))?;
         let has_joined = facts.servers.iter().any(|row| row.status.is_some_and(is_up));
-        let fix = match has_joined {
-            true => t!("open port 8300 from it to the servers, and compare its TLS settings with theirs").to_owned(),
-            false => {
-                let program = facts.program();
-                t!("join it to a server of its datacenter: `{program} join ADDRESS`, or `retry_join`", program)
-            }
+        let fix = if has_joined {
+            t!("open port 8300 from it to the servers, and compare its TLS settings with theirs").to_owned()
+        } else {
+            let program = facts.program();
+            t!("join it to a server of its datacenter: `{program} join ADDRESS`, or `retry_join`", program)
         };
         let evidence = t!("this client reaches no server: {error}", error);
         Some(Finding::new(if is_led { Warning } else { Critical }, &agent.node, evidence, fix))
@@ -88,13 +87,16 @@ fn is_gossip_whole(facts: &Facts<'_>, row: &ServerRow) -> bool {
 
 /// Evidence that packets between this server and the leader pass in one direction only.
 fn one_way(facts: &Facts<'_>, row: &ServerRow) -> Option<String> {
-    let (name, leader) = (row.name(), facts.raft.leader_name()?);
+    let name = row.name();
+    let leader = facts.raft.leader_name()?;
     if row.role == ServerRole::Silent && facts.agent(name).and_then(AgentFacts::named_leader).is_some() {
         return Some(t!("one way only: it hears {leader}, which gets no answers", leader));
     }
-    let (sees, seen) = (status_at(facts, name, leader)?, status_at(facts, leader, name)?);
+    let sees = status_at(facts, name, leader)?;
+    let seen = status_at(facts, leader, name)?;
     (is_up(sees) != is_up(seen)).then(|| {
-        let (sees, seen) = (status_word(sees), status_word(seen));
+        let sees = status_word(sees);
+        let seen = status_word(seen);
         t!("possibly one way only: it lists {leader} as {sees}, which lists it as {seen}", leader, sees, seen)
     })
 }
@@ -115,7 +117,8 @@ fn without_leader(facts: &Facts<'_>) -> Vec<Finding> {
     let is_cut_off =
         |agent: &&AgentFacts| agent.is_server != Some(false) && agent.has_no_leader() && agent.peers != Some(0);
     let finding = |agent: &AgentFacts| {
-        let (follower, leader) = (&follower.node, facts.server_at(leader));
+        let follower = &follower.node;
+        let leader = facts.server_at(leader);
         let evidence = t!("it runs and has no leader, while {follower} names {leader}", follower, leader);
         Finding::new(Warning, &agent.node, evidence, open_ports(&agent.node))
     };
@@ -171,7 +174,8 @@ pub(super) fn dead_peer(facts: &Facts<'_>) -> Vec<Finding> {
             None if is_complete || row.progress.serf_alive == Some(false) => t!("unknown"),
             _ => return None,
         };
-        let (program, id) = (facts.program(), quoted(&row.id));
+        let program = facts.program();
+        let id = quoted(&row.id);
         let finding = Finding::new(
             Warning,
             row.name(),

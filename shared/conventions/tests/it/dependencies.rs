@@ -53,7 +53,8 @@ fn breaches(files: &[(String, String)]) -> Vec<String> {
     });
     let mut manifests: BTreeMap<&str, Table> = manifests.collect();
     let root = manifests.remove("").unwrap_or_default();
-    let (mut found, mut used) = (Vec::new(), BTreeSet::new());
+    let mut found = Vec::new();
+    let mut used = BTreeSet::new();
     for (folder, manifest) in &manifests {
         let folders = ["src/", "tests/", "benches/"].map(|name| format!("{folder}{name}"));
         let sources = files.iter().filter(|(file, _)| folders.iter().any(|folder| file.starts_with(folder)));

@@ -45,7 +45,8 @@ fn unescaped(text: &str) -> String {
 
 /// The texts without a translation, and the translations without a text.
 fn differences(files: &[(String, String)], table: &BTreeMap<String, String>) -> (Vec<String>, Vec<String>) {
-    let (mut code, mut missing) = (String::new(), Vec::new());
+    let mut code = String::new();
+    let mut missing = Vec::new();
     for (path, text) in files {
         let text = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
         let is_missing = |text: &String| !table.contains_key(text) && text.chars().any(char::is_alphabetic);

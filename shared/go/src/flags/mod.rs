@@ -200,7 +200,8 @@ fn check_value(flag: &Flag, value: &str) -> Result<(), Error> {
         Kind::DurationValue => duration::parse(value).err().map(|error| error.to_string()),
     };
     let Some(reason) = reason else { return Ok(()) };
-    let (name, value) = (flag.name.to_owned(), value.to_owned());
+    let name = flag.name.to_owned();
+    let value = value.to_owned();
     Err(if flag.is_bool() { Error::BadBool { name, value, reason } } else { Error::BadValue { name, value, reason } })
 }
 

@@ -125,7 +125,8 @@ fn name(call: &Call) -> Result<&str, Output> {
 }
 
 async fn find(call: &Call) -> Result<Value, Output> {
-    let (name, client) = (name(call)?, call.client()?);
+    let name = name(call)?;
+    let client = call.client()?;
     let found = call.scoped(client.get(&format!("/v1/acl/auth-method/{name}"))).json_if_found().await;
     let found = found.map_err(failure(&format!("Error reading auth method {name:?}")))?;
     found.ok_or_else(|| Output::failure(format!("Auth method not found with name {name:?}")))
@@ -171,16 +172,18 @@ async fn save(call: &Call, old: AuthMethod, context: &str) -> Result<Output, Out
 }
 
 async fn create(call: &Call) -> Result<Output, Output> {
-    let (kind, name) = (call.required("type")?.to_owned(), call.required("name")?.to_owned());
+    let kind = call.required("type")?.to_owned();
+    let name = call.required("name")?.to_owned();
     save(call, AuthMethod { name, kind, ..AuthMethod::default() }, "Failed to create new auth method").await
 }
 
 async fn update(call: &Call) -> Result<Output, Output> {
     let old: AuthMethod = serde_json::from_value(find(call).await?).map_err(Output::from_error)?;
     let context = format!("Error updating auth method {:?}", old.name);
-    match call.flags.is_on("no-merge") {
-        true => save(call, AuthMethod { name: old.name, kind: old.kind, ..AuthMethod::default() }, &context).await,
-        false => save(call, old, &context).await,
+    if call.flags.is_on("no-merge") {
+        save(call, AuthMethod { name: old.name, kind: old.kind, ..AuthMethod::default() }, &context).await
+    } else {
+        save(call, old, &context).await
     }
 }
 
@@ -189,7 +192,8 @@ async fn read(call: &Call) -> Result<Output, Output> {
 }
 
 async fn list(call: &Call) -> Result<Output, Output> {
-    let (format, client) = (Format::of(call)?, call.client()?);
+    let format = Format::of(call)?;
+    let client = call.client()?;
     let all = call.scoped(client.get("/v1/acl/auth-methods")).json().await;
     format.print::<Vec<AuthMethod>>(
         call,
@@ -204,7 +208,8 @@ async fn list(call: &Call) -> Result<Output, Output> {
 }
 
 async fn delete(call: &Call) -> Result<Output, Output> {
-    let (name, client) = (name(call)?, call.client()?);
+    let name = name(call)?;
+    let client = call.client()?;
     let request = call.scoped_to_datacenter(client.delete(&format!("/v1/acl/auth-method/{name}")));
     request.send().await.map_err(failure(&format!("Error deleting auth method {name:?}")))?;
     Ok(Output::success(format!("Auth method {name:?} deleted successfully\n")))

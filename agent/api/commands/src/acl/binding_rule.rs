@@ -147,12 +147,10 @@ async fn create(call: &Call) -> Result<Output, Output> {
 async fn update(call: &Call) -> Result<Output, Output> {
     let old: BindingRule = serde_json::from_value(find(call).await?).map_err(Output::from_error)?;
     let context = format!("Error updating binding rule {:?}", old.id);
-    match call.flags.is_on("no-merge") {
-        true => {
-            save(call, BindingRule { id: old.id, auth_method: old.auth_method, ..BindingRule::default() }, &context)
-                .await
-        }
-        false => save(call, old, &context).await,
+    if call.flags.is_on("no-merge") {
+        save(call, BindingRule { id: old.id, auth_method: old.auth_method, ..BindingRule::default() }, &context).await
+    } else {
+        save(call, old, &context).await
     }
 }
 
@@ -161,7 +159,8 @@ async fn read(call: &Call) -> Result<Output, Output> {
 }
 
 async fn list(call: &Call) -> Result<Output, Output> {
-    let (format, client) = (Format::of(call)?, call.client()?);
+    let format = Format::of(call)?;
+    let client = call.client()?;
     let all =
         call.scoped(client.get("/v1/acl/binding-rules")).query_some("authmethod", call.flags.given_text("method"));
     let all = all.json().await.map_err(failure("Failed to retrieve the binding rule list"))?;

@@ -174,7 +174,8 @@ impl Lines {
     }
 
     pub(super) fn add(&mut self, label: &str, value: impl std::fmt::Display) {
-        let (indent, width) = (self.indent, self.width);
+        let indent = self.indent;
+        let width = self.width;
         self.text += &format!("{indent}{label:width$}{value}\n");
     }
 

@@ -140,12 +140,11 @@ async fn update(call: &Call) -> Result<Output, Output> {
     let client = call.client()?;
     let id = selected_id(call, &client, Of::Policy).await?;
     let path = format!("/v1/acl/policy/{id}");
-    let present = match call.flags.is_on("no-merge") {
-        true => Policy::default(),
-        false => {
-            let policy = call.scoped(client.get(&path)).json().await;
-            policy.map_err(failure("Error when retrieving current policy"))?
-        }
+    let present = if call.flags.is_on("no-merge") {
+        Policy::default()
+    } else {
+        let policy = call.scoped(client.get(&path)).json().await;
+        policy.map_err(failure("Error when retrieving current policy"))?
     };
     let datacenters = match call.flags.list("valid-datacenter") {
         [] => present.datacenters,

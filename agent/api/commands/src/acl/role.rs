@@ -168,13 +168,12 @@ async fn update(call: &Call) -> Result<Output, Output> {
     let client = call.client()?;
     let id = selected_id(call, &client, Of::Role).await?;
     let path = format!("/v1/acl/role/{id}");
-    let role = match call.flags.is_on("no-merge") {
-        true => Role::default(),
-        false => {
-            let role = call.scoped(client.get(&path)).json_if_found().await;
-            let role: Option<Role> = role.map_err(failure("Error when retrieving current role"))?;
-            role.ok_or_else(|| Output::failure(format!("Role not found with ID {id:?}")))?
-        }
+    let role = if call.flags.is_on("no-merge") {
+        Role::default()
+    } else {
+        let role = call.scoped(client.get(&path)).json_if_found().await;
+        let role: Option<Role> = role.map_err(failure("Error when retrieving current role"))?;
+        role.ok_or_else(|| Output::failure(format!("Role not found with ID {id:?}")))?
     };
     let Role { name, description, policies, service_identities, node_identities, templated_policies, .. } = role;
     let templated_policies = if has_any(call, &REPLACING) { Vec::new() } else { templated_policies };

@@ -57,7 +57,8 @@ fn print_json(value: &impl serde::Serialize) -> Result<Output, Output> {
 }
 
 async fn list(call: &Call) -> Result<Output, Output> {
-    let (format, client) = (Format::of(call)?, call.client()?);
+    let format = Format::of(call)?;
+    let client = call.client()?;
     let all = call.scoped(client.get("/v1/acl/templated-policies")).json::<BTreeMap<String, PolicyTemplate>>().await;
     let all = all.map_err(failure("Failed to retrieve the templated policies list"))?;
     if format == Format::Json {
@@ -68,7 +69,9 @@ async fn list(call: &Call) -> Result<Output, Output> {
 }
 
 async fn read(call: &Call) -> Result<Output, Output> {
-    let (format, name, client) = (Format::of(call)?, call.required("name")?, call.client()?);
+    let format = Format::of(call)?;
+    let name = call.required("name")?;
+    let client = call.client()?;
     let found =
         call.scoped(client.get(&format!("/v1/acl/templated-policy/name/{name}"))).json::<PolicyTemplate>().await;
     let template = found.map_err(failure(&format!("Error reading templated policy {name:?}")))?;
@@ -86,7 +89,9 @@ async fn read(call: &Call) -> Result<Output, Output> {
 }
 
 async fn preview(call: &Call) -> Result<Output, Output> {
-    let (format, name, client) = (Format::of(call)?, call.required("name")?, call.client()?);
+    let format = Format::of(call)?;
+    let name = call.required("name")?;
+    let client = call.client()?;
     let body = json!({"Name": variable(call.flags.list("var"), ':', "var")?});
     let request =
         call.scoped_to_datacenter(client.post(&format!("/v1/acl/templated-policy/preview/{name}"))).json_body(&body);

@@ -162,12 +162,11 @@ async fn read(call: &Call) -> Result<Output, Output> {
     }
     let format = Format::of(call)?;
     let client = call.client()?;
-    let (path, context) = match is_self {
-        true => ("/v1/acl/token/self".to_owned(), "Error reading token".to_owned()),
-        false => {
-            let id = selected_id(call, &client, Of::Token).await?;
-            (format!("/v1/acl/token/{id}"), format!("Error reading token {id:?}"))
-        }
+    let (path, context) = if is_self {
+        ("/v1/acl/token/self".to_owned(), "Error reading token".to_owned())
+    } else {
+        let id = selected_id(call, &client, Of::Token).await?;
+        (format!("/v1/acl/token/{id}"), format!("Error reading token {id:?}"))
     };
     let token = call.scoped(client.get(&path)).json::<Value>().await.map_err(failure(&context))?;
     if call.flags.is_on("expanded") {

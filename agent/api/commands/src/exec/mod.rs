@@ -95,7 +95,8 @@ fn say(call: &Call, text: &str) {
 }
 
 fn job(call: &Call) -> Result<Job, Output> {
-    let (words, has_shell) = (call.flags.rest(), call.flags.given_bool("shell").unwrap_or(true));
+    let words = call.flags.rest();
+    let has_shell = call.flags.given_bool("shell").unwrap_or(true);
     let mut job = Job { wait: u64::try_from(wait(call).as_nanos()).unwrap_or(u64::MAX), ..Job::default() };
     if words == ["-"] {
         if !has_shell {
@@ -145,7 +146,8 @@ async fn run(call: &Call, requests: &Requests<'_>, session: &Session<'_>, job: &
 async fn print_answers(call: &Call, requests: &Requests<'_>, directory: &str) -> Result<Answers, Output> {
     let failed = |error: Error| Output::failure(format!("Failed to read results: {error}"));
     let mut answers = Answers::new(call.flags.is_on("verbose"));
-    let (mut known, mut watch) = (BTreeSet::new(), Watch::new(Duration::from_secs(60)));
+    let mut known = BTreeSet::new();
+    let mut watch = Watch::new(Duration::from_secs(60));
     loop {
         // Nodes that work get more time.
         let limit = wait(call) * if answers.are_complete() { 1 } else { 2 };

@@ -84,7 +84,8 @@ async fn get_recursively(call: &Call, client: &shared_client::Client, prefix: &s
 
 async fn get(call: &Call) -> Result<Output, Output> {
     let key = without_slash(call.at_most_one()?.unwrap_or_default());
-    let (is_keys, is_recurse) = (call.flags.is_on("keys"), call.flags.is_on("recurse"));
+    let is_keys = call.flags.is_on("keys");
+    let is_recurse = call.flags.is_on("recurse");
     if key.is_empty() && !is_keys && !is_recurse {
         return Err(Output::failure("Error! Missing KEY argument"));
     }
@@ -150,7 +151,8 @@ fn format_details(call: &Call, pair: &KvPair) -> Vec<u8> {
 
 async fn delete(call: &Call) -> Result<Output, Output> {
     let key = call.at_most_one()?.map(without_slash);
-    let (is_cas, is_recurse) = (call.flags.is_on("cas"), call.flags.is_on("recurse"));
+    let is_cas = call.flags.is_on("cas");
+    let is_recurse = call.flags.is_on("recurse");
     let index = call.flags.uint("modify-index");
     let key = match key {
         Some("") | None if !is_recurse => return Err(Output::failure("Error! Missing KEY argument")),

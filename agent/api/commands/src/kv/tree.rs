@@ -133,10 +133,8 @@ async fn import(call: &Call) -> Result<Output, Output> {
 
 fn entries(data: Vec<u8>) -> Result<Vec<Entry>, ImportError> {
     let text = text(data)?;
-    let error = |error: serde_json::Error| match error.is_eof() {
-        true => ImportError::Truncated,
-        false => ImportError::Json(error),
-    };
+    let error =
+        |error: serde_json::Error| if error.is_eof() { ImportError::Truncated } else { ImportError::Json(error) };
     // Like Go, check the syntax of the whole text before the fields.
     serde_json::from_str::<serde::de::IgnoredAny>(&text).map_err(error)?;
     // Objects only: serde would also fill an entry from a list.

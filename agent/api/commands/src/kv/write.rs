@@ -44,8 +44,10 @@ async fn put(call: &Call) -> Result<Output, Output> {
     } else {
         data
     };
-    let (is_cas, index) = (call.flags.is_on("cas"), call.flags.uint("modify-index"));
-    let (is_acquire, is_release) = (call.flags.is_on("acquire"), call.flags.is_on("release"));
+    let is_cas = call.flags.is_on("cas");
+    let index = call.flags.uint("modify-index");
+    let is_acquire = call.flags.is_on("acquire");
+    let is_release = call.flags.is_on("release");
     let session = call.flags.text("session");
     if is_cas && index == 0 {
         return Err(Output::failure("Must specify -modify-index with -cas!"));
@@ -87,10 +89,7 @@ pub(super) struct LeadingSlash {
 }
 
 pub(super) fn check_key(key: &str) -> Result<(), LeadingSlash> {
-    match key.starts_with('/') {
-        true => Err(LeadingSlash { key: key.to_owned() }),
-        false => Ok(()),
-    }
+    if key.starts_with('/') { Err(LeadingSlash { key: key.to_owned() }) } else { Ok(()) }
 }
 
 /// The request to write a key, without its data.

@@ -125,7 +125,8 @@ struct Options<'a> {
 impl<'a> Options<'a> {
     fn parse(call: &'a Call) -> Result<Self, Output> {
         let number = |name: &str| call.flags.text(name).parse::<i64>().unwrap_or_default();
-        let (holders, retries) = (number("n"), number("monitor-retry"));
+        let holders = number("n");
+        let retries = number("monitor-retry");
         if holders <= 0 {
             return Err(Output::failure("Lock holder limit must be positive"));
         }

@@ -145,7 +145,8 @@ mod tests {
 
     fn entry(key: &str, session: Option<&str>, flags: u64, value: &str) -> KvPair {
         let value = value.to_owned().into();
-        let (key, session) = (key.to_owned(), session.map(str::to_owned));
+        let key = key.to_owned();
+        let session = session.map(str::to_owned);
         KvPair { lock_index: 0, key, flags, value, session, create_index: 1, modify_index: 7 }
     }
 

@@ -25,16 +25,18 @@ pub(crate) async fn list_nodes(_: &Context, incoming: Incoming) -> Answered {
 
 pub(crate) async fn list_services(_: &Context, incoming: Incoming) -> Answered {
     let node_meta = incoming.args.node_meta();
-    let (meta, services) = match incoming.filter(&SERVICE_NODE)?.is_empty() {
-        true => incoming.read(ListServices { node_meta }).await?,
-        false => incoming.read(MatchingServices { node_meta, filter: incoming.args.filter.clone() }).await?,
+    let (meta, services) = if incoming.filter(&SERVICE_NODE)?.is_empty() {
+        incoming.read(ListServices { node_meta }).await?
+    } else {
+        incoming.read(MatchingServices { node_meta, filter: incoming.args.filter.clone() }).await?
     };
     Ok(meta.with("Services", &services))
 }
 
 pub(crate) async fn service_nodes(_: &Context, mut incoming: Incoming) -> Answered {
     let args: ServiceArgs = incoming.take_arguments()?;
-    let (service, tags) = (args.service_name.clone(), args.tags());
+    let service = args.service_name.clone();
+    let tags = args.tags();
     // Consul: a reverse lookup over DNS asks so, when no node has the address.
     let address = service.is_empty().then(|| args.service_address.parse()).transpose();
     let address = address.map_err(|_| MethodError::MissingService)?;

@@ -23,9 +23,10 @@ pub(crate) async fn node_checks(_: &Context, mut incoming: Incoming) -> Answered
     let (meta, checks) = incoming.read(call.clone()).await?;
     // Clients register a check again if it differs. Only its service knows whether its tags are absent or empty.
     let is_untagged = |check: &Arc<Check>| check.service_tags.is_empty() && !check.fields.service_id.is_empty();
-    let node = match checks.iter().any(is_untagged) {
-        true => incoming.read_as_agent(CatalogNode { node: call.node }).await?,
-        false => None,
+    let node = if checks.iter().any(is_untagged) {
+        incoming.read_as_agent(CatalogNode { node: call.node }).await?
+    } else {
+        None
     };
     let services = node.map(|node| node.services).unwrap_or_default();
     Ok(encode_checks(&incoming, &filter, meta, checks, &services).await)
@@ -63,8 +64,10 @@ pub(crate) async fn service_health(context: &Context, mut incoming: Incoming) ->
     if args.service_name.is_empty() {
         return Err(MethodError::MissingService);
     }
-    let (filter, tags) = (incoming.filter(&INSTANCE)?, args.tags());
-    let (service, node_meta) = (args.service_name.clone(), incoming.args.node_meta());
+    let filter = incoming.filter(&INSTANCE)?;
+    let tags = args.tags();
+    let service = args.service_name.clone();
+    let node_meta = incoming.args.node_meta();
     let is_healthy = |found: &InstanceHealth| match args.health_filter_type {
         0 => true,
         1 => found.checks.iter().all(|check| check.fields.status != CheckStatus::Critical),
@@ -76,8 +79,8 @@ pub(crate) async fn service_health(context: &Context, mut incoming: Incoming) ->
     // Distances change without a change of the index.
     if !args.connect && incoming.args.source.node.is_empty() {
         let reply = incoming.backend.call_lazy(&call, incoming.args.options(), None).await?;
-        let (meta, variant) =
-            (Meta::new(&reply), (&tags, args.ingress, args.health_filter_type, &incoming.args.filter));
+        let meta = Meta::new(&reply);
+        let variant = (&tags, args.ingress, args.health_filter_type, &incoming.args.filter);
         let render = |mut found: Vec<InstanceHealth>, last: Option<&Encoded>| {
             found.retain(is_wanted);
             last.cloned().unwrap_or_default().next(found, [&[]; 3], |found| {
@@ -89,9 +92,10 @@ pub(crate) async fn service_health(context: &Context, mut incoming: Incoming) ->
             context.replies.render(&format!("{} {call:?} {variant:?}", ServiceHealth::METHOD), reply, render).await?;
         return Ok(meta.write().encoded_list("Nodes", rows.count, &rows.bytes).finish());
     }
-    let (meta, mut found) = match args.connect {
-        true => incoming.read(ConnectHealth { service: call.service, node_meta: call.node_meta }).await?,
-        false => incoming.read(call).await?,
+    let (meta, mut found) = if args.connect {
+        incoming.read(ConnectHealth { service: call.service, node_meta: call.node_meta }).await?
+    } else {
+        incoming.read(call).await?
     };
     found.retain(is_wanted);
     incoming.sort(&mut found, |found| &found.node.fields.name).await;

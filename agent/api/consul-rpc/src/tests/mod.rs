@@ -91,7 +91,8 @@ impl Fixture {
             ttl: Duration::from_secs(30),
             needs_list: false,
         };
-        let (server, tokens) = (&self.server, AgentTokens::new(&AclTokens::default()));
+        let server = &self.server;
+        let tokens = AgentTokens::new(&AclTokens::default());
         self.context.backend = Backend::server(
             server.raft.clone(),
             server.watches.clone(),
@@ -163,7 +164,8 @@ const PONG: &str = "83a54572726f72a0a353657101ad536572766963654d6574686f64ab5374
 
 /// The first bytes of a connection with a new stream and a call on it, and those of the answer.
 fn first_bytes() -> (Vec<u8>, Vec<u8>) {
-    let (opened, accepted) = ("04 000100010000000100000000 000000000000000100000021", "000100020000000100000000");
+    let opened = "04 000100010000000100000000 000000000000000100000021";
+    let accepted = "000100020000000100000000";
     (bytes(&[opened, PING].concat()), bytes(&[accepted, "000000000000000100000028", PONG].concat()))
 }
 
@@ -178,7 +180,8 @@ async fn a_genuine_connection_is_answered_byte_for_byte() {
 
 #[tokio::test]
 async fn a_server_that_demands_tls_refuses_plain_clients() {
-    let (fixture, files) = (Fixture::new().await, Files::new());
+    let fixture = Fixture::new().await;
+    let files = Files::new();
     let agent = files.interface("server.dc1.consul", 0);
     let certificates = open(&TlsInterface { verify_incoming: true, verify_outgoing: true, ..agent }).expect("loaded");
     let address = fixture.listen(PATIENCE, certificates.clone()).await;
@@ -212,7 +215,9 @@ async fn a_call_with_too_many_values_is_not_decoded() {
     let memory = Arc::new(Semaphore::new(1_000));
     for (count, expected) in [(100_000, Ok(())), (200_000, Err(ReadError::TooLarge))] {
         let list = encode(&vec![0_u8; count]);
-        let (mut stream, mut received, mut permits) = (&list[..], BytesMut::new(), Vec::new());
+        let mut stream = &list[..];
+        let mut received = BytesMut::new();
+        let mut permits = Vec::new();
         let read = read_message(&mut stream, &mut received, &memory, &mut permits, false).await;
         assert_eq!(read.map(drop), expected);
     }

@@ -85,7 +85,8 @@ fn words(event: Event) -> String {
         Payload::Batch(batch) => format!("[{}]", batch.events.into_iter().map(words).collect::<Vec<_>>().join(", ")),
         Payload::ServiceHealth(update) => {
             let instance = update.instance.expect("an instance");
-            let (service, check) = (instance.service.expect("a service"), &instance.checks[0]);
+            let service = instance.service.expect("a service");
+            let check = &instance.checks[0];
             let interval = check.definition.as_ref().and_then(|it| it.interval.as_ref()).expect("an interval");
             assert_eq!((interval.seconds, interval.nanos, service.ports[0].port), (1, 500_000_000, 80));
             assert!(service.indexes.is_some_and(|it| it.modify_index > 0));

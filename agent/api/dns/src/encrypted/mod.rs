@@ -47,9 +47,11 @@ pub fn serve_encrypted(
     };
     let address = listener.local_addr().map(|address| address.to_string()).unwrap_or_default();
     tracing::info!(target: "agent", address, network = name, "Started DNS server");
-    let (own, token) = (handle.clone(), tasks.token());
+    let own = handle.clone();
+    let token = tasks.token();
     tasks.spawn("dns encrypted", async move {
-        let (own, certificates) = (&own, &certificates);
+        let own = &own;
+        let certificates = &certificates;
         let serve = |stream: TcpStream, client| async move {
             let counters = &own.responder.counters;
             // Otherwise the end of the handshake would wait for the client's delayed acknowledgement.

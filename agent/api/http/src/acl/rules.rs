@@ -61,7 +61,9 @@ pub(crate) async fn authorize(mut request: ApiRequest) -> Result<Response, Error
 }
 
 fn decide(authorizer: &Authorizer, question: &Fields) -> Result<Decision, Error> {
-    let (resource, segment, access) = (question.text("Resource"), question.text("Segment"), question.text("Access"));
+    let resource = question.text("Resource");
+    let segment = question.text("Segment");
+    let access = question.text("Access");
     let wanted = match &*access.to_ascii_lowercase() {
         "read" => Ok(Access::Read),
         "list" if resource == "key" => Ok(Access::List),

@@ -43,9 +43,10 @@ pub(crate) async fn template(request: ApiRequest) -> Result<Response, ErrorRespo
 /// `/v1/acl/templated-policy/preview/NAME`
 pub(crate) async fn preview_template(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let template = named(&request).await?;
-    let variables = match template.needs_name() {
-        true => read_body(&mut request, "Variables", &TEMPLATE_VARIABLES).await?,
-        false => TemplateVariables::default(),
+    let variables = if template.needs_name() {
+        read_body(&mut request, "Variables", &TEMPLATE_VARIABLES).await?
+    } else {
+        TemplateVariables::default()
     };
     let invalid =
         || Error::BadRequest("the template needs a Name of lower-case letters, digits, '-' and '_'".to_owned());

@@ -73,7 +73,8 @@ async fn snapshot(context: &Context, with_process: bool) -> Snapshot {
     gauges::sample_queues(context);
     let mut snapshot = context.telemetry.snapshot();
     snapshot.gauges.extend(gauges::read_gauges(context).await);
-    let (node_name, is_leader) = (context.node_name.clone(), context.backend.is_leader());
+    let node_name = context.node_name.clone();
+    let is_leader = context.backend.is_leader();
     snapshot.complete(&Role { node_name, is_server: context.server, is_leader });
     context.telemetry.rename(&mut snapshot);
     if with_process {

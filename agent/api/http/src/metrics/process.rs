@@ -15,7 +15,9 @@ pub(super) fn memory() -> Option<Memory> {
     let text = std::fs::read_to_string("/proc/self/statm").ok()?;
     let page = rustix::param::page_size() as u64;
     let mut fields = text.split_whitespace().map_while(|field| field.parse::<u64>().ok()).map(|pages| pages * page);
-    let (virtual_size, resident, of_files) = (fields.next()?, fields.next()?, fields.next()?);
+    let virtual_size = fields.next()?;
+    let resident = fields.next()?;
+    let of_files = fields.next()?;
     Some(Memory { virtual_size, resident, anonymous: resident.saturating_sub(of_files) })
 }
 

@@ -522,7 +522,8 @@ async fn a_template_for_all_names_needs_the_permissions_for_the_empty_name() {
 #[tokio::test]
 async fn the_permissions_for_a_service_count_in_every_spelling_of_its_id() {
     let server = server().await;
-    let (node, db) = (server.create_token(3050, WRITE_NODE).await, server.create_token(3052, WRITE_DB).await);
+    let node = server.create_token(3050, WRITE_NODE).await;
+    let db = server.create_token(3052, WRITE_DB).await;
     let check = |id: &str| {
         format!(r#"{{"Check":{{"Verb":"set","Check":{{"Node":"one","CheckID":"c","Name":"c","ServiceID":"{id}"}}}}}}"#)
     };

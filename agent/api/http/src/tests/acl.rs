@@ -34,7 +34,8 @@ impl<'a> Client<'a> {
 
     #[track_caller]
     fn refused(&self, line: &str, body: impl Into<Value>, status: u16, text: &str) -> impl Future<Output = ()> {
-        let (caller, body) = (std::panic::Location::caller(), body.into());
+        let caller = std::panic::Location::caller();
+        let body = body.into();
         async move {
             assert_eq!(self.ask(line, body).await, (status, json!(text)), "{line} at {caller}");
         }

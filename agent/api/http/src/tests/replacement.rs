@@ -11,7 +11,8 @@ const ALL: &str = r#"node_prefix "" { policy = "write" } service_prefix "" { pol
 async fn check(rules: &str, requests: Vec<(&str, Value)>) {
     for (line, body) in requests {
         let server = server().await;
-        let (few, all) = (server.create_token(10 << 64, rules).await, server.create_token(11 << 64, ALL).await);
+        let few = server.create_token(10 << 64, rules).await;
+        let all = server.create_token(11 << 64, ALL).await;
         for (path, own) in [
             ("PUT /v1/agent/service/register", json!({"Name": "db"})),
             ("PUT /v1/catalog/register", json!({"Node": "one", "SkipNodeUpdate": true, "Service": {"Service": "db"}})),

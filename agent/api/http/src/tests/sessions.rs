@@ -79,7 +79,8 @@ async fn invalid_requests_get_consuls_error() {
 #[tokio::test]
 async fn one_session_at_a_time_holds_a_lock() {
     let server = TestServer::new().await;
-    let (a, b) = (create(&server, json!({"LockDelay": "0s"})).await, create(&server, json!({"LockDelay": "0s"})).await);
+    let a = create(&server, json!({"LockDelay": "0s"})).await;
+    let b = create(&server, json!({"LockDelay": "0s"})).await;
     let put = async |query: String, value: &str| server.put(&format!("/v1/kv/job?{query}"), value).await;
     let entry = async || server.ask("GET /v1/kv/job", &Value::Null).await.1[0].clone();
     assert_eq!(put(format!("acquire={a}&flags=7"), "a").await, "true");

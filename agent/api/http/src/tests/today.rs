@@ -80,8 +80,8 @@ async fn fields_that_libraries_always_send_are_taken_while_they_are_empty() {
 async fn ports_socket_and_locality_come_back() {
     let server = TestServer::new().await;
     let port = |name, port, default| json!({"Name": name, "Port": port, "Default": default});
-    let (ports, locality) =
-        (json!([port("http", 80, true), port("admin", 81, false)]), json!({"Region": "eu", "Zone": "a"}));
+    let ports = json!([port("http", 80, true), port("admin", 81, false)]);
+    let locality = json!({"Region": "eu", "Zone": "a"});
     let service = json!({"Service": "web", "Ports": ports, "SocketPath": "/run/web", "Locality": locality});
     let body = json!({"Node": "n", "Address": "10.0.0.1", "Service": service});
     assert_eq!(server.ask("PUT /v1/catalog/register", &body).await.0, 200);
@@ -112,7 +112,8 @@ async fn a_transaction_has_128_operations_and_may_get_a_missing_key() {
     let set = std::iter::repeat_n(json!({}), 125).chain([json!({"KV": {"Verb": "set", "Key": "k0", "Value": "YQ=="}})]);
     let read = ["k0", "none"].map(|key| json!({"KV": {"Verb": "get-or-empty", "Key": key}}));
     let (status, body) = server.ask("PUT /v1/txn", &set.chain(read).collect()).await;
-    let (found, missing) = (&body["Results"][1]["KV"], &body["Results"][2]["KV"]);
+    let found = &body["Results"][1]["KV"];
+    let missing = &body["Results"][2]["KV"];
     assert_eq!(
         (status, &found["Value"], &missing["Key"], &missing["Value"]),
         (200, &json!("YQ=="), &json!("none"), &Value::Null)

@@ -24,7 +24,8 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
 pub(super) async fn page(request: PageRequest) -> PageResult {
     let service = request.query.iter().find(|(name, _)| name == "service").map(|(_, value)| value.trim().to_owned());
-    let (backend, service) = (&request.reader.backend, service.unwrap_or_default());
+    let backend = &request.reader.backend;
+    let service = service.unwrap_or_default();
     let names = backend.datacenters().await?;
     let all = join_all(names.iter().map(|name| ask(backend.clone().in_datacenter(name), &service))).await;
     let draw = move |_: &Scene<'_>| {
@@ -79,7 +80,8 @@ async fn lag(backend: &Backend, status: &Replication) -> Option<u64> {
     if status.is_stalled() {
         return None;
     }
-    let (primary, options) = (backend.clone().in_datacenter(&status.source_datacenter), ReadOptions::STALE);
+    let primary = backend.clone().in_datacenter(&status.source_datacenter);
+    let options = ReadOptions::STALE;
     // No token has this role, so the list is short.
     let tokens = TokenList { role: Some(Uuid::max()), ..TokenList::default() };
     let lists = try_join3(

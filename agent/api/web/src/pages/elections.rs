@@ -30,7 +30,8 @@ fn draw(scene: &Scene<'_>) -> Markup {
 
 /// The role of each server over time.
 pub(super) fn timeline(scene: &Scene<'_>) -> Markup {
-    let (cluster, now) = (scene.cluster, scene.cluster.now);
+    let cluster = scene.cluster;
+    let now = scene.cluster.now;
     let timeline = Timeline::of_elections(&cluster.elections, &cluster.servers, now);
     let start = WallTime::from_micros(now.micros().saturating_sub_unsigned(timeline.span_us(now)));
     html! { @if !timeline.is_empty() { (timeline_picture::svg(&timeline, start, now)) } }

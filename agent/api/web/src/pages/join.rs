@@ -15,7 +15,9 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     if request.submission.other_agent(&request.web.token).is_some() {
         return View::new("", draw_misdirected).reply();
     }
-    let (mut address, mut wan, mut notice) = (String::new(), false, None);
+    let mut address = String::new();
+    let mut wan = false;
+    let mut notice = None;
     if let Submission::Genuine(fields) | Submission::Stale(fields) = &request.submission {
         (address, wan) = (fields.text("address").to_owned(), fields.text("pool") == "wan");
     }
@@ -72,7 +74,8 @@ async fn join(request: &PageRequest, text: &str, wan: bool) -> Option<Notice> {
     };
     let changes: Vec<_> = addresses.iter().map(|it| ChangeRequest::Join { address: (*it).to_owned(), wan }).collect();
     let outcomes = join_all(changes.iter().map(|change| change::send(request, change))).await;
-    let (mut joined, mut texts) = (Vec::new(), Vec::new());
+    let mut joined = Vec::new();
+    let mut texts = Vec::new();
     for (address, outcome) in addresses.into_iter().zip(outcomes) {
         match outcome {
             Outcome::Done(_) => joined.push(address),

@@ -76,7 +76,8 @@ pub(super) async fn edit(request: PageRequest, key: String) -> PageResult {
 }
 
 fn absent(key: &str) -> KvEntry {
-    let (key, value) = (key.to_owned(), bytes::Bytes::new());
+    let key = key.to_owned();
+    let value = bytes::Bytes::new();
     KvEntry { key, value, flags: 0, lock_index: 0, session: None, create_index: 0, modify_index: 0 }
 }
 
@@ -122,7 +123,9 @@ fn draw(scene: &Scene<'_>, key: &str, entry: &KvEntry, lock: &Lock, draft: Optio
 fn editable(entry: &KvEntry) -> Option<Draft> {
     let text =
         std::str::from_utf8(&entry.value).ok().filter(|text| text.len() <= SHOWN_BYTES_MAX && !text.contains('\0'))?;
-    let (ends, crlf, cr) = (text.matches('\n').count(), text.matches("\r\n").count(), text.matches('\r').count());
+    let ends = text.matches('\n').count();
+    let crlf = text.matches("\r\n").count();
+    let cr = text.matches('\r').count();
     let is_crlf = crlf > 0;
     // A form has one kind of line ends.
     let is_uniform = cr == crlf && (crlf == 0 || crlf == ends);
@@ -162,7 +165,8 @@ pub(super) async fn create(request: PageRequest, folder: String) -> PageResult {
     let (Submission::Genuine(fields) | Submission::Stale(fields)) = &request.submission else {
         return creation(folder, String::new(), String::new(), None);
     };
-    let (name, value) = (fields.text("name").to_owned(), fields.get("value").unwrap_or_default().replace("\r\n", "\n"));
+    let name = fields.text("name").to_owned();
+    let value = fields.get("value").unwrap_or_default().replace("\r\n", "\n");
     if matches!(request.submission, Submission::Stale(_)) {
         return creation(folder, name, value, None);
     }
@@ -222,9 +226,10 @@ pub(super) async fn delete(request: PageRequest, key: String) -> PageResult {
     let mut notice = None;
     if let Submission::Genuine(fields) = &request.submission {
         let index = fields.text("index").parse().unwrap_or(0);
-        let change = match is_folder {
-            true => ChangeRequest::DeleteFolder { prefix: key.clone() },
-            false => ChangeRequest::DeleteKey { key: key.clone(), index },
+        let change = if is_folder {
+            ChangeRequest::DeleteFolder { prefix: key.clone() }
+        } else {
+            ChangeRequest::DeleteKey { key: key.clone(), index }
         };
         let is_confirmed = !is_folder || fields.text("confirm") == key;
         let outcome = if is_confirmed { change::send(&request, &change).await } else { Outcome::unconfirmed(&request) };

@@ -174,7 +174,8 @@ impl Dialog {
     }
 
     fn draw(&self, scene: &Scene<'_>) -> Markup {
-        let (name, cluster) = (&self.node.name, scene.cluster);
+        let name = &self.node.name;
+        let cluster = scene.cluster;
         let is_here = name == &cluster.node_name;
         let back = scene.links.node(name);
         html! {

@@ -65,7 +65,8 @@ fn draw(scene: &Scene<'_>, name: &str, address: &ListAddress, page: &ListPage) -
 }
 
 fn instance(scene: &Scene<'_>, row: &InstanceHealth, histories: &[CheckHistory]) -> Markup {
-    let (node, service) = (&row.node.fields, &row.service.fields);
+    let node = &row.node.fields;
+    let service = &row.service.fields;
     let link = format!("{}#{}", scene.links.node(&node.name), anchor(&service.id));
     let at = if service.address.is_empty() { &node.address } else { &service.address };
     let deciding = deciding_check(&row.checks);

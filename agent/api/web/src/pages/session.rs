@@ -106,9 +106,10 @@ async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageRes
     let id = session.fields.id;
     let mut notice = None;
     if let Submission::Genuine(fields) = &request.submission {
-        let outcome = match change::is_confirmed(&Confirmation::Yes, fields.text("confirm")) {
-            true => change::send(&request, &ChangeRequest::EndSession { id: id.to_string() }).await,
-            false => Outcome::unconfirmed(&request),
+        let outcome = if change::is_confirmed(&Confirmation::Yes, fields.text("confirm")) {
+            change::send(&request, &ChangeRequest::EndSession { id: id.to_string() }).await
+        } else {
+            Outcome::unconfirmed(&request)
         };
         let text = match outcome {
             Outcome::Done(_) => {
@@ -122,7 +123,8 @@ async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageRes
         notice = Some(Notice { mark: Mark::Failed, text });
     }
     let draw = move |scene: &Scene<'_>| {
-        let (name, back) = (lock::name(&session), scene.links.session(&id.to_string()));
+        let name = lock::name(&session);
+        let back = scene.links.session(&id.to_string());
         let delay = format::millis(millis(session.fields.lock_delay));
         let content = html! {
             h1 { (t!("End session")) " " (text(&name)) }

@@ -30,10 +30,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
         };
         notice = Some(Notice { mark: Mark::Failed, text });
     }
-    let own = match request.reader.is_signed_in() {
-        true => own_token(&request).await,
-        false => None,
-    };
+    let own = if request.reader.is_signed_in() { own_token(&request).await } else { None };
     let draw = move |scene: &Scene<'_>| Drawn { title: t!("Sign in").to_owned(), content: draw(scene, own.as_ref()) };
     View { notice, ..View::new("", draw) }.reply()
 }

@@ -184,7 +184,8 @@ impl AgentTokens {
 fn combine(configured: &AclTokens, persisted: &mut Persisted) -> AclTokens {
     let mut tokens = configured.clone();
     for kind in TokenKind::ALL {
-        let (kept, configured) = (persisted.of(kind).clone(), token_of(&mut tokens, kind));
+        let kept = persisted.of(kind).clone();
+        let configured = token_of(&mut tokens, kind);
         if kept.is_empty() {
             continue;
         }

@@ -271,7 +271,9 @@ impl AccessControl {
     /// Resolves a token by the state of this server. None: access control is off.
     pub(crate) fn resolve(&self, view: &Store, secret: &str) -> Result<Option<Arc<Authorizer>>, Error> {
         let Some(settings) = self.settings() else { return Ok(None) };
-        let (key, now, valid) = (digest(secret), clock::wall(), Valid::At(view.acl_index()));
+        let key = digest(secret);
+        let now = clock::wall();
+        let valid = Valid::At(view.acl_index());
         let before = match self.0.remembered.lock().tokens.get(&key) {
             Some(known) if known.valid == valid => return known.authorizer(now).map(Some),
             other => other.cloned(),
@@ -330,7 +332,9 @@ impl AccessControl {
         if let Some(known) = self.0.remembered.lock().tokens.get_mut(&digest(secret)) {
             known.valid = Valid::Until(clock::now() + ANSWER_TIME_MAX);
         }
-        let (access, backend, secret) = (self.clone(), backend.clone(), secret.to_owned());
+        let access = self.clone();
+        let backend = backend.clone();
+        let secret = secret.to_owned();
         self.0.tasks.spawn("refresh a token", async move {
             access.ask(&backend, settings, &secret).await;
         });

@@ -70,7 +70,8 @@ impl Cluster {
         let port = listener.local_addr().expect("bound").port().to_string();
         let limits = agent_rpc::Limits { handshake: Duration::from_secs(5), connections_per_address_max: 0 };
         let error = Arc::new(Mutex::new(None));
-        let (text, answer) = (Arc::clone(&error), secured.handler());
+        let text = Arc::clone(&error);
+        let answer = secured.handler();
         let handler: agent_rpc::Handler = Arc::new(move |call| match *text.lock() {
             Some(text) => {
                 let response = Response::from(crate::routing::failure::classify_consul_error(text).error().clone());
@@ -205,7 +206,8 @@ async fn a_server_judges_what_a_client_forwards() {
 #[tokio::test]
 async fn only_an_outage_brings_in_the_down_policy() {
     let cluster = Cluster::open().await;
-    let (unknown, limit) = ("ACL not found", "rate limit exceeded, try again later or against a different server");
+    let unknown = "ACL not found";
+    let limit = "rate limit exceeded, try again later or against a different server";
     for (text, policy, known, other) in [
         ("token does not exist: ACL not found", DownPolicy::ExtendCache, unknown, unknown),
         ("token does not exist: ACL not found", DownPolicy::Allow, unknown, unknown),

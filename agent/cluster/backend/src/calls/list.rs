@@ -65,7 +65,8 @@ impl Read for ListQuery {
 impl Composed for ListQuery {
     /// A blocking query waits for a change of the first source.
     async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
-        let (now, all_keys) = (ReadOptions { min_index: 0, ..options }, KvList::default());
+        let now = ReadOptions { min_index: 0, ..options };
+        let all_keys = KvList::default();
         let sources = match &self.of {
             ListOf::Keys { prefix } => {
                 let keys = server.read(&KvList { prefix: prefix.clone() }, options).await?;
@@ -144,7 +145,8 @@ fn visible_state(store: &Store, of: &ListOf, token: &ReadFilter<'_>) -> Store {
                     continue;
                 }
                 for service in found.services.iter().filter(|service| !reads_service(token, &service.fields.name)) {
-                    let (node, service_id) = (node.clone(), service.fields.id.clone());
+                    let node = node.clone();
+                    let service_id = service.fields.id.clone();
                     remove(Command::Deregister(Deregistration::Service { node, service_id }));
                 }
             }

@@ -220,6 +220,7 @@ impl Reply {
 
 pub(crate) fn decode_reply(message: &[u8]) -> Result<crate::Reply<TxnOutcome>, ReplyError> {
     let reply: Reply = decode(message)?;
-    let (known_leader, last_contact_ms) = (reply.known_leader, to_millis(reply.last_contact));
+    let known_leader = reply.known_leader;
+    let last_contact_ms = to_millis(reply.last_contact);
     Ok(crate::Reply { index: 1, answer: reply.outcome()?, known_leader, last_contact_ms, is_filtered: false })
 }

@@ -70,9 +70,10 @@ impl Backend {
     /// The Raft configuration for operators. Consul: the last indexes are those of autopilot's latest report, and 0 without.
     pub async fn raft_configuration(&self, consistency: Consistency) -> Result<RaftConfiguration, Error> {
         let raft = self.raft_peers(consistency).await?;
-        let health = match raft.leader.is_empty() {
-            true => None,
-            false => timeout(HEALTH_TIME_MAX, self.health()).await.ok().and_then(Result::ok),
+        let health = if raft.leader.is_empty() {
+            None
+        } else {
+            timeout(HEALTH_TIME_MAX, self.health()).await.ok().and_then(Result::ok)
         };
         let reports = health.map(|health| health.servers).unwrap_or_default();
         let server = |peer: Peer| RaftServer {

@@ -177,9 +177,6 @@ impl Backend {
 
     /// None: this server's state decides.
     pub(crate) async fn permissions_at_primary(&self, secret: &str) -> Result<Option<Arc<Authorizer>>, Error> {
-        match self.lacks_tokens() {
-            true => self.access.resolve_by_servers(self, secret).await.map(Some),
-            false => Ok(None),
-        }
+        if self.lacks_tokens() { self.access.resolve_by_servers(self, secret).await.map(Some) } else { Ok(None) }
     }
 }

@@ -87,7 +87,8 @@ impl ServerPool {
             rate,
             first_until: OnceLock::new(),
         }));
-        let (updated, token) = (servers.clone(), tasks.token());
+        let updated = servers.clone();
+        let token = tasks.token();
         servers.update(&members.borrow_and_update());
         tasks.spawn("server pool", async move {
             let mut until_rebalance = rebalance_after();
@@ -280,9 +281,10 @@ impl ServerPool {
         let has_response = server.format >= request.format() || compatibility::empty_response(request).is_some();
         // It would execute what the token may not do.
         let has_response = has_response && (!needs_token || server.format >= TOKEN_FORMAT);
-        match has_response {
-            true => Ok(server.format),
-            false => Err(AttemptError::Permanent(compatibility::unsupported(&server.name))),
+        if has_response {
+            Ok(server.format)
+        } else {
+            Err(AttemptError::Permanent(compatibility::unsupported(&server.name)))
         }
     }
 
@@ -309,9 +311,10 @@ impl ServerPool {
             rotation.order.clone()
         };
         for server in order {
-            let reached = match server.is_quorate {
-                true => self.0.connections.open(server.address, Priority::Bulk).await.map(drop),
-                false => self.0.connections.reach_consul(server.address).await,
+            let reached = if server.is_quorate {
+                self.0.connections.open(server.address, Priority::Bulk).await.map(drop)
+            } else {
+                self.0.connections.reach_consul(server.address).await
             };
             match reached {
                 Ok(()) => return,

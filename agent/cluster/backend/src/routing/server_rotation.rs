@@ -31,7 +31,8 @@ pub(crate) struct Rotation {
 
 fn entry(server: &ConsulServer<'_>) -> Option<ServerEntry> {
     let address = server.rpc_socket()?;
-    let (id, name) = (server.tags.id.to_owned(), server.member.name.clone());
+    let id = server.tags.id.to_owned();
+    let name = server.member.name.clone();
     Some(ServerEntry { id, name, address, format: server.tags.state_format, is_quorate: server.tags.is_quorate })
 }
 

@@ -45,7 +45,8 @@ impl LocalServer {
             self.until_changed(call.topic(), &has_changed, options.wait, shared).boxed().await?;
         }
         let view = self.store();
-        let ((known_leader, last_contact_ms), index) = (self.contact(), call.index(&view));
+        let (known_leader, last_contact_ms) = self.contact();
+        let index = call.index(&view);
         // Asked after the wait: a token may have lost its permissions meanwhile.
         let (answer, is_filtered) = match grant(&view)? {
             Grant::Whole => (LazyAnswer::Pending { view, call: call.clone() }, false),

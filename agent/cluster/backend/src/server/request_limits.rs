@@ -75,7 +75,8 @@ mod tests {
 
     #[test]
     fn reads_and_writes_have_a_limit_each_that_only_enforcement_applies() {
-        let (limiter, now) = (Limiter::default(), Moment::from_micros(0));
+        let limiter = Limiter::default();
+        let now = Moment::from_micros(0);
         let taken = |is_write| (0..100).filter(|_| limiter.take(is_write, || now, || true).is_ok()).count();
         let limits = RequestLimits { is_enforced: true, read_rate: Some(2.0), write_rate: Some(0.05) };
         limiter.set(Some(limits), now);

@@ -20,7 +20,9 @@ pub(crate) fn fault(ttl: &str, ttl_min: Duration) -> Option<String> {
         Ok(Duration::ZERO) => None,
         Ok(duration) if sign.is_empty() && (ttl_min..=TTL_MAX).contains(&duration) => None,
         Ok(duration) => {
-            let (nanoseconds, least, most) = (duration.as_nanos(), format(ttl_min), format(TTL_MAX));
+            let nanoseconds = duration.as_nanos();
+            let least = format(ttl_min);
+            let most = format(TTL_MAX);
             Some(format!("Invalid Session TTL '{sign}{nanoseconds}', must be between [{least}={most}]"))
         }
     }

@@ -36,8 +36,10 @@ mod tests {
         const HOUR: i64 = 3_600_000_000;
         let wall = WallTime::from_micros(1_000 * HOUR);
         for (ahead, expected) in [(1_000_000, HOUR + 1_000_000), (24 * HOUR, HOUR)] {
-            let (mut store, log) = (Store::default(), WallTime::from_micros(wall.micros() + ahead));
-            let (accessor, secret) = (Uuid::from_u128(u128::MAX), Uuid::from_u128(u128::MAX - 1).to_string());
+            let mut store = Store::default();
+            let log = WallTime::from_micros(wall.micros() + ahead);
+            let accessor = Uuid::from_u128(u128::MAX);
+            let secret = Uuid::from_u128(u128::MAX - 1).to_string();
             let draft = AclTokenDraft { accessor, secret: secret.as_str().into(), ..AclTokenDraft::default() };
             let create = AclCommand::CreateToken(AclTokenDraft { ttl: HOUR * 1_000, ..draft.clone() });
             let lasting = AclTokenDraft {

@@ -71,7 +71,8 @@ impl LocalServer {
             command.drop_optional_fields();
             self.check_servers(command.format()).map_err(AttemptError::Permanent)?;
         }
-        let (start, latency) = (clock::now(), self.latencies.of(&command));
+        let start = clock::now();
+        let latency = self.latencies.of(&command);
         let key = match &command {
             Command::Kv(KvCommand::Lock(fields)) => fields.key.clone(),
             _ => String::new(),

@@ -136,8 +136,10 @@ impl BootstrapCoordinator {
     }
 
     async fn run(self) {
-        let (mut state, mut members) = (self.initializer.state(), self.members.clone());
-        let (mut logged, mut complete) = (String::new(), None);
+        let mut state = self.initializer.state();
+        let mut members = self.members.clone();
+        let mut logged = String::new();
+        let mut complete = None;
         let mut retries = 0_u32;
         while state.borrow_and_update().last_log == 0 {
             let alive = Arc::clone(&members.borrow_and_update());
@@ -180,7 +182,8 @@ impl BootstrapCoordinator {
         let address_of = |server: &GossipServer| Some(server.address.parse::<SocketAddr>().ok()?.ip());
         let alive: Vec<IpAddr> = alive.iter().filter_map(address_of).collect();
         let probe = |host: &String| {
-            let (host, alive) = (host.clone(), &alive);
+            let host = host.clone();
+            let alive = &alive;
             async move {
                 let address = match timeout(PROBE_TIMEOUT, lookup_host((host.as_str(), self.targets.port))).await {
                     Ok(Ok(mut found)) => found.next(),
@@ -306,7 +309,8 @@ mod tests {
     fn a_proposal_and_its_responses_have_these_bytes() {
         let founder = Founder { name: "a".to_owned(), address: "b".to_owned() };
         let proposal = Proposal { datacenter: "dc1".to_owned(), servers: vec![(1, founder)], agreed: vec![300] };
-        let (service, tagged) = (Service::Bootstrap as u8, payload::encode(&proposal));
+        let service = Service::Bootstrap as u8;
+        let tagged = payload::encode(&proposal);
         let positional = b"\x01\x03dc1\x01\x01\x01a\x01b\x01\xac\x02";
         assert_eq!(downgrade_request(service, &tagged).expect("translated"), positional);
         let (upgraded, caller) = upgrade_request(service, positional).expect("translated");

@@ -42,7 +42,8 @@ impl Initializer {
 
     /// Agrees, durably, to form a cluster of exactly these servers.
     pub(crate) async fn agree(&self, founders: &Founders) -> io::Result<()> {
-        let (agreement, new) = (self.agreement.clone(), founders.clone());
+        let agreement = self.agreement.clone();
+        let new = founders.clone();
         let written = blocking(move || {
             let result = agreement.set(&new);
             result.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", agreement.place())))

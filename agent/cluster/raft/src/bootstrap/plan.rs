@@ -205,7 +205,8 @@ mod tests {
 
     #[test]
     fn an_agreement_binds_until_its_proposer_has_agreed_to_another() {
-        let (first, second) = (founders(&[1, 2, 3]), founders(&[1, 2, 4]));
+        let first = founders(&[1, 2, 3]);
+        let second = founders(&[1, 2, 4]);
         let all = [alive(1), alive(2), alive(4)];
         let check =
             |current: Option<&Founders>, agreed: &[Uuid]| check_proposal(&own(2), current, &all, &second, agreed);

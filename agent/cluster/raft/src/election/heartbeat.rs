@@ -106,7 +106,9 @@ mod tests {
         let peer =
             |id: &&str| RaftPeer { id: (*id).to_owned(), node: String::new(), address: String::new(), voter: true };
         let peers = ids.iter().map(peer).collect();
-        let (leader_id, leader_since, confirmed) = (None, None, false);
+        let leader_id = None;
+        let leader_since = None;
+        let confirmed = false;
         RaftState {
             role,
             term: 1,

@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn contact_is_recent_in_its_own_term_until_it_ages_or_is_cleared() {
-        let (contact, second) = (LeaderContact::default(), Duration::from_secs(1));
+        let contact = LeaderContact::default();
+        let second = Duration::from_secs(1);
         let at = Moment::from_micros;
         assert!(!contact.is_recent(3, at(0), second), "none since the start");
         contact.record(3, ServerId(1), at(10));

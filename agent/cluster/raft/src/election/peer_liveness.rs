@@ -44,7 +44,8 @@ pub(crate) struct PeerMonitor {
 impl PeerMonitor {
     /// Keeps a connection to every other server of the configuration until `tasks` end.
     pub(crate) fn start(self, mut state: watch::Receiver<RaftState>, tasks: &Tasks) {
-        let (end, group) = (tasks.token(), tasks.clone());
+        let end = tasks.token();
+        let group = tasks.clone();
         let monitor = async move {
             let mut monitored: BTreeMap<(ServerId, SocketAddr), CancellationToken> = BTreeMap::new();
             let mut addresses = self.observed.peers.addresses();
@@ -60,7 +61,8 @@ impl PeerMonitor {
                 for other in others {
                     let Entry::Vacant(entry) = monitored.entry(other) else { continue };
                     let token = entry.insert(group.token().child_token()).clone();
-                    let (this, (id, address)) = (self.clone(), other);
+                    let this = self.clone();
+                    let (id, address) = other;
                     group.spawn("raft-peer", async move {
                         token.run_until_cancelled(this.monitor(id, address)).await;
                     });

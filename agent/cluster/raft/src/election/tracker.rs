@@ -231,7 +231,8 @@ impl ElectionTracker {
             pre_vote: is_pre_vote,
         });
         let votes = BTreeMap::from([(candidate, VoteAnswer::Granted)]);
-        let (is_over, is_exclusion_logged) = (false, false);
+        let is_over = false;
+        let is_exclusion_logged = false;
         inner.election =
             Some(Election { term, is_pre_vote, cause, votes, tally: 1, need, is_over, is_exclusion_logged });
     }
@@ -337,11 +338,13 @@ impl ElectionTracker {
                      let it leave"
                 );
             }
-            let (reason, pre_vote) = (text.clone(), is_pre_vote);
+            let reason = text.clone();
+            let pre_vote = is_pre_vote;
             return self.notify(ElectionEvent::VoteRefused { term, candidate, voter: name, reason, pre_vote });
         }
         election.tally += 1;
-        let (tally, need) = (election.tally, election.need);
+        let tally = election.tally;
+        let need = election.need;
         if !is_pre_vote {
             tracing::debug!(target: "agent.server.raft", from = %voter, term, tally, "vote granted");
         }
@@ -353,7 +356,8 @@ impl ElectionTracker {
 
     /// This server answered another candidate's request.
     pub(crate) fn cast_vote(&self, request: &VoteRequest<Config>, is_granted: bool, reason: &str, is_pre_vote: bool) {
-        let (term, id) = (request.vote.leader_id.term, request.vote.leader_id.voted_for);
+        let term = request.vote.leader_id.term;
+        let id = request.vote.leader_id.voted_for;
         let candidate = self.peers.name_of(id);
         let mut inner = self.lock();
         let voter = inner.own.name.clone();

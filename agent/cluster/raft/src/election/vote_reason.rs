@@ -53,12 +53,11 @@ impl VoteReason {
             return Self::default();
         }
         let rule = broken_rule(request, response, name_of);
-        match is_unknown {
-            true => {
-                let objection = Some(Objection::NotInConfiguration);
-                Self { text: format!("{NOT_IN_CONFIGURATION}, and {rule}"), objection }
-            }
-            false => rule.into(),
+        if is_unknown {
+            let objection = Some(Objection::NotInConfiguration);
+            Self { text: format!("{NOT_IN_CONFIGURATION}, and {rule}"), objection }
+        } else {
+            rule.into()
         }
     }
 }
@@ -74,7 +73,8 @@ fn broken_rule(
     response: &VoteResponse<Config>,
     name_of: impl Fn(ServerId) -> String,
 ) -> String {
-    let (asked, vote) = (&request.vote.leader_id, &response.vote.leader_id);
+    let asked = &request.vote.leader_id;
+    let vote = &response.vote.leader_id;
     let last_index = |id: &Option<LogId>| consul_index_of(id.as_ref());
     if vote.term > asked.term {
         return format!("it is in term {} already", vote.term);
@@ -83,7 +83,8 @@ fn broken_rule(
         return format!("it voted for {} in term {}", name_of(vote.voted_for), vote.term);
     }
     if response.last_log_id > request.last_log_id {
-        let (voter, candidate) = (last_index(&response.last_log_id), last_index(&request.last_log_id));
+        let voter = last_index(&response.last_log_id);
+        let candidate = last_index(&request.last_log_id);
         return format!("its log is ahead: it ends at {voter}, the candidate's at {candidate}");
     }
     if response.vote.committed {

@@ -154,7 +154,8 @@ mod tests {
 
     #[test]
     fn a_candidate_needs_the_latest_required_entry() {
-        let (required, at) = (RequiredEntry::default(), LogId::new_term_index);
+        let required = RequiredEntry::default();
+        let at = LogId::new_term_index;
         assert_eq!(required.missing_from(None), None);
         required.raise_to(at(3, 100));
         required.raise_to(at(3, 90));

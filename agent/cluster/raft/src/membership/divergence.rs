@@ -40,7 +40,8 @@ impl<F: Fn(u64) -> Option<Stamp>> History<F> {
             return Some(stamp.id.index);
         }
         let committed = self.committed?;
-        let (own, theirs) = (self.vote.leader_id, leader.vote.leader_id);
+        let own = self.vote.leader_id;
+        let theirs = leader.vote.leader_id;
         // A later term at an index that is committed here. A deposed leader may have such entries (Raft, figure 8).
         let overwritten =
             leader.ids.find(|id| theirs.term >= own.term && *id > committed && id.index <= committed.index);

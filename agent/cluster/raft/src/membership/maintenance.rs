@@ -58,7 +58,8 @@ impl Maintenance {
         if self.outdated_address(metrics).is_none() || self.is_correcting.swap(true, Ordering::Relaxed) {
             return;
         }
-        let (this, end) = (self.clone(), self.tasks.token());
+        let this = self.clone();
+        let end = self.tasks.token();
         self.tasks.spawn("raft-address", async move {
             end.run_until_cancelled(this.propose_own_address()).await;
             this.is_correcting.store(false, Ordering::Relaxed);

@@ -61,7 +61,8 @@ impl PeerDirectory {
 
     /// Follows the servers that gossip reports as alive, until `tasks` end.
     pub(crate) fn follow_gossip(&self, mut members: watch::Receiver<Arc<Vec<GossipServer>>>, tasks: &Tasks) {
-        let (this, end) = (self.clone(), tasks.token());
+        let this = self.clone();
+        let end = tasks.token();
         this.set_alive(&members.borrow_and_update());
         tasks.spawn("raft-addresses", async move {
             let updates = async {

@@ -216,7 +216,8 @@ pub(crate) fn start_recording_peers(dir: PathBuf, mut state: watch::Receiver<Raf
 }
 
 async fn write_peers(dir: &Path, peers: &[RaftPeer]) -> io::Result<()> {
-    let (dir, text) = (dir.to_owned(), peers_file::render(peers));
+    let dir = dir.to_owned();
+    let text = peers_file::render(peers);
     let written = tokio::task::spawn_blocking(move || {
         replace_if_changed(&dir.join(EXPLANATION), peers_file::EXPLANATION)?;
         replace_if_changed(&dir.join(CURRENT_PEERS), &text)

@@ -57,7 +57,8 @@ pub(crate) enum PeersFileError {
 pub(crate) fn parse(text: &str, own: Uuid, current: &[RaftPeer]) -> Result<Vec<ListedServer>, PeersFileError> {
     let all: Vec<serde_json::Value> = serde_json::from_str(text).map_err(PeersFileError::Json)?;
     let listed: Vec<ListedServer> = all.iter().map(|one| parse_server(one, current)).collect::<Result<_, _>>()?;
-    let (mut ids, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+    let mut ids = BTreeSet::new();
+    let mut addresses = BTreeSet::new();
     for server in &listed {
         if !ids.insert(server.id) {
             return Err(PeersFileError::ServerTwice(server.id));

@@ -113,7 +113,8 @@ async fn a_killed_recovery_is_repeated_or_complete() {
     // Without standing for election, so that no entry follows the recovery.
     let (notices, _notices) = mpsc::channel(64);
     let tasks = Tasks::new();
-    let (pool, options) = (agent_rpc::Pool::new(None, &tasks), options(Some(new.path().join("raft"))));
+    let pool = agent_rpc::Pool::new(None, &tasks);
+    let options = options(Some(new.path().join("raft")));
     let raft = Raft::prepare(options, pool, &tasks, notices, Arc::new(|_, _| {})).await;
     end(raft.expect("recovers"), tasks).await;
     let step = |log: &Path, snapshots: &Path, is_there: bool| {
@@ -126,7 +127,8 @@ async fn a_killed_recovery_is_repeated_or_complete() {
         }
         dir
     };
-    let (old, new) = (old.path(), new.path());
+    let old = old.path();
+    let new = new.path();
     let torn = step(old, old, true);
     fs::write(torn.path().join("raft/snapshots/new.tmp"), "half of one").expect("written");
     let states = [torn, step(old, new, true), step(new, new, true), step(old, new, false), step(new, new, false)];
@@ -170,7 +172,8 @@ async fn entries_not_known_to_be_committed_are_kept() {
 
 #[tokio::test]
 async fn diverged_logs_agree_on_the_one_with_the_later_term() {
-    let (one, other) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let one = tempfile::tempdir().expect("a directory");
+    let other = tempfile::tempdir().expect("a directory");
     three_with_a_tail(one.path(), &[3, 3, 3, 3, 4], 3).await;
     three_with_a_tail(other.path(), &[3, 3, 3, 3, 3, 3, 3], 2).await;
     let ports = [port().await, port().await];
@@ -240,7 +243,8 @@ async fn an_invalid_peers_json_is_refused_with_the_reason_and_changes_nothing() 
     ];
     for (text, words) in cases {
         write_peers_json(dir.path(), &text);
-        let (mut before, mut after) = (BTreeMap::new(), BTreeMap::new());
+        let mut before = BTreeMap::new();
+        let mut after = BTreeMap::new();
         files(dir.path(), &mut before);
         let refusal = refusal(dir.path()).await;
         let place = dir.path().join("raft/peers.json").display().to_string();

@@ -37,7 +37,8 @@ const SHORTER_MAX: usize = 24;
 
 /// Removes faults from a failing schedule as long as it still fails.
 fn shorten(schedule: &Schedule, bug: Option<Bug>) -> (Schedule, RunResult) {
-    let (mut shortest, mut run_result) = (schedule.clone(), live(schedule, bug));
+    let mut shortest = schedule.clone();
+    let mut run_result = live(schedule, bug);
     for at in (0..schedule.faults.len()).rev().take(SHORTER_MAX) {
         let mut shorter = shortest.clone();
         shorter.faults.remove(at);
@@ -85,7 +86,8 @@ fn whatever_fails_nothing_is_lost_and_all_agree_in_the_end() {
 fn a_seed_runs_the_same_way_each_time() {
     for seed in seeds(1) {
         let schedule = Schedule::random(seed);
-        let (once, again) = (live(&schedule, None), live(&schedule, None));
+        let once = live(&schedule, None);
+        let again = live(&schedule, None);
         assert_eq!(once.log, again.log, "seed {seed}");
         assert_eq!(once, again, "seed {seed}");
     }

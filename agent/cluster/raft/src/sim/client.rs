@@ -103,9 +103,10 @@ impl Client {
             0..5 => self.write(raft, key, KvCommand::Lock(fields), Act::Set(value)).await,
             5..9 => self.write(raft, key, KvCommand::Unlock(fields), Act::Set(value)).await,
             _ => {
-                let end = match self.rng.random() {
-                    true => SessionCommand::Destroy { id: session },
-                    false => SessionCommand::Expire { ids: vec![session] },
+                let end = if self.rng.random() {
+                    SessionCommand::Destroy { id: session }
+                } else {
+                    SessionCommand::Expire { ids: vec![session] }
                 };
                 let _ = timeout(PATIENCE, raft.write(Command::Session(end))).await;
                 self.session = None;

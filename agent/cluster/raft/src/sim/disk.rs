@@ -146,7 +146,8 @@ impl CrashDisk {
             let mut one = one;
             names.iter().map(|(name, file)| (name.clone(), one(file))).collect()
         };
-        let (now, durable) = (copy(&inner.now), copy(&inner.durable));
+        let now = copy(&inner.now);
+        let durable = copy(&inner.durable);
         let seed = inner.rng.random();
         Self::of(now, durable, seed, inner.faults.lasting())
     }
@@ -364,7 +365,8 @@ impl File for Handle {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut inner = held(&self.disk.0);
         inner.change()?;
-        let (start, end) = (offset as usize, offset as usize + bytes.len());
+        let start = offset as usize;
+        let end = offset as usize + bytes.len();
         if held(&self.content).now.len() < end {
             inner.room()?;
         }

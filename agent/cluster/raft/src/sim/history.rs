@@ -112,7 +112,8 @@ fn of_key(ops: Vec<&Op>, versions: &[(u64, Vec<u8>)]) -> Vec<String> {
         // A read returns the latest version; writes without an effect create none.
         let before = if op.is_read() { newest(versions, before) } else { before };
         if place < before {
-            let (what, key) = (if op.is_read() { "a consistent read" } else { "a write" }, &op.key);
+            let what = if op.is_read() { "a consistent read" } else { "a write" };
+            let key = &op.key;
             violations
                 .push(format!("{what} of {key} took effect at entry {place} after entry {before} had been answered"));
         }

@@ -67,7 +67,9 @@ impl World {
             return;
         }
         let disk = self.machines[n].disk.crash(&mut self.rng);
-        let (id, name, at) = (self.machines[n].id, format!("{}'", self.machines[n].name), self.fresh_address());
+        let id = self.machines[n].id;
+        let name = format!("{}'", self.machines[n].name);
+        let at = self.fresh_address();
         let on_at = Some(clock::now());
         self.machines.push(Machine {
             name,

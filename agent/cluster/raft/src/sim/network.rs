@@ -161,7 +161,8 @@ impl Net {
     ) {
         let Some(takes) = self.way(from, to) else { return };
         let Some((_, tasks)) = self.host(to) else { return };
-        let (net, (service, payload, within)) = (self.clone(), call);
+        let net = self.clone();
+        let (service, payload, within) = call;
         // When the machine stops, its pending responses are dropped.
         let on = tasks.token();
         let answering = async move {
@@ -199,14 +200,15 @@ impl Net {
     fn report_votes(&self, asked: &Bytes, reply: &HandlerResult) {
         let (Ok(asked), Ok(reply)) = (payload::decode::<Request>(asked), reply) else { return };
         let Ok(response_data) = payload::decode::<Response>(reply) else { return };
-        let (at, mut judge) = (ServerId(u128::from_be_bytes(asked.to)), held(&self.judge));
+        let at = ServerId(u128::from_be_bytes(asked.to));
+        let mut judge = held(&self.judge);
         match (asked.message, response_data) {
             (
                 Message::Vote(asked) | Message::RequestVote { request: asked, is_pre_vote: false },
                 Response::Vote(response_data) | Response::VoteWithObjection { response: response_data, .. },
             ) => {
-                let (request, response) =
-                    (VoteRequest::<Config>::from(asked), VoteResponse::<Config>::from(response_data));
+                let request = VoteRequest::<Config>::from(asked);
+                let response = VoteResponse::<Config>::from(response_data);
                 if response.vote_granted {
                     judge.granted(at, request.vote.leader_id.term, request.vote.leader_id.voted_for);
                 }
@@ -236,7 +238,9 @@ impl SimulatedNetwork for Port {
         payload: Bytes,
         within: Duration,
     ) -> BoxFuture<'static, Result<Bytes, Error>> {
-        let (net, at, disk) = (self.net.clone(), self.at, Arc::clone(&self.disk));
+        let net = self.net.clone();
+        let at = self.at;
+        let disk = Arc::clone(&self.disk);
         Box::pin(async move {
             let never = |why| Error::NeverSent { address, reason: Unsent::Dial(why) };
             if disk.is_gone() {
@@ -280,7 +284,9 @@ impl SimulatedNetwork for Port {
     }
 
     fn open(&self, address: SocketAddr) -> BoxFuture<'static, Result<CancellationToken, DialError>> {
-        let (net, at, disk) = (self.net.clone(), self.at, Arc::clone(&self.disk));
+        let net = self.net.clone();
+        let at = self.at;
+        let disk = Arc::clone(&self.disk);
         Box::pin(async move {
             sleep(Duration::from_millis(1)).await;
             if disk.is_gone() {

@@ -35,7 +35,8 @@ pub(crate) struct Operator {
 
 impl Operator {
     pub(crate) fn new(running: &RunningServers, tasks: &Tasks) -> Self {
-        let (running, tasks) = (Arc::clone(running), tasks.clone());
+        let running = Arc::clone(running);
+        let tasks = tasks.clone();
         Self { running, tasks, busy: Arc::default(), removed: Arc::default() }
     }
 

@@ -17,7 +17,8 @@ const LOCK_DELAY: Duration = Duration::from_secs(1);
 
 /// `number` makes the names unique. The error has the step that failed.
 pub(super) async fn run(running: &RunningServers, number: u64) -> Result<(), String> {
-    let (name, raft) = (format!("probe/{number}"), leader(running).ok_or("no leader")?);
+    let name = format!("probe/{number}");
+    let raft = leader(running).ok_or("no leader")?;
     let knows_leader = |server: &Raft| server.state().borrow().leader_id == Some(raft.id().to_string());
     if !running.lock().iter().flatten().all(knows_leader) {
         return Err("a server does not know the leader".to_owned());

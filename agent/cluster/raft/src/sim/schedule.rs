@@ -99,7 +99,8 @@ impl Schedule {
         }
         // Rare, since it has to last for seconds.
         if rng.random_ratio(1, 4) {
-            let (who, at) = (rng.random_range(0..FOUNDERS), rng.random_range(FIRST_MS..SPAN_MS / 2));
+            let who = rng.random_range(0..FOUNDERS);
+            let at = rng.random_range(FIRST_MS..SPAN_MS / 2);
             faults.extend([(at, Fault::Hang(who)), (at + rng.random_range(3_000..8_000), Fault::Quick(who))]);
         }
         faults.sort_by_key(|(at, _)| *at);

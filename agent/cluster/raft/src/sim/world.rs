@@ -102,7 +102,8 @@ pub(crate) struct World {
 pub(crate) fn live(schedule: &Schedule, bug: Option<Bug>) -> RunResult {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime of one thread").block_on(async {
-        let (tasks, judge) = (Tasks::new(), Arc::default());
+        let tasks = Tasks::new();
+        let judge = Arc::default();
         let _here = seams::begin(schedule.seed, &tasks, &judge);
         World::new(schedule.seed, bug, tasks, judge).live(schedule).await
     })
@@ -132,7 +133,8 @@ impl World {
         let running: RunningServers = Arc::new(Mutex::new(vec![None; MACHINES]));
         let operator = Operator::new(&running, &tasks);
         let seen = watch::Sender::new(Arc::default());
-        let (is_emptied, log) = ([false; MACHINES], Vec::new());
+        let is_emptied = [false; MACHINES];
+        let log = Vec::new();
         Self { machines, net, judge, tasks, running, operator, rng, seen, addresses: 0, is_emptied, bug, log }
     }
 
@@ -198,7 +200,8 @@ impl World {
                 if machine.disk.is_gone() {
                     self.stop(n, true);
                 } else if tasks.fatal().is_cancelled() {
-                    let (why, meant) = (tasks.failure().unwrap_or_default(), machine.disk.has_failed());
+                    let why = tasks.failure().unwrap_or_default();
+                    let meant = machine.disk.has_failed();
                     if machine.may_diverge && why.contains("have diverged") {
                         self.empty(n);
                         continue;
@@ -269,11 +272,14 @@ impl World {
     }
 
     async fn start(&mut self, n: usize) {
-        let (options, again) = (self.options(n), clock::now() + Duration::from_millis(self.rng.random_range(50..500)));
+        let options = self.options(n);
+        let again = clock::now() + Duration::from_millis(self.rng.random_range(50..500));
         let machine = &mut self.machines[n];
         machine.starts += 1;
         machine.on_at = Some(again);
-        let (place, tasks, disk) = (format!("s{n}.{}", machine.starts), Tasks::new(), Arc::clone(&machine.disk));
+        let place = format!("s{n}.{}", machine.starts);
+        let tasks = Tasks::new();
+        let disk = Arc::clone(&machine.disk);
         let disks = Disks {
             log: disk.dir(&place, "log"),
             snapshots: disk.dir(&place, "snapshots"),
@@ -437,7 +443,8 @@ impl World {
     pub(super) async fn settle(&mut self) {
         let until = clock::now() + SETTLED_WITHIN;
         let led_until = clock::now() + LED_WITHIN;
-        let (mut why, mut is_led) = (String::new(), false);
+        let mut why = String::new();
+        let mut is_led = false;
         while clock::now() < until && !self.is_over() {
             self.supervise().await;
             is_led |= leader(&self.running).is_some();

@@ -35,9 +35,10 @@ pub(crate) struct EntryClock {
 impl EntryClock {
     /// The time of an entry that is proposed now in `term`.
     pub(crate) fn next(&mut self, term: u64, now: Moment, wall: WallTime, log: Applied) -> WallTime {
-        let run = match self.term == Some(term) {
-            true => later(self.last, now.since(self.last_at)),
-            false => wall.max(later(log.time, now.since(log.at)).min(log.deadline)),
+        let run = if self.term == Some(term) {
+            later(self.last, now.since(self.last_at))
+        } else {
+            wall.max(later(log.time, now.since(log.at)).min(log.deadline))
         };
         let limit = later(wall, AHEAD_OF_WALL_MAX).max(log.deadline);
         *self = Self { term: Some(term), last: run.min(limit).max(self.last).max(log.time), last_at: now };
@@ -62,7 +63,8 @@ mod tests {
     /// The last entry was applied at the monotonic time 0.
     #[track_caller]
     fn check_with_deadline(deadline: i64, steps: &[(u64, u64, i64, i64, i64)]) {
-        let (mut clock, time) = (EntryClock::default(), |seconds: i64| WallTime::from_micros(seconds * 1_000_000));
+        let mut clock = EntryClock::default();
+        let time = |seconds: i64| WallTime::from_micros(seconds * 1_000_000);
         for &(term, now, wall, log, expected) in steps {
             let applied = Applied { time: time(log), at: Moment::default(), deadline: time(deadline) };
             let at = clock.next(term, Moment::from_micros(now * 1_000_000), time(wall), applied);

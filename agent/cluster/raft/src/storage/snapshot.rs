@@ -135,7 +135,8 @@ impl Snapshots {
         mut on_damaged: impl FnMut(&str),
     ) -> Result<Self, OpenSnapshotsError> {
         let mut names = names(&*disk)?;
-        let (mut reasons, mut damaged) = (Vec::new(), Vec::new());
+        let mut reasons = Vec::new();
+        let mut damaged = Vec::new();
         let mut newest = None;
         while let Some(name) = names.pop() {
             match open_snapshot(disk.open(&name)?) {
@@ -483,7 +484,8 @@ mod tests {
                           31302e302e302e313a3833303006626f6479";
         for golden in [tagged, positional] {
             let byte = |at| u8::from_str_radix(&golden[at..at + 2], 16).expect("hexadecimal");
-            let (disk, bytes) = (MemoryDisk::default(), (0..golden.len()).step_by(2).map(byte).collect::<Vec<_>>());
+            let disk = MemoryDisk::default();
+            let bytes = (0..golden.len()).step_by(2).map(byte).collect::<Vec<_>>();
             disk.create(&name(meta(5).last.as_ref()), 0).expect("created").write_at(0, &bytes).expect("written");
             let (snapshots, _) = open(&disk, Some(5)).expect("opens");
             assert_eq!(text(&snapshots).as_deref(), Some("body"));

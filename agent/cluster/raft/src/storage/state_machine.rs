@@ -99,7 +99,8 @@ impl StateMachine {
     async fn adopt(&self, body: SnapshotFile) -> io::Result<SnapshotFile> {
         let mut is_first = true;
         loop {
-            let (snapshots, body) = (Arc::clone(&self.snapshots), body.clone());
+            let snapshots = Arc::clone(&self.snapshots);
+            let body = body.clone();
             match blocking(move || snapshots.adopt(&body)).await {
                 Err(error) if is_no_space(&error) => {
                     if std::mem::take(&mut is_first) {
@@ -135,7 +136,8 @@ impl RaftStateMachine<Config> for StateMachine {
     where
         S: Stream<Item = io::Result<EntryResponder<Config>>> + Unpin + OptionalSend,
     {
-        let (start, mut count) = (clock::now(), 0_u32);
+        let start = clock::now();
+        let mut count = 0_u32;
         let mut answers: Vec<(ApplyResponder<Config>, Outcome)> = Vec::new();
         let mut all_changes: Option<Changes> = None;
         while let Some((entry, responder)) = entries.try_next().await? {
@@ -224,7 +226,9 @@ impl RaftSnapshotBuilder<Config> for Builder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Config, SnapshotFile>> {
-        let (store, meta, snapshots) = (self.store.clone(), self.meta.clone(), Arc::clone(&self.snapshots));
+        let store = self.store.clone();
+        let meta = self.meta.clone();
+        let snapshots = Arc::clone(&self.snapshots);
         let written = blocking(move || snapshots.write(&meta, |out| store.dump(out))).await;
         let error = match written {
             Ok(body) => return Ok(snapshot(body)),

@@ -65,7 +65,8 @@ impl RaftNetworkFactory<Config> for ClientFactory {
     type Network = PeerClient;
 
     async fn new_client(&mut self, target: ServerId, node: &Peer) -> PeerClient {
-        let (configured_address, context) = (node.address.clone(), self.clone());
+        let configured_address = node.address.clone();
+        let context = self.clone();
         PeerClient { target, configured_address, is_for_heartbeats: false, context }
     }
 
@@ -133,7 +134,8 @@ impl PeerClient {
     /// The peer has no log: a learner has to be admitted, a voter is lost.
     fn handle_missing_log(&self, vote: &Vote) -> Failure {
         let Observations { peers, lost_voters, diverged, .. } = &self.context.observed;
-        let (id, term) = (self.target, vote.leader_id.term);
+        let id = self.target;
+        let term = vote.leader_id.term;
         diverged.remove(id);
         let name = peers.name_of(id);
         Failure::Unreachable(match peers.suffrage_of(id) {
@@ -264,7 +266,8 @@ impl PeerClient {
     async fn send_snapshot(&self, vote: &Vote, body: &SnapshotFile) -> Result<Vote, StreamingError<Config>> {
         let body = &self.readable_snapshot(body).await?;
         let file = body.file_id().map_err(|error| self.read_error(&error))?;
-        let (mut offset, mut bytes) = (0, Vec::new());
+        let mut offset = 0;
+        let mut bytes = Vec::new();
         loop {
             let is_last = !bytes.is_empty() && offset + bytes.len() as u64 == file.size;
             let timeout = if is_last { INSTALL_TIMEOUT } else { CHUNK_TIMEOUT };
@@ -341,7 +344,8 @@ impl Failure {
 
 /// The number of `entries` that go into one message, at least one if there is any, and roughly their bytes.
 fn split_batch(entries: &[Entry]) -> (usize, u32) {
-    let (mut count, mut bytes) = (0, 0_u32);
+    let mut count = 0;
+    let mut bytes = 0_u32;
     for entry in entries {
         let size = match &entry.payload {
             Payload::Normal(proposal) => command_size(&proposal.command),

@@ -70,9 +70,10 @@ async fn with_peer<T, F: Future<Output = T>>(
 async fn append(is_for_heartbeats: bool, prev: Option<u64>, answer: Answer) -> Result<Answer, RPCError<Config>> {
     let respond = move |_| Some(Response::Append(answer.clone().into()));
     with_peer(respond, async |mut clients, peer| {
-        let mut client = match is_for_heartbeats {
-            true => clients.new_heartbeat_client(ServerId(2), &peer).await,
-            false => clients.new_client(ServerId(2), &peer).await,
+        let mut client = if is_for_heartbeats {
+            clients.new_heartbeat_client(ServerId(2), &peer).await
+        } else {
+            clients.new_client(ServerId(2), &peer).await
         };
         let request = AppendEntriesRequest {
             vote: Vote::new_committed(1, ServerId(1)),

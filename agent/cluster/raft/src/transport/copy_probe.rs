@@ -17,7 +17,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Asks at the configured address for as long as the configuration has it. The only voter has no votes to falsify.
 pub(crate) fn start(id: ServerId, pool: Pool, observed: Observations, tasks: &Tasks) {
-    let (own_address, end) = (observed.elections.own_address(), tasks.token());
+    let own_address = observed.elections.own_address();
+    let end = tasks.token();
     let probe = async move {
         let former_address = || {
             let configured = observed.peers.configured_address_of(id).filter(|address| *address != own_address)?;

@@ -116,7 +116,8 @@ mod tests {
 
     #[test]
     fn chunks_in_order_complete_the_snapshot_and_others_are_ignored() {
-        let (body, mut incoming) = (body(), IncomingSnapshot::new(Arc::new(MemoryDisk::default())));
+        let body = body();
+        let mut incoming = IncomingSnapshot::new(Arc::new(MemoryDisk::default()));
         assert_eq!(received(incoming.add(&chunk(&body, 0, 0)).expect("added")), 0);
         assert_eq!(received(incoming.add(&chunk(&body, 0, 20)).expect("added")), 20);
         assert_eq!(received(incoming.add(&chunk(&body, 30, 5)).expect("added")), 20, "a gap");
@@ -133,7 +134,8 @@ mod tests {
 
     #[test]
     fn a_snapshot_with_a_wrong_checksum_is_deleted() {
-        let (body, mut incoming) = (body(), IncomingSnapshot::new(Arc::new(MemoryDisk::default())));
+        let body = body();
+        let mut incoming = IncomingSnapshot::new(Arc::new(MemoryDisk::default()));
         let size = usize::try_from(body.file_id().expect("read").size).expect("small");
         let mut bad = chunk(&body, 0, size);
         bad.bytes[size - 1] ^= 1;
@@ -143,7 +145,8 @@ mod tests {
 
     #[test]
     fn another_snapshot_replaces_the_transfer_and_an_absurd_size_is_refused() {
-        let (body, mut incoming) = (body(), IncomingSnapshot::new(Arc::new(MemoryDisk::default())));
+        let body = body();
+        let mut incoming = IncomingSnapshot::new(Arc::new(MemoryDisk::default()));
         assert_eq!(received(incoming.add(&chunk(&body, 0, 20)).expect("added")), 20);
         let mut other = chunk(&body, 20, 5);
         other.file.crc ^= 1;

@@ -176,7 +176,9 @@ impl Server {
         request: &AppendEntriesRequest<Config>,
         bytes: u64,
     ) -> Result<Option<AppendEntriesResponse<Config>>, Refusal> {
-        let (vote, prev_log_id, leader_commit) = (request.vote, request.prev_log_id, request.leader_commit);
+        let vote = request.vote;
+        let prev_log_id = request.prev_log_id;
+        let leader_commit = request.leader_commit;
         let response = self
             .pass_to_openraft(AppendEntriesRequest { vote, prev_log_id, leader_commit, entries: Vec::new() })
             .await?;
@@ -200,7 +202,8 @@ impl Server {
         request: AppendEntriesRequest<Config>,
     ) -> Result<AppendEntriesResponse<Config>, Refusal> {
         let core = &self.reconfiguration.core;
-        let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
+        let vote = request.vote;
+        let is_heartbeat = request.entries.is_empty();
         let mut response = pin!(core.append_entries(request));
         if is_heartbeat && self.is_installing.load(Ordering::Relaxed) {
             // This is behind the heartbeat in openraft's queue: by then the leader's lease is renewed.
@@ -222,7 +225,8 @@ impl Server {
         from: IpAddr,
         is_pre_vote: bool,
     ) -> Result<(VoteResponseRecord, VoteReason), Refusal> {
-        let (core, peers) = (&self.reconfiguration.core, &self.observed.peers);
+        let core = &self.reconfiguration.core;
+        let peers = &self.observed.peers;
         let (response, reason) = match self.check_candidate(&request, from) {
             Err(reason) => {
                 let current = core.metrics().borrow_watched().vote;

@@ -122,14 +122,20 @@ async fn proxy(to: String, break_after: u64, tasks: &Tasks) -> (String, Arc<Atom
     let listener = port().await;
     let address = listener.local_addr().expect("an address").to_string();
     let sent = Arc::new(AtomicU64::new(0));
-    let (counted, group, token) = (Arc::clone(&sent), tasks.clone(), tasks.token());
-    let (broken, breaks) = (Arc::new(Notify::new()), Arc::new(AtomicU64::new(0)));
+    let counted = Arc::clone(&sent);
+    let group = tasks.clone();
+    let token = tasks.token();
+    let broken = Arc::new(Notify::new());
+    let breaks = Arc::new(AtomicU64::new(0));
     tasks.spawn("proxy", async move {
         while let Some(Ok((near, _))) = token.run_until_cancelled(listener.accept()).await {
             let far = TcpStream::connect(&to).await.expect("connects");
-            let ((mut from_near, mut to_near), (mut from_far, mut to_far)) = (near.into_split(), far.into_split());
-            let (sent, broken, breaks, token) =
-                (Arc::clone(&counted), Arc::clone(&broken), Arc::clone(&breaks), token.clone());
+            let (mut from_near, mut to_near) = near.into_split();
+            let (mut from_far, mut to_far) = far.into_split();
+            let sent = Arc::clone(&counted);
+            let broken = Arc::clone(&broken);
+            let breaks = Arc::clone(&breaks);
+            let token = token.clone();
             group.spawn("proxied", async move {
                 let mut bytes = vec![0; 16 << 10];
                 let there = async {
@@ -158,7 +164,8 @@ async fn proxy(to: String, break_after: u64, tasks: &Tasks) -> (String, Arc<Atom
 
 #[tokio::test]
 async fn an_interrupted_snapshot_transfer_is_resumed() {
-    let (near, far) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let near = tempfile::tempdir().expect("a directory");
+    let far = tempfile::tempdir().expect("a directory");
     let (leader, size) = leader(near.path()).await;
     let follower = server(port().await, far.path(), 8, nobody(), |handler| handler, |_| ()).await;
     let (address, sent) = proxy(follower.address.clone(), size * 3 / 4, &leader.tasks).await;
@@ -173,13 +180,18 @@ async fn an_interrupted_snapshot_transfer_is_resumed() {
 
 #[tokio::test]
 async fn a_damaged_snapshot_is_detected_and_sent_again() {
-    let (near, far) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let near = tempfile::tempdir().expect("a directory");
+    let far = tempfile::tempdir().expect("a directory");
     let (leader, _) = leader(near.path()).await;
-    let (flipped, damaged) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
-    let (flips, found) = (Arc::clone(&flipped), Arc::clone(&damaged));
+    let flipped = Arc::new(AtomicU64::new(0));
+    let damaged = Arc::new(AtomicU64::new(0));
+    let flips = Arc::clone(&flipped);
+    let found = Arc::clone(&damaged);
     let harm = |inner: Handler| -> Handler {
         Arc::new(move |mut call| {
-            let (inner, flips, found) = (Arc::clone(&inner), Arc::clone(&flips), Arc::clone(&found));
+            let inner = Arc::clone(&inner);
+            let flips = Arc::clone(&flips);
+            let found = Arc::clone(&found);
             Box::pin(async move {
                 let mut request: Request = payload::decode(&call.payload).expect("decoded");
                 if let Message::Snapshot(chunk) = &mut request.message {
@@ -218,7 +230,8 @@ fn hold() -> (Hold, OnApplied) {
     let is_armed = Arc::new(AtomicBool::new(false));
     let (entered, is_entered) = watch::channel(false);
     let (leave, leaves) = std::sync::mpsc::channel::<()>();
-    let (armed, leaves) = (Arc::clone(&is_armed), parking_lot::Mutex::new(Some(leaves)));
+    let armed = Arc::clone(&is_armed);
+    let leaves = parking_lot::Mutex::new(Some(leaves));
     let slow: OnApplied = Arc::new(move |_, _| {
         if !armed.load(Ordering::SeqCst) {
             return;
@@ -240,7 +253,8 @@ impl Hold {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn heartbeats_are_answered_while_a_snapshot_is_installed() {
-    let (near, far) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let near = tempfile::tempdir().expect("a directory");
+    let far = tempfile::tempdir().expect("a directory");
     let (leader, _) = leader(near.path()).await;
     let (mut hold, slow) = hold();
     hold.is_armed.store(true, Ordering::SeqCst);
@@ -268,7 +282,9 @@ async fn heartbeats_are_answered_while_a_snapshot_is_installed() {
 fn gate(is_away: Arc<AtomicBool>, answered: watch::Sender<u64>) -> impl FnOnce(Handler) -> Handler {
     move |inner| {
         Arc::new(move |call| {
-            let (inner, is_away, answered) = (Arc::clone(&inner), Arc::clone(&is_away), answered.clone());
+            let inner = Arc::clone(&inner);
+            let is_away = Arc::clone(&is_away);
+            let answered = answered.clone();
             Box::pin(async move {
                 if is_away.load(Ordering::SeqCst) {
                     return Err(Refusal::new(RefusalCode::Busy, "away"));
@@ -291,10 +307,12 @@ fn gate(is_away: Arc<AtomicBool>, answered: watch::Sender<u64>) -> impl FnOnce(H
 /// openraft would take "still installing" for a request to repeat the last entries that it sent before the snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_server_whose_next_entries_were_purged_catches_up_during_writes() {
-    let (near, far) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let near = tempfile::tempdir().expect("a directory");
+    let far = tempfile::tempdir().expect("a directory");
     let leader = lone_leader(near.path()).await;
     let (mut hold, slow) = hold();
-    let (is_away, (answered, mut answers)) = (Arc::new(AtomicBool::new(false)), watch::channel(0));
+    let is_away = Arc::new(AtomicBool::new(false));
+    let (answered, mut answers) = watch::channel(0);
     let follower = server(port().await, far.path(), 8, slow, gate(Arc::clone(&is_away), answered), |_| ()).await;
     leader.raft.reconfiguration().add_learner(uuid::Uuid::from_u128(8), "two", &follower.address).await.expect("added");
     let (first, _) = leader.raft.write(set("first", "1")).await.expect("written");

@@ -53,7 +53,8 @@ fn report(schedule: Schedule, bug: Option<InjectedBug>) -> String {
 
 #[test]
 fn random_faults_violate_no_invariant_and_end_in_agreement() {
-    let (mut steps, mut checks) = (0, 0);
+    let mut steps = 0;
+    let mut checks = 0;
     for seed in seeds(RUNS) {
         let schedule = Schedule::random(seed);
         // The panic itself has printed its message.

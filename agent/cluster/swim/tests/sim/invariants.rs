@@ -208,7 +208,8 @@ impl InvariantChecker {
     ) -> Option<String> {
         match event {
             MemberEvent::Failed(report) => {
-                let (name, incarnation) = (&report.state.name, report.state.incarnation);
+                let name = &report.state.name;
+                let incarnation = report.state.incarnation;
                 self.failures.push((now, id, name.clone()));
                 let alive = history.alive_incarnations.get(name).map(|(highest, _)| *highest);
                 self.record(id, check_refuted_suspicion_does_not_kill(name, incarnation, "an alive message", alive));
@@ -490,7 +491,8 @@ mod tests {
     fn response_after_a_timeout_is_ignored() {
         let mut fixture = Fixture::new();
         fixture.time_out();
-        let (dial, bytes) = (fixture.dial, answer());
+        let dial = fixture.dial;
+        let bytes = answer();
         fixture.handle(Input::DialAnswered { dial, bytes: &bytes });
         fixture.fail_by_suspicion();
         assert_eq!(fixture.checker.violation, None);

@@ -39,10 +39,12 @@ fn seen_by_all(world: &mut World, of: NodeId, status: MemberStatus, limit: Durat
 #[expect(clippy::disallowed_methods, clippy::print_stdout, reason = "the figure is real time, and is printed")]
 fn print_cost_at_rest(world: &mut World) {
     const SECONDS: u32 = 5;
-    let (began, bytes) = (std::time::Instant::now(), world.bytes_sent);
+    let began = std::time::Instant::now();
+    let bytes = world.bytes_sent;
     world.run(SECONDS * SECOND);
     let shares = SECONDS * world.size() as u32;
-    let (time, sent) = (began.elapsed() / shares, (world.bytes_sent - bytes) / u64::from(shares));
+    let time = began.elapsed() / shares;
+    let sent = (world.bytes_sent - bytes) / u64::from(shares);
     println!("at rest, for each member and second: {sent} bytes sent, {time:?} of CPU time");
 }
 

@@ -90,7 +90,8 @@ fn detection_times(parts: &str, members: usize, slow: usize, seed: u64) -> (Vec<
         failures.iter().filter(|(_, by, of)| !ids.contains(by) && names.contains(of)).count() >= expected
     };
     world.run_while_not(90 * SECOND, SECOND, known);
-    let (mut first, mut all) = (Vec::new(), Vec::new());
+    let mut first = Vec::new();
+    let mut all = Vec::new();
     for name in &names {
         let failures = world.checker.failures.iter().filter(|(_, by, of)| of == name && !ids.contains(by));
         let times: Vec<Moment> = failures.map(|(at, _, _)| *at).collect();
@@ -131,7 +132,8 @@ fn false_positives(runs: u64) -> String {
             swim = sum;
         }
         let share = |part: usize, whole: usize| part as f64 * 100.0 / whole.max(1) as f64;
-        let (of_all, of_healthy) = (share(sum.all, swim.all), share(sum.at_healthy, swim.at_healthy));
+        let of_all = share(sum.all, swim.all);
+        let of_healthy = share(sum.at_healthy, swim.at_healthy);
         text += &format!("| {parts} | {} | {} | {of_all:.2} | {of_healthy:.2} |\n", sum.all, sum.at_healthy);
     }
     text
@@ -142,7 +144,9 @@ fn latencies(runs: u64) -> String {
                     |---|---|---|---|---|---|---|---|\n"
         .to_owned();
     for parts in PARTS {
-        let (mut first, mut all, mut expected) = (Vec::new(), Vec::new(), 0);
+        let mut first = Vec::new();
+        let mut all = Vec::new();
+        let mut expected = 0;
         for (slow, run) in SLOW.iter().flat_map(|slow| (0..runs * 8).map(move |run| (*slow, run))) {
             let (some, every) = detection_times(parts, MEMBERS, slow, run);
             expected += slow;
@@ -162,7 +166,8 @@ fn lifeguard_has_fewer_false_positives_than_swim() {
         let runs = number("SIM_RUNS").unwrap_or(1);
         println!("{}\n{}", false_positives(runs), latencies(runs));
     }
-    let (mut swim, mut lifeguard) = (0, 0);
+    let mut swim = 0;
+    let mut lifeguard = 0;
     for seed in 0..2 {
         swim += count_false_positives("SWIM", 48, 8, 16_384, 64, seed).all;
         lifeguard += count_false_positives("Lifeguard", 48, 8, 16_384, 64, seed).all;

@@ -193,7 +193,8 @@ impl World {
         let mut first = Swim::new(world.config(0), world.now, seed, &mut out);
         first.handle(world.now, Input::StreamRequest { stream: 0, from: world.address(0), bytes: &bytes }, &mut out);
         for id in 0..running {
-            let (config, seed) = (world.config(id), world.rng.next_u64());
+            let config = world.config(id);
+            let seed = world.rng.next_u64();
             let swim = Swim::with_members_of(&first, config, world.now, seed);
             world.nodes[id].instance = Some(Instance::new(swim, None));
             world.nodes[id].generation = 1;
@@ -307,8 +308,8 @@ impl World {
     pub(crate) fn resume(&mut self, id: NodeId) {
         let node = &mut self.nodes[id];
         node.suspension = Suspension::Running;
-        let (delayed_events, delayed_output) =
-            (std::mem::take(&mut node.delayed_events), std::mem::take(&mut node.delayed_output));
+        let delayed_events = std::mem::take(&mut node.delayed_events);
+        let delayed_output = std::mem::take(&mut node.delayed_output);
         delayed_output.into_iter().for_each(|out| self.send(id, out));
         delayed_events.into_iter().for_each(|event| self.push(self.now, event));
     }
@@ -403,7 +404,8 @@ impl World {
             node.delayed_events.push(event);
             return;
         }
-        let (exists, generation) = (node.instance.is_some(), node.generation);
+        let exists = node.instance.is_some();
+        let generation = node.generation;
         match event {
             Event::Wake { generation: expected, .. } => {
                 if exists && expected == generation && node.woken_at.is_some_and(|at| at <= self.now) {
@@ -491,7 +493,8 @@ impl World {
     }
 
     fn send(&mut self, id: NodeId, out: Output) {
-        let (generation, from) = (self.nodes[id].generation, self.address(id));
+        let generation = self.nodes[id].generation;
+        let from = self.address(id);
         for packet in out.packets {
             self.packets_sent += 1;
             self.bytes_sent += packet.bytes.len() as u64;

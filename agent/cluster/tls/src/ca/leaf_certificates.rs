@@ -50,19 +50,23 @@ impl Subject {
 
     fn uri(&self) -> String {
         let escape = |text: &str| path(text).replace('/', "%2F");
-        let (domain, datacenter, name) = (&self.trust_domain, escape(&self.datacenter), escape(&self.name));
-        match self.is_agent {
-            true => format!("spiffe://{domain}/agent/client/dc/{datacenter}/id/{name}"),
-            false => format!("spiffe://{domain}/ns/default/dc/{datacenter}/svc/{name}"),
+        let domain = &self.trust_domain;
+        let datacenter = escape(&self.datacenter);
+        let name = escape(&self.name);
+        if self.is_agent {
+            format!("spiffe://{domain}/agent/client/dc/{datacenter}/id/{name}")
+        } else {
+            format!("spiffe://{domain}/ns/default/dc/{datacenter}/svc/{name}")
         }
     }
 
     /// Only for people: it has 64 characters at most.
     fn common_name(&self) -> String {
         let name: String = self.name.to_lowercase().chars().filter(char::is_ascii_alphanumeric).collect();
-        match self.is_agent {
-            true => format!("{name:.43}.agnt.{:.8}.consul", self.trust_domain),
-            false => format!("{name:.36}.svc.default.{:.8}.consul", self.trust_domain),
+        if self.is_agent {
+            format!("{name:.43}.agnt.{:.8}.consul", self.trust_domain)
+        } else {
+            format!("{name:.36}.svc.default.{:.8}.consul", self.trust_domain)
         }
     }
 
@@ -96,7 +100,9 @@ impl Request {
     pub fn parse(text: &str, domain: &str) -> Result<Self, Error> {
         let text = Some(text).filter(|text| text.len() <= REQUEST_BYTES_MAX).ok_or(Error::Request)?;
         let der = CertificateSigningRequestDer::from_pem_slice(text.as_bytes()).map_err(|_| Error::Request)?;
-        let (mut uris, mut dns_names, mut addresses) = (Vec::new(), Vec::new(), Vec::new());
+        let mut uris = Vec::new();
+        let mut dns_names = Vec::new();
+        let mut addresses = Vec::new();
         for name in SigningRequest::parse(&der).ok_or(Error::Request)?.names {
             match name {
                 AlternativeName::Uri(uri) => uris.push(uri),
@@ -207,9 +213,10 @@ impl Signer {
         if !request.dns_names.is_empty() || !request.addresses.is_empty() {
             pki::verify(&issued.cert_pem, &self.root, now)?;
         }
-        Ok(match subject.is_agent {
-            true => IssuedCert { agent_uri: subject.uri(), agent: subject.name, ..issued },
-            false => IssuedCert { service_uri: subject.uri(), service: subject.name, ..issued },
+        Ok(if subject.is_agent {
+            IssuedCert { agent_uri: subject.uri(), agent: subject.name, ..issued }
+        } else {
+            IssuedCert { service_uri: subject.uri(), service: subject.name, ..issued }
         })
     }
 

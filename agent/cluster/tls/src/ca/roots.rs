@@ -39,7 +39,8 @@ pub fn configure(old: Option<&Authority>, config: Configuration, now: WallTime) 
     {
         config.config.replace(PRIVATE_KEY, key);
     }
-    let (settings, is_forced) = (Settings::read(&config)?, config.force_without_cross_signing);
+    let settings = Settings::read(&config)?;
+    let is_forced = config.force_without_cross_signing;
     let cluster_id = match old.map_or(&config.cluster_id, |old| &old.config.cluster_id) {
         id if id.is_empty() => Uuid::new_v4().to_string(),
         id => id.clone(),
@@ -136,7 +137,8 @@ fn ca_params(
     now: WallTime,
     lifetime: Duration,
 ) -> Result<CertificateParams, Error> {
-    let (domain, serial) = (authority.trust_domain(), Uuid::new_v4().as_u64_pair().0 >> 1);
+    let domain = authority.trust_domain();
+    let serial = Uuid::new_v4().as_u64_pair().0 >> 1;
     let name = format!("pri-{:08x}.consul.ca.{domain:.8}.consul", serial >> 32);
     let mut params = draft(&name, public_key, backdated(now), lifetime);
     // Consul shows it as a number.

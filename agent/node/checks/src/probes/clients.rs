@@ -50,13 +50,15 @@ impl Clients {
     pub(super) async fn connect_h2(&self, address: &str, tls: &Tls) -> Result<Box<dyn Stream>, TlsError> {
         let mut config = ClientConfig::clone(&self.tls(tls.skip_verify));
         config.alpn_protocols = vec![b"h2".to_vec()];
-        let (name, stream) = (server_name(address, tls)?, connect::open(address).await?);
+        let name = server_name(address, tls)?;
+        let stream = connect::open(address).await?;
         let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
         Ok(Box::new(stream.map_err(|error| TlsError::Handshake(Failure::from_handshake(&error)))?))
     }
 
     pub(super) async fn connect_tls(&self, address: &str, tls: &Tls) -> Result<Box<dyn Stream>, TlsError> {
-        let (name, skip_verify) = (server_name(address, tls)?, tls.skip_verify);
+        let name = server_name(address, tls)?;
+        let skip_verify = tls.skip_verify;
         let connector = TlsConnector::from(self.tls(skip_verify));
         let error = match connector.connect(name.clone(), connect::open(address).await?).await {
             Ok(stream) => return Ok(Box::new(stream)),

@@ -99,7 +99,8 @@ async fn service_port(name: &str) -> Option<u16> {
     let known = tokio::fs::read_to_string(SERVICES).await.ok()?;
     known.lines().find_map(|line| {
         let mut words = line.split('#').next()?.split_whitespace();
-        let (first, port) = (words.next()?, words.next()?.strip_suffix("/tcp")?);
+        let first = words.next()?;
+        let port = words.next()?.strip_suffix("/tcp")?;
         std::iter::once(first).chain(words).any(|word| word == name).then(|| port.parse().ok())?
     })
 }
@@ -111,7 +112,8 @@ fn connect_error(network: &'static str, address: SocketAddr) -> impl Fn(io::Erro
 /// Connects to the first address that accepts. A silent one does not delay the next (RFC 8305).
 pub(super) async fn open(address: &str) -> Result<TcpStream, DialError> {
     let mut targets = resolve("tcp", address).await?.into_iter();
-    let (mut attempts, mut last) = (FuturesUnordered::new(), None);
+    let mut attempts = FuturesUnordered::new();
+    let mut last = None;
     loop {
         let next = targets.next();
         let delay = if next.is_some() { FALLBACK_DELAY } else { Duration::MAX };

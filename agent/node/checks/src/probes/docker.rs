@@ -129,7 +129,9 @@ impl Docker<'_> {
 
     /// Returns the ID of the exec instance, escaped for a URL.
     async fn create(&self, args: &[String]) -> Result<String, ExecError> {
-        let (step, container, host) = ("create", self.container.to_owned(), self.host().to_owned());
+        let step = "create";
+        let container = self.container.to_owned();
+        let host = self.host().to_owned();
         // Without a terminal, and without standard input.
         let command =
             json!({ "AttachStdin": false, "AttachStdout": true, "AttachStderr": true, "Tty": false, "Cmd": args });
@@ -147,8 +149,10 @@ impl Docker<'_> {
 
     /// Returns when the output ends.
     async fn start(&self, exec: &str, output: &mut Tail) -> Result<(), ExecError> {
-        let (step, container) = ("start", self.container.to_owned());
-        let (path, options) = (format!("/exec/{exec}/start"), json!({ "Detach": false, "Tty": true }));
+        let step = "start";
+        let container = self.container.to_owned();
+        let path = format!("/exec/{exec}/start");
+        let options = json!({ "Detach": false, "Tty": true });
         match self.send(Method::POST, &path, Some(&options), output).await.map_err(self.failed(step))? {
             200 => Ok(()),
             404 => Err(ExecError::UnknownExec { step, container, exec: exec.to_owned() }),
@@ -161,7 +165,8 @@ impl Docker<'_> {
     }
 
     async fn inspect(&self, exec: &str) -> Result<Inspected, ExecError> {
-        let (step, container) = ("inspect", self.container.to_owned());
+        let step = "inspect";
+        let container = self.container.to_owned();
         let path = format!("/exec/{exec}/json");
         let Response { code, body } = self.request(Method::GET, &path, None).await.map_err(self.failed(step))?;
         match code {
@@ -274,7 +279,9 @@ mod tests {
     /// its exec instance.
     fn answer(request: &str, inspections: usize) -> (&'static str, String) {
         let words: Vec<_> = request.split(['/', ' ']).collect();
-        let (kind, name, step) = (words[2], words[3], words[4]);
+        let kind = words[2];
+        let name = words[3];
+        let step = words[4];
         let message = |text: &str| json!({ "message": text }).to_string();
         match (kind, step, name) {
             ("containers", "exec", "gone") => ("404 Not Found", message("No such container: gone")),
@@ -299,7 +306,8 @@ mod tests {
     }
 
     async fn serve(listener: UnixListener) -> Infallible {
-        let (mut open, mut inspections) = (Vec::new(), 0);
+        let mut open = Vec::new();
+        let mut inspections = 0;
         loop {
             let (mut stream, _) = listener.accept().await.expect("a client");
             let mut request = vec![0; 4096];

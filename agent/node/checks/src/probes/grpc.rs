@@ -73,7 +73,8 @@ async fn exchange(sender: SendRequest<Bytes>, request: Request<()>, service: &st
     }
     // A response without a body has the status of the call in its headers.
     check_call_status(response.headers())?;
-    let (mut body, mut bytes) = (response.into_body(), Vec::new());
+    let mut body = response.into_body();
+    let mut bytes = Vec::new();
     while let Some(data) = body.data().await {
         bytes.extend_from_slice(&data.map_err(unavailable)?);
         if bytes.len() > RESPONSE_BYTES_MAX {

@@ -71,7 +71,8 @@ mod tests {
         check("sleep 60", Duration::from_millis(50), Critical, "Timed out (50ms) running check").await;
         let flood = "Captured 8 of 5000000 bytes\n...\ny\ny\ny\ny\n";
         check("yes | head -c 5000000", LONG, Passing, flood).await;
-        let (late, limit) = ("Timed out (3s) running check\n\nsaid\n", Duration::from_secs(3));
+        let late = "Timed out (3s) running check\n\nsaid\n";
+        let limit = Duration::from_secs(3);
         let goes_on = check("echo said; sleep 600", limit, Critical, late);
         let leaves_behind = check("sleep 600 & echo said", limit, Critical, late);
         tokio::join!(goes_on, leaves_behind);

@@ -50,7 +50,8 @@ fn check(result: &(CheckStatus, String), status: CheckStatus, output: &str) {
 
 #[tokio::test]
 async fn the_status_code_determines_the_status_of_an_http_check() {
-    let (tasks, clients) = (Tasks::new(), Clients::default());
+    let tasks = Tasks::new();
+    let clients = Clients::default();
     let probe = async |address: SocketAddr, limit| {
         let definition = Http { url: format!("http://{address}/x"), method: "GET".to_owned(), ..Http::default() };
         http::run(&clients, &definition, limit, 8).await
@@ -114,7 +115,8 @@ async fn a_udp_check_passes_unless_the_port_is_closed() {
 
 #[tokio::test]
 async fn a_failed_grpc_call_has_gos_error() {
-    let (tasks, clients) = (Tasks::new(), Clients::default());
+    let tasks = Tasks::new();
+    let clients = Clients::default();
     let probe = async |target: &str, limit| grpc::run(&clients, target, None, limit).await;
     let dead = closed_port().await;
     check(&probe(&format!("{dead}/web"), LONG).await, Critical, "rpc error: code = Unavailable");
@@ -128,7 +130,8 @@ async fn a_failed_grpc_call_has_gos_error() {
 
 #[tokio::test]
 async fn a_redirect_that_may_not_be_followed_is_critical() {
-    let (tasks, clients) = (Tasks::new(), Clients::default());
+    let tasks = Tasks::new();
+    let clients = Clients::default();
     let moved = target(b"HTTP/1.1 302 Found\r\nLocation: /\r\nContent-Length: 0\r\n\r\n", false, &tasks).await;
     for (disable_redirects, output) in [(true, "/x: 302 Found"), (false, "stopped after 10 redirects")] {
         let definition =
@@ -140,7 +143,8 @@ async fn a_redirect_that_may_not_be_followed_is_critical() {
 
 #[tokio::test]
 async fn a_ping_passes_only_if_http2_answers_it() {
-    let (tasks, clients) = (Tasks::new(), Clients::default());
+    let tasks = Tasks::new();
+    let clients = Clients::default();
     let probe = async |address: SocketAddr, limit| http2::ping(&clients, &address.to_string(), None, limit).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let fine = listener.local_addr().expect("an address");
@@ -205,7 +209,8 @@ async fn health(serving: u8, code: &'static str, tasks: &Tasks) -> SocketAddr {
 
 #[tokio::test]
 async fn a_grpc_check_passes_if_the_service_is_serving() {
-    let (tasks, clients) = (Tasks::new(), Clients::default());
+    let tasks = Tasks::new();
+    let clients = Clients::default();
     let probe = async |target: String| grpc::run(&clients, &target, None, LONG).await;
     let fine = health(1, "0", &tasks).await;
     assert_eq!(probe(format!("{fine}/web")).await, (Passing, format!("gRPC check {fine}/web: success")));

@@ -31,10 +31,7 @@ pub(super) fn call(name: &str, arguments: Vec<Value>, host: &Host) -> Result<Val
     if count != wanted {
         return Err(TemplateError::ArgumentCount { function: name.to_owned(), wanted, count });
     }
-    match name.starts_with("Get") {
-        true => source(name, &arguments, host),
-        false => transform(name, arguments),
-    }
+    if name.starts_with("Get") { source(name, &arguments, host) } else { transform(name, arguments) }
 }
 
 type Arguments = (Option<Value>, Option<Value>, Option<Value>);

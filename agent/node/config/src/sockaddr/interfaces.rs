@@ -134,13 +134,13 @@ pub(super) fn matcher(selector: &str, value: &str) -> Result<Matcher, FunctionEr
                 pattern: value.to_owned(),
                 cause,
             })?;
-            Ok(Box::new(move |one| match is_name {
-                true => pattern.is_match(&one.name),
-                false => pattern.is_match(&one.addr.to_string()),
-            }))
+            Ok(Box::new(
+                move |one| if is_name { pattern.is_match(&one.name) } else { pattern.is_match(&one.addr.to_string()) },
+            ))
         }
         "flag" | "flags" => {
-            let (mut bits, mut scopes) = (0, Vec::new());
+            let mut bits = 0;
+            let mut scopes = Vec::new();
             for name in each().map(str::to_lowercase) {
                 match FLAGS.iter().find(|(known, _)| *known == name) {
                     Some((_, bit)) => bits |= bit,
@@ -277,7 +277,8 @@ pub(super) fn math(one: &mut Interface, operation: &str, value: &str) -> Result<
 pub(super) fn attribute(one: &Interface, name: &str) -> Result<String, FunctionError> {
     let bits = Bits::of(one.addr);
     let hosts = bits.host_mask(one.prefix);
-    let (first, last) = (bits.value & !hosts, bits.value | hosts);
+    let first = bits.value & !hosts;
+    let last = bits.value | hosts;
     // Hosts cannot use the first and the last address of an IPv4 network.
     let ends = u128::from(bits.width == 32 && hosts > 1);
     Ok(match &*name.to_lowercase() {

@@ -25,13 +25,17 @@ const ROLES: RoleService = RoleService {
 };
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
-    let (endpoint, region) = (context.url("endpoint", "https")?, context.need("region")?);
-    let (key, value) = (context.need("tag_key")?, context.need("tag_value")?);
+    let endpoint = context.url("endpoint", "https")?;
+    let region = context.need("region")?;
+    let key = context.need("tag_key")?;
+    let value = context.need("tag_value")?;
     let credentials = ROLES.find(context).await?;
     let request = |page: &u64| {
         let now = Timestamp::from_microsecond(clock::wall().micros()).unwrap_or(Timestamp::UNIX_EPOCH);
-        let (size, page) = (PAGE.to_string(), page.to_string());
-        let (time, nonce) = (now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(), Uuid::new_v4().to_string());
+        let size = PAGE.to_string();
+        let page = page.to_string();
+        let time = now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
+        let nonce = Uuid::new_v4().to_string();
         let pairs = [
             ("Action", "DescribeInstances"),
             ("RegionId", region),

@@ -69,7 +69,8 @@ fn read_interfaces(json: &Value, tag: Option<(&str, &str)>) -> (Vec<String>, Opt
 
 /// A token of the application, of the pod's service account (AKS), or of the managed identity.
 async fn token(context: &Context<'_>, manager: &str, login: &str) -> Result<String, Error> {
-    let (tenant, client) = (context.get("tenant_id"), context.get("client_id"));
+    let tenant = context.get("tenant_id");
+    let client = context.get("client_id");
     let scope = format!("{manager}/.default");
     let url = format!("{login}/{}/oauth2/v2.0/token", tenant.unwrap_or_default());
     let form = |more: &[(&str, &str)]| {

@@ -10,8 +10,10 @@ use super::http::{Request, items, query, string};
 const PAGE: &str = "200";
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
-    let (endpoint, token) = (context.url("endpoint", "https")?, context.need("api_token")?);
-    let (tag, region) = (context.need("tag_name")?, context.get("region"));
+    let endpoint = context.url("endpoint", "https")?;
+    let token = context.need("api_token")?;
+    let tag = context.need("tag_name")?;
+    let region = context.get("region");
     let request = |page: &u32| {
         let query = query(&[("tag_name", tag), ("per_page", PAGE), ("page", &page.to_string())]);
         let request = Request::get("digitalocean list droplets", format!("{endpoint}/v2/droplets?{query}"));

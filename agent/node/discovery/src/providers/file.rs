@@ -43,9 +43,12 @@ fn parse_addresses(text: &str) -> Result<Vec<String>, ListError> {
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
     lines
         .filter(|line| !line.is_empty())
-        .map(|line| match line.contains(char::is_whitespace) {
-            true => Err(ListError::InvalidLine(line.to_owned())),
-            false => Ok(line.to_owned()),
+        .map(|line| {
+            if line.contains(char::is_whitespace) {
+                Err(ListError::InvalidLine(line.to_owned()))
+            } else {
+                Ok(line.to_owned())
+            }
         })
         .collect()
 }

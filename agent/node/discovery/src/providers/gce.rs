@@ -119,7 +119,9 @@ fn token_request(key: &Value, now: i64) -> Result<Request, KeyError> {
             Ok(Request::form("the token of the service account", url, &pairs))
         }
         "authorized_user" => {
-            let (id, secret, token) = (need("client_id")?, need("client_secret")?, need("refresh_token")?);
+            let id = need("client_id")?;
+            let secret = need("client_secret")?;
+            let token = need("refresh_token")?;
             let pairs = [
                 ("grant_type", "refresh_token"),
                 ("client_id", &*id),

@@ -51,7 +51,8 @@ pub(super) struct Request {
 
 impl Request {
     pub(super) fn get(call: &'static str, url: String) -> Self {
-        let (headers, body) = (Vec::new(), String::new());
+        let headers = Vec::new();
+        let body = String::new();
         let attempts_max = ATTEMPTS_MAX;
         Self { call, advice: "", method: Method::GET, url, headers, body, is_metadata: false, attempts_max }
     }
@@ -204,7 +205,8 @@ impl Http {
         request: impl Fn(&P) -> Request,
         read: impl Fn(&P, &Answer) -> Result<(Vec<T>, Option<P>), Error>,
     ) -> Result<Vec<T>, Error> {
-        let (mut items, mut next) = (Vec::new(), Some(first));
+        let mut items = Vec::new();
+        let mut next = Some(first);
         for _ in 0..PAGES_MAX {
             let Some(position) = next else { return Ok(items) };
             let answer = self.send(|| request(&position)).await?;
@@ -233,7 +235,9 @@ impl Http {
         let sent = client.request(request.method.clone(), url).headers(headers).body(request.body.clone()).send();
         let exchange = async {
             let mut response = sent.await?;
-            let (status, headers, mut body) = (response.status(), response.headers().clone(), Vec::new());
+            let status = response.status();
+            let headers = response.headers().clone();
+            let mut body = Vec::new();
             while let Some(chunk) = response.chunk().await? {
                 body.extend_from_slice(&chunk);
                 if body.len() > BODY_BYTES_MAX {

@@ -27,7 +27,8 @@ impl RoleService {
     /// The key in the arguments, or else that of the role.
     pub(super) async fn find(&self, context: &Context<'_>) -> Result<Credentials, Error> {
         if let Some(key_id) = context.get("access_key_id") {
-            let (secret, token) = (context.need("access_key_secret")?, context.get("security_token"));
+            let secret = context.need("access_key_secret")?;
+            let token = context.get("security_token");
             return Ok(Credentials {
                 key_id: key_id.to_owned(),
                 secret: secret.to_owned(),

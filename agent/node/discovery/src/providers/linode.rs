@@ -11,7 +11,8 @@ const PAGE: &str = "200";
 const ADVICE: &str = "the token needs the scope linodes:read_only";
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
-    let (endpoint, token) = (context.url("endpoint", "https")?, context.need("api_token")?);
+    let endpoint = context.url("endpoint", "https")?;
+    let token = context.need("api_token")?;
     let filter: Map<String, Value> = [("region", "region"), ("tags", "tag_name")]
         .iter()
         .filter_map(|(field, argument)| Some(((*field).to_owned(), context.get(argument)?.into())))

@@ -34,7 +34,8 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let region = context.text("region");
     let compute =
         compute_url(&answer.json()?, region).ok_or_else(|| Error::OpenStackUnknownRegion(region.to_owned()))?;
-    let (key, value) = (context.need("tag_key")?, context.need("tag_value")?);
+    let key = context.need("tag_key")?;
+    let value = context.need("tag_value")?;
     let request = |marker: &String| {
         let mut pairs = vec![("status", "ACTIVE")];
         pairs.extend(project["id"].as_str().map(|id| ("project_id", id)));
@@ -60,7 +61,8 @@ fn login(context: &Context<'_>, project: &Value) -> Result<Value, Error> {
     let identity = if let Some(token) = context.get("token") {
         json!({ "methods": ["token"], "token": { "id": token } })
     } else {
-        let (name, password) = (context.need("user_name")?, context.need("password")?);
+        let name = context.need("user_name")?;
+        let password = context.need("password")?;
         json!({ "methods": ["password"], "password": { "user": { "name": name, "password": password, "domain": domain(context) } } })
     };
     Ok(json!({ "auth": { "identity": identity, "scope": { "project": project } } }))

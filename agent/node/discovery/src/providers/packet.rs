@@ -9,9 +9,12 @@ use super::http::{Request, items, query, string};
 const PAGE: &str = "100";
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
-    let (url, token) = (context.url("url", "https")?, context.need("auth_token")?);
-    let (project, kind) = (context.need("project")?, context.text("address_type"));
-    let (facilities, tags) = (list(context.text("facility")), list(context.text("tag")));
+    let url = context.url("url", "https")?;
+    let token = context.need("auth_token")?;
+    let project = context.need("project")?;
+    let kind = context.text("address_type");
+    let facilities = list(context.text("facility"));
+    let tags = list(context.text("tag"));
     let request = |page: &u64| {
         let query = query(&[("per_page", PAGE), ("page", &page.to_string())]);
         Request::get("packet list devices", format!("{url}/projects/{project}/devices?{query}"))
@@ -39,7 +42,8 @@ fn read_devices(json: &Value, kind: &str, facilities: &[&str], tags: &[&str]) ->
         (facilities.is_empty() || is_in(&device["facility"]["code"], facilities))
             && (tags.is_empty() || items(device, "/tags").iter().any(|tag| is_in(tag, tags)))
     };
-    let (is_public, family) = (kind.starts_with("public"), if kind.ends_with("v6") { 6 } else { 4 });
+    let is_public = kind.starts_with("public");
+    let family = if kind.ends_with("v6") { 6 } else { 4 };
     let addresses = items(json, "/devices").iter().filter(is_member).flat_map(|device| items(device, "/ip_addresses"));
     let wanted = addresses.filter(|address| address["public"] == is_public && address["address_family"] == family);
     wanted.filter_map(|address| string(address, "/address")).collect()

@@ -10,7 +10,8 @@ use super::http::{Request, items, query, string};
 const PAGE: usize = 100;
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
-    let (endpoint, token) = (context.url("endpoint", "https")?, context.need("token")?);
+    let endpoint = context.url("endpoint", "https")?;
+    let token = context.need("token")?;
     let zone = match context.need("region")? {
         "par1" => "fr-par-1",
         "ams1" => "nl-ams-1",

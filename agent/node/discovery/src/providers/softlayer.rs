@@ -11,8 +11,9 @@ use super::http::{Request, items, query, string};
 const PAGE: usize = 100;
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
-    let (endpoint, user, key) =
-        (context.url("endpoint", "https")?, context.need("username")?, context.need("api_key")?);
+    let endpoint = context.url("endpoint", "https")?;
+    let user = context.need("username")?;
+    let key = context.need("api_key")?;
     let is = |value: &str| json!({ "name": { "operation": value } });
     let filter = json!({ "virtualGuests": {
         "datacenter": is(context.need("datacenter")?),

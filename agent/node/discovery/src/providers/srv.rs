@@ -48,7 +48,8 @@ fn server(text: &str) -> Option<SocketAddr> {
 
 /// The name servers, and the domains to search.
 fn parse_resolv_conf(text: &str) -> (Vec<SocketAddr>, Vec<String>) {
-    let (mut servers, mut suffixes) = (Vec::new(), Vec::new());
+    let mut servers = Vec::new();
+    let mut suffixes = Vec::new();
     for line in text.lines() {
         let mut words = line.split(['#', ';']).next().unwrap_or_default().split_whitespace();
         match words.next() {

@@ -21,7 +21,8 @@ const ROLES: RoleService = RoleService {
 };
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
-    let (endpoint, region) = (context.url("endpoint", "https")?, context.need("region")?);
+    let endpoint = context.url("endpoint", "https")?;
+    let region = context.need("region")?;
     let tag = format!("tag:{}", context.need("tag_key")?);
     let filters = json!([
         { "Name": "instance-state", "Values": ["RUNNING"] },
@@ -68,7 +69,8 @@ fn refusal(code: &str, message: &str) -> Error {
 /// Signs the host and the headers that are set, with a signature of version 3.
 fn sign(credentials: &Credentials, request: Request, at: WallTime) -> Request {
     let at = Timestamp::from_microsecond(at.micros()).unwrap_or(Timestamp::UNIX_EPOCH);
-    let (time, date) = (at.as_second().to_string(), at.strftime("%Y-%m-%d").to_string());
+    let time = at.as_second().to_string();
+    let date = at.strftime("%Y-%m-%d").to_string();
     let (canonical, headers) = signature::canonical(&request);
     let scope = format!("{date}/cvm/tc3_request");
     let text = format!("TC3-HMAC-SHA256\n{time}\n{scope}\n{}", signature::sha256(&canonical));

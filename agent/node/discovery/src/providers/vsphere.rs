@@ -38,7 +38,8 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
 
 impl Session<'_> {
     async fn find(&self) -> Result<Vec<String>, Error> {
-        let (category, tag) = (self.context.need("category_name")?, self.context.need("tag_name")?);
+        let category = self.context.need("category_name")?;
+        let tag = self.context.need("tag_name")?;
         let categories = self.get("list categories", "/cis/tagging/category").await?;
         let category_id = self.named(&categories, "/cis/tagging/category", category).await?;
         let category_id = category_id.ok_or_else(|| Error::VsphereUnknownCategory(category.to_owned()))?;

@@ -176,11 +176,9 @@ impl Logs {
     /// Sets the format, and opens the file and syslog. Called once, before the banner.
     pub fn open(&self, settings: Settings) -> io::Result<()> {
         let Settings { json, is_journal, file, syslog } = settings;
-        let (file, syslog) = (file.map(LogFile::open).transpose()?, syslog.map(Syslog::new));
-        let outputs = match file.is_some() || syslog.is_some() {
-            true => Some(Outputs::start(file, syslog, json)?),
-            false => None,
-        };
+        let file = file.map(LogFile::open).transpose()?;
+        let syslog = syslog.map(Syslog::new);
+        let outputs = if file.is_some() || syslog.is_some() { Some(Outputs::start(file, syslog, json)?) } else { None };
         let _ = self.inner.opened.set(Opened { json, is_journal, outputs });
         Ok(())
     }
@@ -282,9 +280,10 @@ impl Logs {
                 Some(Opened { is_journal: true, .. }) => format!("<{}>", syslog::severity(line.level)),
                 _ => String::new(),
             };
-            match self.is_json() {
-                true => self.write(format!("{priority}    {}", line.to_json())),
-                false => self.write(format!("{priority}    {line}")),
+            if self.is_json() {
+                self.write(format!("{priority}    {}", line.to_json()))
+            } else {
+                self.write(format!("{priority}    {line}"))
             }
             if let Some(outputs) = opened.and_then(|opened| opened.outputs.as_ref()) {
                 outputs.send(&line);
@@ -374,10 +373,7 @@ impl<S: Subscriber> Layer<S> for LogLayer {
         let mut text = Text::default();
         event.record(&mut text);
         let plain_len = text.message.len();
-        let message = match text.fields.is_empty() {
-            true => text.message,
-            false => format!("{}:{}", text.message, text.fields),
-        };
+        let message = if text.fields.is_empty() { text.message } else { format!("{}:{}", text.message, text.fields) };
         self.logs.accept(LogLine {
             at: clock::wall(),
             level: level_of(event.metadata()),

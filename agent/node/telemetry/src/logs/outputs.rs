@@ -55,7 +55,8 @@ fn count_lost() {
 }
 
 fn run(lines: &Receiver<Message>, mut file: Option<LogFile>, mut syslog: Option<Syslog>, as_json: bool) {
-    let (mut file_state, mut syslog_state) = (Health::new("log_file"), Health::new("syslog"));
+    let mut file_state = Health::new("log_file");
+    let mut syslog_state = Health::new("syslog");
     for message in lines {
         let line = match message {
             Message::Line(line) => line,

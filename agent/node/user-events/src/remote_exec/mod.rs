@@ -77,13 +77,16 @@ impl Error {
 /// Starts the task that runs commands. It gets the events that announce them.
 pub fn start(settings: Settings, tasks: &Tasks) -> mpsc::Sender<ConsulEvent> {
     let (events, mut announced) = mpsc::channel::<ConsulEvent>(WAITING_MAX);
-    let (host, group) = (Arc::new(settings), tasks.clone());
+    let host = Arc::new(settings);
+    let group = tasks.clone();
     tasks.spawn("remote exec", async move {
-        let (token, slots) = (group.token(), Arc::new(Semaphore::new(RUNNING_MAX)));
+        let token = group.token();
+        let slots = Arc::new(Semaphore::new(RUNNING_MAX));
         loop {
             let next = async { Some((announced.recv().await?, Arc::clone(&slots).acquire_owned().await.ok()?)) };
             let Some(Some((event, slot))) = token.run_until_cancelled(next).await else { return };
-            let (host, token) = (Arc::clone(&host), token.clone());
+            let host = Arc::clone(&host);
+            let token = token.clone();
             group.spawn("remote command", async move {
                 if let Some(Err(error)) = token.run_until_cancelled(host.handle(&event)).await {
                     error.log(&event);

@@ -77,7 +77,8 @@ impl Clients {
         value: Bytes,
         tail: &mut Tail,
     ) -> Result<StatusCode, HttpError> {
-        let (method, url) = (&handler.method, &handler.url);
+        let method = &handler.method;
+        let url = &handler.url;
         let operation = || Operation { method: method.clone(), url: url.clone() };
         let target = Url::parse(url).map_err(|_| HttpError::InvalidUrl(operation()))?;
         let address = shared_go::addr::host_port(

@@ -85,7 +85,8 @@ mod tests {
     use super::*;
 
     async fn run(programs: &Programs, script: &str, limit: Duration, end: &CancellationToken) -> (String, String) {
-        let (words, mut tail) = (["sh", "-c", script].map(str::to_owned), Tail::new(20));
+        let words = ["sh", "-c", script].map(str::to_owned);
+        let mut tail = Tail::new(20);
         let result = programs.run(&words, limit, 7, "value\n".into(), &mut tail, end).await;
         (result.map_or_else(|error| error.to_string(), |()| "ended".to_owned()), tail.into_output())
     }
@@ -94,7 +95,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_program_gets_the_value_and_its_index() {
-        let (programs, end) = (Programs::new(None), CancellationToken::new());
+        let programs = Programs::new(None);
+        let end = CancellationToken::new();
         let (result, output) = run(&programs, "cat; echo $CONSUL_INDEX; exit 3", LONG, &end).await;
         assert_eq!((result.as_str(), output.as_str()), ("exit status 3", "value\n7\n"));
         assert_eq!(run(&programs, "true", LONG, &end).await.0, "ended");
@@ -102,7 +104,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_hanging_program_is_asked_to_end() {
-        let (programs, end) = (Programs::new(None), CancellationToken::new());
+        let programs = Programs::new(None);
+        let end = CancellationToken::new();
         let script = "trap 'echo bye; exit' TERM; sleep 600 & wait";
         let (result, output) = run(&programs, script, Duration::from_millis(300), &end).await;
         assert_eq!((result.as_str(), output.as_str()), ("timed out after 300ms", "bye\n"));
@@ -116,7 +119,8 @@ mod tests {
 
     #[tokio::test]
     async fn hanging_programs_delay_others_for_a_moment_only() {
-        let (programs, end) = (Programs::new(None), CancellationToken::new());
+        let programs = Programs::new(None);
+        let end = CancellationToken::new();
         let hanging =
             futures_util::future::join_all((0..STARTING_MAX).map(|_| run(&programs, "sleep 600", LONG, &end)));
         let other = async {

@@ -74,7 +74,9 @@ impl From<PositionalService> for TaggedService {
         let (text, flags) = tagged_addresses.remove(ADDED_FIELDS).unwrap_or_default();
         let mut parts = text.splitn(3, '\0').map(str::to_owned);
         let mut next = || parts.next().unwrap_or_default();
-        let (proxy, connect, kind) = (next(), next(), next());
+        let proxy = next();
+        let connect = next();
+        let kind = next();
         let unescape = |name: String| if is_reserved(&name) { name[1..].to_owned() } else { name };
         Self {
             id,

@@ -12,10 +12,7 @@ pub(super) fn name(kind: Kind, name: &str) -> Result<(), AclError> {
     if name.is_empty() {
         return Err(AclError::NoName(kind));
     }
-    match is_name(name) {
-        true => Ok(()),
-        false => Err(AclError::InvalidName(kind)),
-    }
+    if is_name(name) { Ok(()) } else { Err(AclError::InvalidName(kind)) }
 }
 
 /// Validates service identities, merges those of one service and sorts them by name.

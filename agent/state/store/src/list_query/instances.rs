@@ -42,7 +42,8 @@ fn instance_field<'a>(
     field: Option<&str>,
     test: &dyn Fn(&str) -> bool,
 ) -> bool {
-    let (node, service) = (&instance.row.node.fields, &instance.service.fields);
+    let node = &instance.row.node.fields;
+    let service = &instance.service.fields;
     let address = || test(if service.address.is_empty() { &node.address } else { &service.address });
     let status = || test(instance.status.as_str());
     let check = |check: &Arc<Check>| test(&check.fields.name) || test(&check.fields.id);
@@ -60,7 +61,8 @@ fn instance_field<'a>(
 }
 
 fn compare(a: &Instance<'_>, b: &Instance<'_>, order: Order<'_>) -> std::cmp::Ordering {
-    let (one, other) = (&a.service.fields, &b.service.fields);
+    let one = &a.service.fields;
+    let other = &b.service.fields;
     let by_column = match order.column {
         "node" => a.row.node.fields.name.cmp(&b.row.node.fields.name),
         "id" => one.id.cmp(&other.id),

@@ -63,7 +63,8 @@ fn node_row<'a>(row: &'a NodeRow, member: Option<&'a ListedMember>, build: &'a s
 
 fn member_row(member: &ListedMember) -> Row<'_> {
     let ListedMember { name, address, status, is_server, build } = member;
-    let (status, is_server) = (Some(*status), *is_server);
+    let status = Some(*status);
+    let is_server = *is_server;
     Row { name, address, row: None, status, is_server, build, checks: HealthCounts::default() }
 }
 

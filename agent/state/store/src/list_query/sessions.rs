@@ -26,7 +26,8 @@ pub(super) fn list(store: &Store, query: &ListQuery, filter: &RowFilter) -> List
     }
     let order = Order::of(query);
     rows.sort_by(|a, b| {
-        let (x, y) = (&a.session, &b.session);
+        let x = &a.session;
+        let y = &b.session;
         order.apply(match order.column {
             "locks" => b.locks.cmp(&a.locks),
             "node" => x.fields.node.cmp(&y.fields.node),
@@ -57,7 +58,8 @@ pub(super) fn locks(store: &Store, query: &ListQuery, filter: &RowFilter) -> Lis
     }
     let order = Order::of(query);
     rows.sort_by(|a, b| {
-        let (x, y) = (&a.session.fields, &b.session.fields);
+        let x = &a.session.fields;
+        let y = &b.session.fields;
         let by_column = order.apply(match order.column {
             "session" => x.name.cmp(&y.name),
             "node" => x.node.cmp(&y.node),

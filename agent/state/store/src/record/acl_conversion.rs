@@ -100,7 +100,8 @@ impl TryFrom<Token> for AclTokenRow {
 
     fn try_from(token: Token) -> Result<Self, InvalidRecord> {
         let Token { service_identities, node_identities, templated_policies, create_index, modify_index, .. } = token;
-        let (policies, roles) = (from_consul(token.policies, "policy")?, from_consul(token.roles, "role")?);
+        let policies = from_consul(token.policies, "policy")?;
+        let roles = from_consul(token.roles, "role")?;
         let mut grants =
             AclGrants { policies: ids(&policies), service_identities, node_identities, templated_policies };
         // Consul: tokens of this type may do everything, whatever their policies.

@@ -243,9 +243,10 @@ pub(super) fn command() -> impl Strategy<Value = Command> {
     let tokens = (number(), names(), names(), 0i64..2, any::<bool>());
     let tokens = tokens.prop_map(|(number, policies, roles, hours, is_new)| {
         let draft = token(number, &policies, &roles);
-        match is_new {
-            true => AclCommand::CreateToken(AclTokenDraft { ttl: hours * HOUR, ..draft }),
-            false => AclCommand::UpdateToken(draft),
+        if is_new {
+            AclCommand::CreateToken(AclTokenDraft { ttl: hours * HOUR, ..draft })
+        } else {
+            AclCommand::UpdateToken(draft)
         }
     });
     let removals = (number(), 0u8..4).prop_map(|(number, kind)| match kind {

@@ -115,7 +115,8 @@ fn a_snapshot_of_the_third_format_loads() {
 
 #[test]
 fn only_an_accessor_in_upper_case_needs_the_fourth_format() {
-    let (lower, upper) = (id().to_string(), id().to_string().to_uppercase());
+    let lower = id().to_string();
+    let upper = id().to_string().to_uppercase();
     let check = |given: &str, format: u32, shown: &str| {
         let draft = AclTokenDraft { spelling: upper_case_spelling(given), ..token() };
         let mut replica = Replica::at(2);

@@ -31,7 +31,8 @@ fn the_copies_of_a_service_in_its_checks_are_limited() {
     let mut replica = Replica::at(1);
     let checks = |count: usize| (0..count).map(|at| check(&at.to_string(), "w", CheckStatus::Passing)).collect();
     let registration = |service, count| Registration { service, checks: checks(count), ..node("n", "a") };
-    let (small, large) = (service("w", "web", &["t"]), service("w", "other", &["t"; 10_000]));
+    let small = service("w", "web", &["t"]);
+    let large = service("w", "other", &["t"; 10_000]);
     let result = |replica: &Replica, service, count| replica.store.check_command(&registration(service, count).into());
     assert_eq!(result(&replica, Some(small.clone()), 5_000), Ok(()));
     assert_eq!(result(&replica, Some(large.clone()), 10), Ok(()));

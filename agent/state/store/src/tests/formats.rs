@@ -46,7 +46,8 @@ pub(super) fn check_golden(command: Command, golden: &str) {
 
 /// The snapshot that release 5711484 writes.
 pub(super) fn positional(store: &Store) -> Vec<u8> {
-    let (mut tagged, mut bytes) = (Vec::new(), Vec::new());
+    let mut tagged = Vec::new();
+    let mut bytes = Vec::new();
     store.dump(&mut tagged).expect("memory takes all");
     Store::downgrade(&*tagged, &mut bytes).expect("translated");
     bytes
@@ -346,7 +347,8 @@ fn tagged_commands_and_snapshots_have_these_bytes() {
 
 /// A store in the middle of a restore of a key that it has too, locked by another session.
 fn restoring(is_tagged: bool) -> Store {
-    let (id, mut replica) = (Uuid::from_u128(9), Replica::at(20));
+    let id = Uuid::from_u128(9);
+    let mut replica = Replica::at(20);
     replica.store = second();
     let mut pieces = crate::PieceWriter::default();
     pieces.key(&query::KvEntry { key: "a".to_owned(), session: Some(id), ..Default::default() });
@@ -359,7 +361,8 @@ fn restoring(is_tagged: bool) -> Store {
 
 #[test]
 fn only_positional_pieces_leave_the_state_readable_for_earlier_versions() {
-    let (old, new) = (restoring(false), restoring(true));
+    let old = restoring(false);
+    let new = restoring(true);
     let keys = |store: &Store| store.staged.as_ref().expect("staged").store.kv.clone();
     assert_eq!((old.format(), new.format(), keys(&old)), (2, 4, keys(&new)));
     assert_eq!(Store::load(&*positional(&old)).expect("loads"), old);

@@ -164,12 +164,16 @@ fn a_folder_shows_what_is_directly_in_it() {
 fn sessions_are_listed_with_their_locks() {
     let mut replica = replica();
     for (number, name, node, ttl) in [(1, "job", "n2", "10s"), (2, "backup", "n1", ""), (3, "idle", "n1", "5s")] {
-        let (name, node, ttl) = (name.to_owned(), node.to_owned(), ttl.to_owned());
+        let name = name.to_owned();
+        let node = node.to_owned();
+        let ttl = ttl.to_owned();
         let fields = SessionFields { id: Uuid::from_u128(number), name, node, ttl, ..SessionFields::default() };
         replica.apply(Command::Session(SessionCommand::Create(Box::new(fields))));
     }
     for (key, session) in [("b", 1), ("a", 1), ("c", 2)] {
-        let (key, value, session) = (key.to_owned(), "1".into(), Uuid::from_u128(session));
+        let key = key.to_owned();
+        let value = "1".into();
+        let session = Uuid::from_u128(session);
         replica.apply(Command::Kv(KvCommand::Lock(Box::new(LockFields { key, value, flags: 0, session }))));
     }
     let sessions = |filter: &str, order: &str, expected: &[&str]| {

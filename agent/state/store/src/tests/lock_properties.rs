@@ -38,10 +38,8 @@ fn session_command() -> impl Strategy<Value = SessionCommand> {
             ..SessionFields::default()
         }))
     });
-    let (destroy, expire) = (
-        id().prop_map(|id| SessionCommand::Destroy { id }),
-        id().prop_map(|id| SessionCommand::Expire { ids: vec![id] }),
-    );
+    let destroy = id().prop_map(|id| SessionCommand::Destroy { id });
+    let expire = id().prop_map(|id| SessionCommand::Expire { ids: vec![id] });
     prop_oneof![4 => create, 1 => destroy, 1 => expire]
 }
 

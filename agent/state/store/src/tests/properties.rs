@@ -219,7 +219,8 @@ proptest! {
         }
         prop_assert_eq!(snapshot(&replica.store), snapshot(&other.store));
         for read in reads() {
-            let ((index, rows), (other_index, other_rows)) = (read.of(&replica.store), read.of(&other.store));
+            let (index, rows) = read.of(&replica.store);
+            let (other_index, other_rows) = read.of(&other.store);
             prop_assert!(index == other_index && rows.equals(&*other_rows), "{read:?}: {rows:?}, {other_rows:?}");
         }
     }
@@ -243,7 +244,8 @@ proptest! {
 
     #[test]
     fn replicas_of_one_log_are_equal_and_views_do_not_change(log in log(), at in 0usize..40) {
-        let (mut one, mut two) = (Replica::at(2), Replica::at(2));
+        let mut one = Replica::at(2);
+        let mut two = Replica::at(2);
         let mut view = None;
         for (position, command) in log.into_iter().enumerate() {
             if position == at {

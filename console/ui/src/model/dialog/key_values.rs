@@ -29,7 +29,8 @@ fn text_error(text: &str) -> Option<String> {
         return Some(t!("both texts are still in it: press esc and e, and keep one of them").to_owned());
     }
     let is_too_long = text.len() > VALUE_MAX;
-    let (size, limit) = (format::count(text.len() as u64), format::count(VALUE_MAX as u64));
+    let size = format::count(text.len() as u64);
+    let limit = format::count(VALUE_MAX as u64);
     is_too_long.then(|| t!("{size} bytes; Consul accepts {limit}", size, limit))
 }
 
@@ -79,15 +80,14 @@ pub fn draft(model: &Model) -> Result<Draft, DraftError> {
     };
     // The previous attempt to write this key failed.
     if let Some(unwritten) = model.keys.draft.as_ref().filter(|unwritten| unwritten.key == draft.key) {
-        draft.text = match unwritten.index == draft.index || unwritten.text == draft.original {
-            true => unwritten.text.clone(),
-            false => {
-                let [mine, middle, theirs] = MARKERS;
-                let ended = |text: &str| {
-                    if text.is_empty() { String::new() } else { format!("{}\n", text.trim_end_matches('\n')) }
-                };
-                format!("{mine}\n{}{middle}\n{}{theirs}\n", ended(&unwritten.text), ended(&draft.original))
-            }
+        draft.text = if unwritten.index == draft.index || unwritten.text == draft.original {
+            unwritten.text.clone()
+        } else {
+            let [mine, middle, theirs] = MARKERS;
+            let ended = |text: &str| {
+                if text.is_empty() { String::new() } else { format!("{}\n", text.trim_end_matches('\n')) }
+            };
+            format!("{mine}\n{}{middle}\n{}{theirs}\n", ended(&unwritten.text), ended(&draft.original))
         };
     }
     Ok(draft)

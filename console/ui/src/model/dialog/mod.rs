@@ -372,7 +372,8 @@ impl Dialog {
             }
             OperationKind::Maintain => {
                 let service = maintenance::scope(self).map(|service| service.id.clone());
-                let (enable, reason) = (self.enables, self.reason.trim().to_owned());
+                let enable = self.enables;
+                let reason = self.reason.trim().to_owned();
                 (self.node_agent(model), ChangeRequest::Maintain { service, enable, reason })
             }
             OperationKind::ForceLeave | OperationKind::Prune => {

@@ -84,7 +84,8 @@ pub fn rollout(model: &Model, dialog: &Dialog) -> Result<Rollout, PlanError> {
 }
 
 pub fn blocked_reason(model: &Model, dialog: &Dialog, task: Task) -> Option<String> {
-    let (from, text) = (dialog.subject.as_str(), dialog.address.trim());
+    let from = dialog.subject.as_str();
+    let text = dialog.address.trim();
     let reason = match task {
         Task::Restart => return rollout(model, dialog).err().map(|error| error.to_string()),
         Task::CopyKeys | Task::MoveKeys if text == from || from.ends_with('/') && text.starts_with(from) => {
@@ -102,7 +103,8 @@ pub fn blocked_reason(model: &Model, dialog: &Dialog, task: Task) -> Option<Stri
 
 /// The job that a confirmed dialog begins with. A restart has none: it waits for the cluster first.
 pub fn first_job(model: &Model, dialog: &Dialog, task: Task) -> Option<Job> {
-    let (from, text) = (dialog.subject.clone(), dialog.address.trim().to_owned());
+    let from = dialog.subject.clone();
+    let text = dialog.address.trim().to_owned();
     Some(match task {
         Task::Restart => return None,
         Task::Snapshot => Job::Snapshot { file: text },
@@ -122,7 +124,8 @@ pub fn first_job(model: &Model, dialog: &Dialog, task: Task) -> Option<Job> {
 
 /// The shell command that does the same, if there is one.
 pub fn shell(task: Task, program: &str, subject: &str, text: &str) -> Option<String> {
-    let (subject, text) = (quoted(subject), quoted(text));
+    let subject = quoted(subject);
+    let text = quoted(text);
     Some(match task {
         Task::Restart if text == "''" => "console restart".to_owned(),
         Task::Restart => format!("console restart --exec {text}"),

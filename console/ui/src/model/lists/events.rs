@@ -143,7 +143,8 @@ pub fn time(model: &Model) -> Option<WallTime> {
 }
 
 fn parse_time(text: &str, now: WallTime, utc_offset_s: i32) -> Option<WallTime> {
-    let (now, offset) = (now.micros(), i64::from(utc_offset_s) * SECOND);
+    let now = now.micros();
+    let offset = i64::from(utc_offset_s) * SECOND;
     if !text.contains(':') {
         let unit = text.chars().next_back().filter(|unit| "smh".contains(*unit) && text.len() > 1)?;
         let ago = shared_go::duration::parse(text).ok().filter(|_| unit.is_ascii())?;

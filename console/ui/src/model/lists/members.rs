@@ -188,7 +188,8 @@ pub fn describe_suspicion(model: &Model, suspicion: &Suspicion, text: fn(&'stati
         }
     }
     if suspicion.expected > 0 {
-        let (count, expected) = (&suspicion.confirmations, &suspicion.expected);
+        let count = &suspicion.confirmations;
+        let expected = &suspicion.expected;
         notes.push(fill(text("{count} of {expected} confirmed"), &[("count", count), ("expected", expected)]));
     }
     if let Some(at) = suspicion.fails_at.filter(|at| *at > model.now) {

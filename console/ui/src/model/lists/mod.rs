@@ -320,7 +320,8 @@ impl<R: Rows> List for R {
 
 /// Collects what [`Rows::search_text`] returns.
 fn search_texts<R: Rows>(model: &Model) -> SearchTexts {
-    let (texts, columns) = (RefCell::new(SearchTexts::default()), R::COLUMNS.iter().filter(|it| it.heading.searched));
+    let texts = RefCell::new(SearchTexts::default());
+    let columns = R::COLUMNS.iter().filter(|it| it.heading.searched);
     // A test that no text passes sees all of them.
     let add = |text: &str| {
         texts.borrow_mut().add(text);

@@ -27,9 +27,8 @@ impl Rows for ServerRows {
     const COLUMNS: &'static [Column<ServerRow>] = &[
         Column::<ServerRow>::new("NODE", &["node", "name"], (8, 28), |_, row| row.name().into()).strong().searched(),
         // Without permission to read the Raft configuration, the address replaces the ID.
-        Column::<ServerRow>::new("ID", &["id"], (8, 8), |_, row| match row.id == row.address {
-            true => Value::Unknown,
-            false => row.id.as_str().into(),
+        Column::<ServerRow>::new("ID", &["id"], (8, 8), |_, row| {
+            if row.id == row.address { Value::Unknown } else { row.id.as_str().into() }
         })
         .title(|model| on_raft(model, "ID"))
         .cut()

@@ -11,23 +11,27 @@ use crate::model::operation::Operation;
 /// The operation ends when the maintenance check appears in the catalog or disappears from it.
 pub(super) fn follow(model: &Model, operation: &mut Operation) {
     let ChangeRequest::Maintain { service, enable, .. } = &operation.request else { return };
-    let (now, node, enable) = (model.now, operation.subject.clone(), *enable);
+    let now = model.now;
+    let node = operation.subject.clone();
+    let enable = *enable;
     let what = service.as_ref().map_or(node.clone(), |service| t!("{service} on {node}", service, node));
     let is_on = model.checks.is_in_maintenance(&node, service.as_deref());
     let waited = now.micros_since(operation.started);
     if is_on == enable {
         let after = format::millis(waited / 1_000);
-        let text = match enable {
-            true => t!("{what} is in maintenance: DNS no longer returns it, after {after}", what, after),
-            false => t!("{what} is out of maintenance, after {after}", what, after),
+        let text = if enable {
+            t!("{what} is in maintenance: DNS no longer returns it, after {after}", what, after)
+        } else {
+            t!("{what} is out of maintenance, after {after}", what, after)
         };
         return operation.end(now, Mark::Good, text);
     }
     if waited > FOLLOW_US {
         let asked = super::asked(operation);
-        let text = match enable {
-            true => t!("no effect within a minute: {asked}, but {what} is not in maintenance", asked, what),
-            false => t!("no effect within a minute: {asked}, but {what} is still in maintenance", asked, what),
+        let text = if enable {
+            t!("no effect within a minute: {asked}, but {what} is not in maintenance", asked, what)
+        } else {
+            t!("no effect within a minute: {asked}, but {what} is still in maintenance", asked, what)
         };
         operation.end(now, Mark::Warning, text);
     }

@@ -141,7 +141,8 @@ pub(super) fn advance(model: &mut Model) {
         if operation.finished.is_some()
             && let Some(last) = operation.last()
         {
-            let (mark, text) = (last.mark, format!("{}: {}", operation.title(), last.text));
+            let mark = last.mark;
+            let text = format!("{}: {}", operation.title(), last.text);
             let level = if mark == Mark::Good { Level::Info } else { Level::Warn };
             let at = last.at;
             model.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text });
@@ -233,7 +234,8 @@ fn expire(model: &Model, operation: &mut Operation) {
     }
     let status = model.members.find(Pool::Lan, &operation.subject).map(|member| status_word(member.state.status));
     let has_seat = operation.was_in_raft && is_in_raft(model, &operation.subject);
-    let (asked, name) = (asked(operation), &operation.subject);
+    let asked = asked(operation);
+    let name = &operation.subject;
     let text = match status {
         None => t!("no effect within a minute: {asked}, but {name} is not listed", asked, name),
         Some(status) if has_seat => t!(

@@ -80,7 +80,9 @@ pub(super) fn removal(model: &Model, operation: &mut Operation) {
     let member = model.members.find(Pool::Lan, &name).map(|member| member.state.status);
     let runs = matches!(member, Some(MemberStatus::Alive | MemberStatus::Suspect));
     let quorum = Quorum::of(&model.servers);
-    let (voters, need, up) = (quorum.voters, quorum.need(), quorum.up);
+    let voters = quorum.voters;
+    let need = quorum.need();
+    let up = quorum.up;
     let counts = match voters {
         1 => t!("1 voter, {need} needed, {up} up", need, up),
         _ => t!("{voters} voters, {need} needed, {up} up", voters, need, up),

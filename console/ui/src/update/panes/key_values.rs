@@ -29,7 +29,8 @@ pub(super) static KEYS: PaneHandler = PaneHandler {
 
 pub(super) static VALUE: PaneHandler = PaneHandler {
     select: |model, motion| {
-        let (top, page) = (&mut model.keys.value_top, usize::from(model.height / 2));
+        let top = &mut model.keys.value_top;
+        let page = usize::from(model.height / 2);
         *top = match motion {
             Motion::Stay => *top,
             Motion::Up => top.saturating_sub(1),

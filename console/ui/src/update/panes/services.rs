@@ -53,7 +53,8 @@ pub(super) static INSTANCES: PaneHandler = PaneHandler {
         let row = model.instances.selected()?;
         let first_line = |text: &str| text.lines().next().unwrap_or_default().to_owned();
         let check = row.deciding_check().map(|check| format!("{}: {}", check.name, first_line(&check.output)));
-        let (status, check) = (row.status().to_owned(), check.unwrap_or_default());
+        let status = row.status().to_owned();
+        let check = check.unwrap_or_default();
         Some(vec![model.instances.service.clone(), row.id.clone(), row.node.clone(), row.host_port(), status, check])
     },
     command: |model| Some(("catalog services", format!(" -node={}", quoted(&model.instances.selected()?.node)))),

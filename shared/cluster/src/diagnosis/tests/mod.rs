@@ -466,7 +466,8 @@ fn the_node_that_suspects_others_wrongly_is_named() {
 }
 
 fn failing(id: &'static str, since_us: Option<i64>, flaps: Option<usize>) -> CheckReport<'static> {
-    let (health, since) = (Health::Critical, since_us.map(at));
+    let health = Health::Critical;
+    let since = since_us.map(at);
     CheckReport {
         node: "web-1",
         id,

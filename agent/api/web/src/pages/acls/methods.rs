@@ -20,8 +20,8 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
     if !request.reader.reads_access_control() {
         return Err(Failure::Denied(Hidden::AccessControl));
     }
-    let (methods, rules) =
-        (request.reader.read(MethodList).await?, request.reader.read(RuleList(String::new())).await?);
+    let methods = request.reader.read(MethodList).await?;
+    let rules = request.reader.read(RuleList(String::new())).await?;
     let draw = move |scene: &Scene<'_>| {
         let content = html! {
             div .title { h1 { (t!("Auth methods")) } (super::lists(scene, None)) }

@@ -371,12 +371,13 @@ async fn delete(request: PageRequest, kind: Kind, item: Item) -> PageResult {
     let mut notice = None;
     if let Submission::Genuine(fields) = &request.submission {
         let target = format!("{}/{}", kind.endpoint(), item.id);
-        let answer = match change::is_confirmed(&Confirmation::Yes, fields.text("confirm")) {
-            true => change::call(&request, "DELETE", &target, String::new())
+        let answer = if change::is_confirmed(&Confirmation::Yes, fields.text("confirm")) {
+            change::call(&request, "DELETE", &target, String::new())
                 .await
                 .map(|_| ())
-                .map_err(|error| request.say(|| error.to_string())),
-            false => Err(change::unconfirmed(&request)),
+                .map_err(|error| request.say(|| error.to_string()))
+        } else {
+            Err(change::unconfirmed(&request))
         };
         match answer {
             Ok(()) => {

@@ -118,7 +118,8 @@ fn numbers(disk: &dyn Disk) -> Result<Vec<u64>, RecoverError> {
     numbers.sort_unstable();
     for pair in numbers.windows(2) {
         if pair[1] != pair[0] + 1 {
-            let (gone, place) = (frame::segment_name(pair[0] + 1), disk.place());
+            let gone = frame::segment_name(pair[0] + 1);
+            let place = disk.place();
             return Err(RecoverError::Damaged(format!(
                 "the Raft log in {place} is damaged: segment {gone} is missing; nothing was changed. {WHAT_TO_DO}"
             )));
@@ -143,7 +144,8 @@ struct Scan<'a> {
 
 impl Scan<'_> {
     fn damaged(&self, number: u64, offset: u64, what: &str) -> RecoverError {
-        let (name, place) = (frame::segment_name(number), self.disk.place());
+        let name = frame::segment_name(number);
+        let place = self.disk.place();
         RecoverError::Damaged(format!(
             "the Raft log in {place} is damaged at byte {offset} of {name}: {what}; nothing was changed. {WHAT_TO_DO}"
         ))
@@ -151,7 +153,8 @@ impl Scan<'_> {
 
     /// A segment has its full size before the first frame, so something else truncated the file.
     fn cut_short(&self, number: u64, offset: u64, size: u64, whole: u64) -> RecoverError {
-        let (name, place) = (frame::segment_name(number), self.disk.place());
+        let name = frame::segment_name(number);
+        let place = self.disk.place();
         RecoverError::Damaged(format!(
             "the Raft log in {place} was truncated: {name} had {whole} bytes and has {size}, and the data after byte \
              {offset} is lost, which may be acknowledged writes; nothing was changed. {WHAT_TO_DO}. A server without \
@@ -160,7 +163,8 @@ impl Scan<'_> {
     }
 
     fn newer_format(&self, number: u64, format: u32) -> RecoverError {
-        let (name, place) = (frame::segment_name(number), self.disk.place());
+        let name = frame::segment_name(number);
+        let place = self.disk.place();
         RecoverError::Damaged(format!(
             "the Raft log in {place} was written by a later version ({name} has format {format}, this version reads \
              up to {}); nothing was changed. Start the version that wrote it",
@@ -285,7 +289,8 @@ impl Scan<'_> {
     fn cut(self) -> Result<Recovered, RecoverError> {
         self.check()?;
         let known = "a torn segment was read, with a frame in it";
-        let (chain, segment) = (self.chain.expect(known), self.segments.back().expect(known));
+        let chain = self.chain.expect(known);
+        let segment = self.segments.back().expect(known);
         let file = segment.file.as_ref().expect(known);
         let offset = chain.position - segment.base;
         let end = data_end(&**file, offset, segment.size)?;
@@ -316,7 +321,8 @@ impl Scan<'_> {
 /// Writes the same bytes again. If their sync failed in the previous process, the kernel considers them written, and no
 /// later sync would write them.
 fn rewrite(file: &dyn File, from: u64, end: u64) -> io::Result<()> {
-    let (mut at, mut bytes) = (from, vec![0; WINDOW_BYTES]);
+    let mut at = from;
+    let mut bytes = vec![0; WINDOW_BYTES];
     while at < end {
         let part = usize::try_from(end - at).unwrap_or(usize::MAX).min(WINDOW_BYTES);
         read_exact_at(file, at, &mut bytes[..part])?;
@@ -329,7 +335,9 @@ fn rewrite(file: &dyn File, from: u64, end: u64) -> io::Result<()> {
 /// The end of the last nonzero byte, or `from` if there is none. This reads the file because some file systems report a
 /// wrong end (`SEEK_HOLE`) for data that is not on disk yet.
 fn data_end(file: &dyn File, from: u64, size: u64) -> io::Result<u64> {
-    let (mut at, mut end, mut bytes) = (from, from, vec![0; WINDOW_BYTES]);
+    let mut at = from;
+    let mut end = from;
+    let mut bytes = vec![0; WINDOW_BYTES];
     while at < size {
         let part = usize::try_from(size - at).unwrap_or(usize::MAX).min(WINDOW_BYTES);
         read_exact_at(file, at, &mut bytes[..part])?;

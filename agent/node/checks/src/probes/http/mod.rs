@@ -107,7 +107,9 @@ impl<'a> Request<'a> {
             return Err(HttpError::InvalidMethod(check.method.clone()));
         }
         let url = Url::parse(&check.url).map_err(|cause| HttpError::InvalidUrl { url: check.url.clone(), cause })?;
-        let (method, headers, origin) = (check.method.clone(), check.header.clone(), url.address());
+        let method = check.method.clone();
+        let headers = check.header.clone();
+        let origin = url.address();
         Ok(Self { check, method, url, headers, body: &check.body, origin })
     }
 
@@ -162,10 +164,12 @@ impl<'a> Request<'a> {
         if self.url.host.is_empty() {
             return Err(HttpError::NoHost);
         }
-        let (request, address) = (self.encode()?, self.url.address());
-        let stream: Box<dyn Stream> = match is_tls {
-            true => clients.connect_tls(&address, &self.check.tls).await?,
-            false => Box::new(connect::open(&address).await?),
+        let request = self.encode()?;
+        let address = self.url.address();
+        let stream: Box<dyn Stream> = if is_tls {
+            clients.connect_tls(&address, &self.check.tls).await?
+        } else {
+            Box::new(connect::open(&address).await?)
         };
         exchange(stream, &request, &self.method, output_max, response).await
     }

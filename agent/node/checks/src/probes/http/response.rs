@@ -145,7 +145,8 @@ fn status_line(line: &str) -> Result<Head, HeadError> {
 }
 
 async fn read_headers<R: AsyncBufRead + Unpin>(lines: &mut Lines<'_, R>, head: &mut Head) -> Result<(), HeadError> {
-    let (mut is_first, mut was_kept) = (true, false);
+    let mut is_first = true;
+    let mut was_kept = false;
     loop {
         let line = lines.next().await?.ok_or(HeadError::Incomplete)?;
         if line.is_empty() {

@@ -194,7 +194,8 @@ fn escaped(path: &str) -> Result<String, UrlError> {
 fn unescaped(text: &str) -> Result<Vec<u8>, UrlError> {
     let digit = |byte: Option<&u8>| byte.and_then(|byte| char::from(*byte).to_digit(16));
     let bytes = text.as_bytes();
-    let (mut plain, mut at) = (Vec::with_capacity(bytes.len()), 0);
+    let mut plain = Vec::with_capacity(bytes.len());
+    let mut at = 0;
     while let Some(&byte) = bytes.get(at) {
         if byte != b'%' {
             plain.push(byte);

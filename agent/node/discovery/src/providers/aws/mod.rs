@@ -30,7 +30,9 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
         return ecs::find(context, &signer).await;
     }
     let url = endpoint(context, "ec2", &signer.region);
-    let (key, value, kind) = (context.need("tag_key")?, context.need("tag_value")?, context.text("addr_type"));
+    let key = context.need("tag_key")?;
+    let value = context.need("tag_value")?;
+    let kind = context.text("addr_type");
     let request = |token: &String| signer.sign("ec2", describe_instances(&url, key, value, token), clock::wall());
     context.http.pages(String::new(), request, |_, answer| read_instances(&answer.text(), kind)).await
 }
@@ -110,7 +112,8 @@ impl Signer {
     /// Adds a signature of version 4.
     fn sign(&self, service: &str, request: Request, at: WallTime) -> Request {
         let at = Timestamp::from_microsecond(at.micros()).unwrap_or(Timestamp::UNIX_EPOCH);
-        let (time, date) = (at.strftime("%Y%m%dT%H%M%SZ").to_string(), at.strftime("%Y%m%d").to_string());
+        let time = at.strftime("%Y%m%dT%H%M%SZ").to_string();
+        let date = at.strftime("%Y%m%d").to_string();
         let Credentials { key_id, secret, token } = &self.credentials;
         let request = request.header("x-amz-date", &time);
         let request = match token {

@@ -64,7 +64,8 @@ async fn from_file(path: &Path) -> Result<Access, Error> {
     let folder = path.parent().unwrap_or(Path::new(""));
     let Kubeconfig { server, is_insecure, server_name, .. } = config;
     let ca_certificates = load(config.ca_certificates, folder).await?;
-    let (mut certificate, mut key) = (load(config.certificate, folder).await?, load(config.key, folder).await?);
+    let mut certificate = load(config.certificate, folder).await?;
+    let mut key = load(config.key, folder).await?;
     let mut token = load(config.token, folder).await?.map(|token| String::from_utf8_lossy(&token).trim().to_owned());
     if let Some(plugin) = config.plugin {
         let status =
@@ -153,8 +154,8 @@ mod tests {
     #[tokio::test]
     async fn program_of_the_kubeconfig_gets_the_token() {
         let run_shell = async |script: &str| {
-            let (arguments, environment) =
-                (vec!["-c".to_owned(), script.to_owned()], vec![("A".to_owned(), "x".to_owned())]);
+            let arguments = vec!["-c".to_owned(), script.to_owned()];
+            let environment = vec![("A".to_owned(), "x".to_owned())];
             let plugin = Plugin { command: "sh".to_owned(), arguments, environment, api_version: "v1".to_owned() };
             run(&plugin, Path::new("/nonexistent")).await
         };

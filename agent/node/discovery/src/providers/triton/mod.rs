@@ -13,7 +13,8 @@ use super::http::{Request, items, query, string};
 const PAGE: usize = 200;
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
-    let (url, account) = (context.url("url", "https")?, context.need("account")?);
+    let url = context.url("url", "https")?;
+    let account = context.need("account")?;
     let socket = context.variable("SSH_AUTH_SOCK").ok_or(Error::TritonNoSshAgent)?;
     let date = clock::wall().http_date();
     let key = ssh_agent::sign(socket, context.need("key_id")?, &format!("date: {date}")).await?;
@@ -23,7 +24,8 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     );
     let tag = context.get("tag_key").map(|name| (format!("tag.{name}"), context.text("tag_value")));
     let request = |offset: &usize| {
-        let (limit, offset) = (PAGE.to_string(), offset.to_string());
+        let limit = PAGE.to_string();
+        let offset = offset.to_string();
         let mut pairs = vec![("limit", &*limit), ("offset", &*offset)];
         pairs.extend(tag.as_ref().map(|(name, value)| (name.as_str(), *value)));
         Request::get("triton ListMachines", format!("{url}/{account}/machines?{}", query(&pairs)))
