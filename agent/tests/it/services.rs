@@ -338,7 +338,6 @@ fn the_stream_tells_what_happens_to_services_and_checks() {
     register(&agent, &json!({"Name": "web", "Port": 80, "Check": {"TTL": "1h"}}));
     let (_, mut stream) = Stream::open(&agent.http(), "/v1/agent/events?kind=service,check", None).expect("a stream");
     let told = |(_, kind, data): (String, String, Value)| {
-        let kind = kind;
         let typ = data["Type"].as_str().unwrap_or("-").to_owned();
         let id = if kind == "service" { &data["ServiceID"] } else { &data["CheckID"] };
         let text = |field: &str| data[field].as_str().unwrap_or_default();

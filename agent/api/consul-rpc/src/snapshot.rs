@@ -74,7 +74,7 @@ async fn save(stream: &mut Box<dyn ByteStream>, backend: &Backend, allow_stale: 
     let mut is_open = answer(stream, Meta::new(&reply), "").await;
     let mut archive = reply.answer;
     while is_open {
-        match archive.next().await {
+        match archive.next_chunk().await {
             Ok(Some(chunk)) => is_open = agent_rpc::flush(stream, &mut BytesMut::from(chunk)).await,
             Ok(None) => break,
             Err(error) => {

@@ -40,7 +40,7 @@ async fn save(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let meta = QueryMeta::new(&reply);
     // An error ends the connection, so that the client does not take a part for the whole.
     let chunks = stream::try_unfold(reply.answer, |mut reader: SnapshotReader| async move {
-        Ok::<_, agent_backend::Error>(reader.next().await?.map(|chunk| (chunk, reader)))
+        Ok::<_, agent_backend::Error>(reader.next_chunk().await?.map(|chunk| (chunk, reader)))
     });
     let mut response = Response::new(Body::from_stream(chunks));
     response.headers_mut().insert(CONTENT_TYPE, ARCHIVE);

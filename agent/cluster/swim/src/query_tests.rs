@@ -233,7 +233,6 @@ fn vote(holders: &[(&str, u8)]) -> Option<(usize, usize)> {
     subject.now = subject.now + VOTE_AFTER;
     claim(&mut subject, "me", 9);
     let (ltime, ids) = subject.swim.queries.recent_ids.entries().next().expect("a vote was started");
-    let ltime = ltime;
     let id = *ids.first().expect("a query's ID");
     for (from, last) in holders {
         let alive =

@@ -26,7 +26,7 @@ pub enum SnapshotReader {
 
 impl SnapshotReader {
     /// Returns the next chunk. None at the end.
-    pub fn next(&mut self) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {
+    pub fn next_chunk(&mut self) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {
         Box::pin(async move {
             match self {
                 Self::Quorate(reader) => reader.next().await,

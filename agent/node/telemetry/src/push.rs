@@ -52,7 +52,7 @@ impl Queue {
         if waiting.len() < VALUES_MAX {
             waiting.push(value)
         } else {
-            drop(self.lost.fetch_add(value.times, Ordering::Relaxed))
+            self.lost.fetch_add(value.times, Ordering::Relaxed);
         }
     }
 

@@ -236,9 +236,9 @@ pub(super) fn downgrade(mut input: &mut dyn Read, mut out: &mut dyn Write) -> Re
     out.write_all(&agent_legacy::state::MAGIC)?;
     out.write_all(&format.to_le_bytes())?;
     if is_positional {
-        drop(io::copy(&mut input, &mut out)?)
+        io::copy(&mut input, &mut out)?;
     } else {
-        agent_legacy::state::downgrade(&mut input, &mut out)?
+        agent_legacy::state::downgrade(&mut input, &mut out)?;
     }
     Ok(out.flush()?)
 }
