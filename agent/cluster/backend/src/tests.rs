@@ -309,3 +309,15 @@ async fn there_is_no_path_to_an_unknown_datacenter() {
     assert_eq!(value(&here.expect("read")), None);
     server.end().await;
 }
+
+#[tokio::test]
+async fn a_command_that_no_server_could_decode_is_refused() {
+    let server = Server::alone().await;
+    let nested = (0..70).fold(serde_json::json!(1), |inner, _| serde_json::json!([inner]));
+    let mut authority = shared_api::ca::Authority::default();
+    authority.config.config.0.insert("RotationPeriod".to_owned(), nested);
+    let command = Command::Ca(agent_store::command::CaCommand::Set { authority: Box::new(authority), index: 0 });
+    let error = soon(server.backend.write(command)).await.expect_err("too deep");
+    assert_eq!(error.to_string(), "lists and maps are nested too deeply");
+    server.end().await;
+}

@@ -10,7 +10,7 @@ use agent_rpc::{Handler, Pool};
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_store::Store;
-use agent_store::command::{Command, Outcome, RestoreCommand};
+use agent_store::command::{Command, EncodedCommand, Outcome, RestoreCommand};
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
@@ -212,6 +212,11 @@ impl Raft {
 
     /// Replicates and applies a command. Returns its index (Consul's count) and the store's outcome.
     pub fn write(&self, command: Command) -> BoxFuture<'_, Result<(u64, Outcome), WriteError>> {
+        self.write_encoded(command.into())
+    }
+
+    /// The same for a command whose bytes may exist already.
+    pub fn write_encoded(&self, command: EncodedCommand) -> BoxFuture<'_, Result<(u64, Outcome), WriteError>> {
         Box::pin(async move {
             let inner = &self.inner;
             // openraft stops while it waits for the disk, so this server may still appear to lead.
@@ -229,13 +234,13 @@ impl Raft {
             if let Err(reason) = inner.log.has_space(in_flight as u64, Duration::ZERO).await {
                 return Err(self.no_space(&reason));
             }
-            let restored_index = match &command {
+            let restored_index = match &*command {
                 Command::Restore(
                     RestoreCommand::Commit { last_index, .. } | RestoreCommand::CommitInSecondary { last_index, .. },
                 ) => Some(*last_index),
                 _ => None,
             };
-            let proposal = Proposal { at: self.entry_time(), command: command.into() };
+            let proposal = Proposal { at: self.entry_time(), command };
             let start = clock::now();
             let written = tokio::select! {
                 biased;

@@ -48,6 +48,12 @@ pub fn decode_seed<'a, S: DeserializeSeed<'a>>(seed: S, bytes: &'a [u8]) -> Resu
     seed.deserialize(&mut Reader::new(bytes, any_field))
 }
 
+/// Fails for a value that is nested so deeply that a message or record with it could not be decoded.
+pub fn check_depth(bytes: &[u8]) -> Result<(), DecodeError> {
+    const ENVELOPE_LEVELS: u8 = 16;
+    Reader::new(bytes, any_field).check_depth(ENVELOPE_LEVELS)
+}
+
 fn any_field(_: &str) -> bool {
     true
 }

@@ -198,6 +198,19 @@ impl<'de> Reader<'de> {
         Ok(&start[..start.len() - self.rest.len()])
     }
 
+    /// Skips the next value, and fails if it would be nested too deeply below `levels` more.
+    pub(crate) fn check_depth(&mut self, levels: u8) -> Result<()> {
+        let contents = match self.token()? {
+            Token::List(count) => u64::from(count),
+            Token::Map(count) => 2 * u64::from(count),
+            _ => return Ok(()),
+        };
+        if levels == DEPTH_MAX {
+            return Err(Cause::Depth.into());
+        }
+        (0..contents).try_for_each(|_| self.check_depth(levels + 1))
+    }
+
     fn peek(&self) -> Option<Marker> {
         self.rest.first().copied().map(Marker::from_u8)
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use agent_raft::WriteError;
 use agent_runtime::clock;
-use agent_store::command::{AclCommand, Command, KvCommand, Outcome, SessionCommand};
+use agent_store::command::{AclCommand, Command, EncodedCommand, KvCommand, Outcome, SessionCommand};
 use futures_util::FutureExt;
 use shared_time::{Moment, WallTime};
 use tokio::sync::SemaphorePermit;
@@ -83,7 +83,9 @@ impl LocalServer {
             return Err(AttemptError::Permanent(Error::Refused(reason)));
         }
         self.store().check_command(&command).map_err(too_large)?;
-        match timeout(WRITE_TIME_MAX, self.raft.write(command)).await {
+        let command = EncodedCommand::from(command);
+        command.check_depth().map_err(AttemptError::refused)?;
+        match timeout(WRITE_TIME_MAX, self.raft.write_encoded(command)).await {
             Ok(Ok((_, Outcome::Refused(reason)))) => Err(AttemptError::Permanent(Error::Refused(reason))),
             Ok(Ok((index, outcome))) => {
                 latency.into_iter().for_each(|latency| latency.record(millis(clock::now().since(start))));

@@ -25,6 +25,11 @@ impl EncodedCommand {
         Arc::try_unwrap(self.0).map_or_else(|shared| shared.command.clone(), |inner| inner.command)
     }
 
+    /// Fails if servers could not decode it. Options and unknown fields have the depth that a user gave them.
+    pub fn check_depth(&self) -> Result<(), DecodeError> {
+        agent_codec::check_depth(self.bytes())
+    }
+
     #[inline(never)]
     fn bytes(&self) -> &[u8] {
         self.0.bytes.get_or_init(|| agent_codec::encode(&self.0.command))
