@@ -127,6 +127,10 @@ impl<C: Call> Exchange for Reading<'_, C> {
         self.reply.as_ref().is_some_and(|reply| reply.index == self.options.min_index)
     }
 
+    fn discard_reply(&mut self) {
+        self.reply = None;
+    }
+
     fn execute_here<'a>(
         &'a mut self,
         server: &'a LocalServer,

@@ -71,6 +71,8 @@ struct ExecuteQuery {
 
 impl Operation for ExecuteQuery {
     type Reply = Option<ExecutedQuery>;
+    /// A failover may wait for a silent server of another datacenter.
+    const IS_SLOW: bool = true;
 
     fn kind(&self) -> RequestKind {
         RequestKind::Read(self.consistency)

@@ -62,7 +62,7 @@ impl Backend {
     pub async fn send_coordinate(&self, node: &str, coordinate: &Coordinate) -> Result<(), Error> {
         if self.is_remote() || self.servers.asks_consul() {
             let arguments = StructWriter::default().field("Node", node).field("Coord", coordinate);
-            self.ask_once("Coordinate.Update", arguments).await?;
+            self.without_retries().ask_once("Coordinate.Update", arguments).await?;
         }
         Ok(())
     }

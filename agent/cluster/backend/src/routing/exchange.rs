@@ -50,6 +50,9 @@ pub(crate) trait Exchange: Send {
         false
     }
 
+    /// Frees that reply, before the query waits on.
+    fn discard_reply(&mut self) {}
+
     /// Executes it on this server, if the token permits that. `hold_until` is the deadline for a leader.
     fn execute_here<'a>(
         &'a mut self,

@@ -73,6 +73,7 @@ impl Backend {
                 Some(Ok(()))
                     if remote.is_none() && exchange.is_unchanged() && resume_wait(exchange.wait(), wait_until) =>
                 {
+                    exchange.discard_reply();
                     attempts = Attempts::default();
                     continue;
                 }

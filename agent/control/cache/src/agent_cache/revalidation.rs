@@ -50,7 +50,9 @@ impl AgentCache {
         let mut fetching = fetch_into(slot.clone(), fetch).boxed();
         let Some(last) = slot.get::<LastResult<T>>().filter(|_| !slot.needs_servers) else { return fetching.await };
         let age = clock::now().since(last.fetched_at);
-        if age < control.max_age {
+        // Only a reply tells that a token of the remote datacenter still exists.
+        let is_token_due = slot.authorizer.is_none() && backend.acl_settings().is_some_and(|acl| age >= acl.ttl);
+        if age < control.max_age && !is_token_due {
             return Ok(counted(last.value, Some(age)));
         }
         if age >= control.stale_if_error {
