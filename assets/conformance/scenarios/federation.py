@@ -103,7 +103,12 @@ http(
     body=[{"KV": {"Verb": "set", "Key": "txn", "Value": "YQ=="}}, {"KV": {"Verb": "get", "Key": "lock"}}],
     status=200,
 )
-http("n1", "PUT /v1/catalog/register?dc=dc2", body={"Datacenter": "dc1", "Node": "ext", "Address": "10.0.0.9"}, status=200)
+http(
+    "n1",
+    "PUT /v1/catalog/register?dc=dc2",
+    body={"Datacenter": "dc1", "Node": "ext", "Address": "10.0.0.9"},
+    status=200,
+)
 http("n1", "PUT /v1/catalog/register", body={"Datacenter": "dc2", "Node": "ext2", "Address": "10.0.0.10"}, status=200)
 # The datacenter in the body overrides ?dc=.
 http("n1", "GET /v1/catalog/nodes", status=200, see=lambda v: [n["Node"] for n in v], expect=lambda r: "ext" in r.text)
