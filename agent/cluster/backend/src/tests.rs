@@ -277,10 +277,10 @@ fn deeply_nested_requests_are_refused() {
         // `WithToken` around a `Read`, and `OnNodes` around its query.
         let bytes = [
             &b"\x82\xabfrom_server\xc2\xa7request"[..],
-            &b"\x81\xa9WithToken\x93\xa0\xc0".repeat(tokens),
-            b"\x81\xa4Read\x94",
-            &b"\x81\xa7OnNodes\x92\x80".repeat(filters),
-            b"\xa5Nodes\xa5Stale\x00\x00",
+            &b"\x81\xa9WithToken\x82\xa5token\xa0\xa7request".repeat(tokens),
+            b"\x81\xa4Read\x84\xa5query",
+            &b"\x81\xa7OnNodes\x82\xa4meta\x80\xa2of".repeat(filters),
+            b"\xa5Nodes\xabconsistency\xa5Stale\xa9min_index\x00\xa7wait_ms\x00",
         ];
         payload::decode_untrusted::<Envelope>(&bytes.concat()).is_ok()
     };

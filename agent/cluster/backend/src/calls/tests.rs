@@ -181,8 +181,9 @@ async fn another_agent_gets_the_same_reply_in_the_current_and_the_released_form(
         }
     }
     let server = Server::alone().await;
+    server.backend.raft_peers(crate::Consistency::Default).await.expect("a leader");
     for command in log() {
-        server.backend.write(command).await.expect("written");
+        server.backend.local_server().expect("a server").write(command).await.expect("written");
     }
     for_each_call!(|call| Box::pin(check(&server.backend, &call)).await);
     server.end().await;
