@@ -9,7 +9,7 @@ use console_ui::msg::{Effect, Msg, Source};
 use console_ui::polled::Polled;
 use shared_cluster::change_request::ChangeRequest;
 
-use crate::fake_agent::{FakeAgent, TestClient, agent_self, hashicorp, status};
+use crate::fake_agent::{FakeAgent, Reply, TestClient, agent_self, hashicorp, status};
 use crate::pty::run_without_terminal;
 
 const NODES: [&str; 3] = ["srv-1", "srv-2", "srv-3"];
@@ -121,9 +121,10 @@ fn status_outlasts_a_balancer_that_has_not_noticed_a_dead_agent_yet() {
     let has_noticed = AtomicBool::new(false);
     let fake = FakeAgent::new(move |request| match request.path() {
         "/v1/agent/events" if !has_noticed.swap(true, Ordering::Relaxed) => status(503, "<html>"),
+        // The usual log has a won election, which names the leader if it arrives before `status` prints.
+        "/v1/agent/monitor" => Reply::OpenStream(String::new()),
         _ => hashicorp(request),
     });
     let (_, text) = run_without_terminal(&[], &["status", "--no-discover", "--addr", &fake.address]);
-    // Both are the same server. Without a member list, either can appear.
-    assert!(text.contains("leader  127.0.9.1:8300") || text.contains("leader  srv-1"), "{text}");
+    assert!(text.contains("leader  127.0.9.1:8300"), "{text}");
 }
