@@ -203,7 +203,7 @@ impl Read for CatalogNode {
 impl Composed for CatalogNode {
     /// Consul: `Catalog.NodeServices` applies the rules for services to their IDs, and only the list to their names.
     async fn compose(&self, server: &Server<'_>, options: ReadOptions) -> Attempt<Self> {
-        let arguments = server.caller.read_arguments(options).field("Node", &self.node);
+        let arguments = self.list_arguments(server.caller.read_arguments(options));
         server.ask(Self::LIST_METHOD, arguments, Self::decode_list).await
     }
 }
@@ -211,7 +211,11 @@ impl Composed for CatalogNode {
 impl CatalogNode {
     pub const LIST_METHOD: &'static str = "Catalog.NodeServiceList";
 
-    fn decode_list(body: &[u8]) -> Result<Reply<Option<NodeServices>>, ReplyError> {
+    pub(crate) fn list_arguments(&self, out: StructWriter) -> StructWriter {
+        out.field("Node", &self.node)
+    }
+
+    pub(crate) fn decode_list(body: &[u8]) -> Result<Reply<Option<NodeServices>>, ReplyError> {
         type Found = api::NodeServices<Vec<api::NodeService>>;
         reply::field::<Option<Found>>(body, "NodeServices")?.try_map(|found| {
             let Some(Found { node: Some(node), services }) = found else { return Ok(None) };

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use agent_rpc::msgpack::{Json, decode};
+use agent_rpc::msgpack::{Json, decode, encode};
 use agent_runtime::tasks::Tasks;
 use agent_store::command::{
     AclCommand, AclPolicyFields, AclRoleDraft, AclTokenDraft, AutopilotCommand, AutopilotFields, Command,
@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::calls::acl::{PolicyList, PolicyRead, RoleList, RoleRead, TokenList, TokenRead};
-use crate::calls::catalog::{ListNodes, ListServices, NodeDump, NodeInfo, ServiceNodes};
+use crate::calls::catalog::{CatalogNode, ListNodes, ListServices, NodeDump, NodeInfo, ServiceNodes};
 use crate::calls::health::{ChecksInState, NodeChecks, ServiceChecks, ServiceHealth};
 use crate::calls::kv::{KvGet, KvKeys, KvList};
 use crate::calls::list::Sources;
@@ -28,7 +28,9 @@ use crate::calls::txn::ReadOnlyTxn;
 use crate::calls::{ConsulMethod, Read};
 use crate::consul::{Caller, MethodCall, Server};
 use crate::operations::Operation;
-use crate::operations::raft::{Reconfigure, decode_configuration, decode_health};
+use crate::operations::raft::{
+    GET_CONFIGURATION, PeerSelector, Reconfigure, RemovePeer, SERVER_HEALTH, decode_configuration, decode_health,
+};
 use crate::operations::session::RENEW;
 use crate::operations::snapshot::OpenSnapshot;
 use crate::writes::change;
@@ -173,6 +175,25 @@ fn commands_have_the_arguments_of_a_genuine_client() {
     check(AclCommand::UpdateRole(AclRoleDraft::default()).into(), "ACL.RoleSet");
     let refused = RestoreCommand::Abort { id }.consul_call(CALLER).err().expect("an error");
     assert!(refused.to_string().contains("needs servers of Quorate"), "{refused}");
+}
+
+#[test]
+fn operations_have_the_arguments_of_a_genuine_client() {
+    check_call(Ok(MethodCall::new(GET_CONFIGURATION, CALLER.arguments())), "Operator.RaftGetConfiguration");
+    check_call(Ok(MethodCall::new(SERVER_HEALTH, CALLER.arguments())), "Operator.ServerHealth");
+    assert_eq!(RemovePeer(PeerSelector::Id(text("a"))).consul_call(), ("Operator.RaftRemovePeerByID", "ID", "a"));
+}
+
+#[test]
+fn the_services_of_a_node_are_read_as_a_list() {
+    let arguments = CatalogNode { node: text("cli1") }.list_arguments(CALLER.read_arguments(ReadOptions::STALE));
+    check_call(Ok(MethodCall::new(CatalogNode::LIST_METHOD, arguments)), "Catalog.NodeServiceList");
+
+    // The recorded answer has the same services by ID.
+    let Json(mut answer) = decode(&recorded(ANSWERS, "Catalog.NodeServices")).expect("MessagePack");
+    let services = &mut answer["NodeServices"]["Services"];
+    *services = services.as_object().expect("a map").values().cloned().collect();
+    check_text(&CatalogNode::decode_list(&encode(&answer)), &[r#"id: "web1""#, "port: 21000", "index: 26"]);
 }
 
 #[tokio::test]

@@ -19,6 +19,9 @@ use crate::operations::{Attempted, Encoding, Operation};
 use crate::wire::Request;
 use crate::{AttemptError, Backend, Consistency, Error, RequestKind};
 
+pub(crate) const GET_CONFIGURATION: &str = "Operator.RaftGetConfiguration";
+pub(crate) const SERVER_HEALTH: &str = "Operator.ServerHealth";
+
 /// The Raft configuration is read when servers are down, so it does not wait long for the leader's report.
 const HEALTH_TIME_MAX: Duration = Duration::from_millis(500);
 
@@ -132,7 +135,7 @@ impl Operation for ListPeers {
 
     async fn ask_consul(&self, server: &Server<'_>) -> Attempted<Self> {
         if !self.stale {
-            return server.ask("Operator.RaftGetConfiguration", server.caller.arguments(), decode_configuration).await;
+            return server.ask(GET_CONFIGURATION, server.caller.arguments(), decode_configuration).await;
         }
         let leader: String = server.ask("Status.Leader", server.caller.arguments(), |body| Ok(decode(body)?)).await?;
         let addresses: Option<Vec<String>> =
@@ -187,6 +190,16 @@ impl Operation for Reconfigure {
 /// Removes a server from the Raft configuration.
 pub(crate) struct RemovePeer(pub(crate) PeerSelector);
 
+impl RemovePeer {
+    /// Consul's method, and the name and value of its argument.
+    pub(crate) fn consul_call(&self) -> (&'static str, &'static str, &str) {
+        match &self.0 {
+            PeerSelector::Id(id) => ("Operator.RaftRemovePeerByID", "ID", id),
+            PeerSelector::Address(address) => ("Operator.RaftRemovePeerByAddress", "Address", address),
+        }
+    }
+}
+
 impl Operation for RemovePeer {
     type Reply = ();
     const ENCODING: Option<Encoding<Self>> = sent_as(|it| Request::RemovePeer(it.0.clone()));
@@ -200,10 +213,7 @@ impl Operation for RemovePeer {
     }
 
     async fn ask_consul(&self, server: &Server<'_>) -> Attempted<Self> {
-        let (method, field, value) = match &self.0 {
-            PeerSelector::Id(id) => ("Operator.RaftRemovePeerByID", "ID", id),
-            PeerSelector::Address(address) => ("Operator.RaftRemovePeerByAddress", "Address", address),
-        };
+        let (method, field, value) = self.consul_call();
         server.ask(method, server.caller.arguments().field(field, value), |_| Ok(())).await
     }
 }
@@ -224,7 +234,7 @@ impl Operation for ServerHealth {
     }
 
     async fn ask_consul(&self, server: &Server<'_>) -> Attempted<Self> {
-        server.ask("Operator.ServerHealth", server.caller.arguments(), decode_health).await
+        server.ask(SERVER_HEALTH, server.caller.arguments(), decode_health).await
     }
 }
 
