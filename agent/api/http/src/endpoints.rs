@@ -37,6 +37,8 @@ pub(super) enum Flag {
     AnyDc,
     /// Refuses another datacenter than the agent's.
     OwnDc,
+    /// Obeys `?dc=` although its path names this agent.
+    ForwardsDc,
     /// A server also serves its GET to other agents, which relay `/v1/node/NAME/…`. Only for reads without side effects.
     Relayed,
 }
@@ -59,8 +61,8 @@ impl Endpoint {
     /// Whether `?dc=` is obeyed or refused. Consul's client library adds it to all requests, also to those whose path
     /// names this agent.
     pub(super) fn takes_datacenter(&self) -> bool {
-        let is_of_agent = self.path.starts_with("/v1/agent/") && self.path != "/v1/agent/connect/ca/roots";
-        self.has(Flag::OwnDc) || !(is_of_agent || self.has(Flag::AnyDc))
+        let is_of_agent = self.path.starts_with("/v1/agent/");
+        if is_of_agent { self.has(Flag::OwnDc) || self.has(Flag::ForwardsDc) } else { !self.has(Flag::AnyDc) }
     }
 
     pub(super) fn has(&self, flag: Flag) -> bool {
@@ -152,7 +154,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/agent/checks"                         GET                 : ByRequest     => agent_services::checks [RejectsNs Relayed],
     "/v1/agent/connect/authorize"              POST                : Nothing       => unsupported::authorize,
     "/v1/agent/connect/ca/leaf/"               GET                 : ByRequest     => ca::leaf [RejectsNs],
-    "/v1/agent/connect/ca/roots"               GET                 : Nothing       => ca::cached_roots,
+    "/v1/agent/connect/ca/roots"               GET                 : Nothing       => ca::cached_roots [ForwardsDc],
     "/v1/agent/events"                         GET                 : AgentRead     => agent::events [Relayed],
     "/v1/agent/force-leave/"                   PUT                 : OperatorWrite => agent::force_leave [OwnDc],
     "/v1/agent/health/service/id/"             GET                 : ByRequest     => agent_health::by_id [RejectsNs],
