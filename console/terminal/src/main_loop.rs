@@ -224,7 +224,7 @@ async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> R
     let recordings = launch.recording.directories();
     if let RecordingSource::Replay { seek, chapter, .. } = launch.recording {
         model.seeking = Some(seek);
-        update::sought(&mut model, seek, Ok(chapter));
+        update::sought(&mut model, seek, Ok::<_, console_recording::ReadError>(chapter));
     }
     let now = Instant::now();
     let mut console = Console {
@@ -284,7 +284,7 @@ impl Console<'_> {
                 () = sleep_until(draw_at), if self.model.dirty => {}
                 Some(found) = self.seeks.join_next() => {
                     let (seek, result) = found.wrap_err("read the recording")?;
-                    let effects = update::sought(&mut self.model, seek, result.map_err(|error| error.to_string()));
+                    let effects = update::sought(&mut self.model, seek, result);
                     self.perform(effects)?;
                 }
                 Some(msg) = self.blocking_tasks.join_next() => self.handle(msg.wrap_err("an internal task failed")?)?,

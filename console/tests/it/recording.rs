@@ -61,7 +61,7 @@ fn perform(scenario: &mut Scenario, paths: &[PathBuf], effects: Vec<Effect>) {
     for effect in effects {
         let Effect::Seek(seek) = effect else { continue };
         let result = console_recording::read(paths, seek).map(Box::new);
-        let more = sought(&mut scenario.model, seek, result.map_err(|error| error.to_string()));
+        let more = sought(&mut scenario.model, seek, result);
         perform(scenario, paths, more);
     }
 }

@@ -4,6 +4,8 @@
 //! The console's own history comes first. Before it, and in a replay, moments come from a recording on disk, which is
 //! read in chapters.
 
+use std::error::Error;
+
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::Leader;
 use shared_events::Level;
@@ -186,7 +188,7 @@ fn seek(model: &mut Model, to: SeekTo, leaders: bool) -> Vec<Effect> {
 }
 
 /// Shows the part of the recording that was read for [`Effect::Seek`], or why it could not be read.
-pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<Chapter>, String>) -> Vec<Effect> {
+pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<Chapter>, impl Error>) -> Vec<Effect> {
     // The operator may have returned to the present meanwhile.
     if model.seeking != Some(seek) {
         return Vec::new();
@@ -197,7 +199,7 @@ pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<Chapter>, String
     let chapter = match (result, seek.to) {
         (Ok(chapter), _) => chapter,
         (Err(_), SeekTo::After(end)) => return leave_recording(model, end, seek.into()),
-        (Err(reason), _) => return report(model, &reason),
+        (Err(error), _) => return report(model, &error.to_string()),
     };
     if model.setup.recording == Recording::Beside && model.raft.is_other_cluster(&chapter.peers) {
         return report(model, t!("the recording on this machine is of another cluster"));
