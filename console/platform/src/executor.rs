@@ -22,6 +22,7 @@ impl Executor {
         let mut future = pin!(future);
         let mut output = None;
         self.complete(pin!(async { output = Some(future.as_mut().await) }));
+        // `complete` returns only after the block has stored the output.
         output.expect("the future has completed")
     }
 

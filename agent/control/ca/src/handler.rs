@@ -142,7 +142,8 @@ impl Ca {
         server: &LocalServer,
         work: impl FnOnce(&Signer) -> Result<T, ca::Error>,
     ) -> Result<T, AttemptError> {
-        let (store, mut slot) = (server.store(), self.signer.lock());
+        let store = server.store();
+        let mut slot = self.signer.lock();
         let (index, Some(authority)) = store.authority() else { return Err(AttemptError::NotApplied(Error::NoLeader)) };
         let signer = match slot.take().filter(|(known, _)| *known == index) {
             Some((_, signer)) => signer,
@@ -153,7 +154,8 @@ impl Ca {
 
     async fn wait_for_rate_limit(&self, pause: Duration) -> Result<(), AttemptError> {
         let wait = {
-            let (mut next, now) = (self.next_signature_at.lock(), clock::now());
+            let mut next = self.next_signature_at.lock();
+            let now = clock::now();
             let wait = if pause.is_zero() { Duration::ZERO } else { next.since(now) };
             if wait > RATE_WAIT_MAX {
                 metrics::counter!("quorate.ca.over_limit").increment(1);

@@ -95,7 +95,8 @@ impl LeafCertificates {
 
     /// Renews the certificate if it is due, and says whether it did. While that fails, a valid one is kept.
     async fn current_leaf(backend: &Backend, slot: &Slot, service: &str, roots: &Roots) -> Result<(Leaf, bool), Error> {
-        let (mut slot, now) = (slot.lock().await, clock::wall());
+        let mut slot = slot.lock().await;
+        let now = clock::wall();
         if let Some(leaf) = slot.as_ref().filter(|leaf| leaf.root == roots.active_root_id && now < leaf.renew_at) {
             return Ok((leaf.clone(), false));
         }

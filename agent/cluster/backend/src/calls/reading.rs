@@ -98,6 +98,7 @@ impl<'a, C: Call> Reading<'a, C> {
     }
 
     pub(crate) fn into_reply(self) -> Reply<LazyAnswer<C>> {
+        // Every successful attempt stores its reply.
         self.reply.expect("an attempt has succeeded")
     }
 }

@@ -26,6 +26,7 @@ impl Backend {
     pub(crate) async fn perform_for<O: Operation>(&self, origin: Origin, operation: O) -> Result<O::Reply, Error> {
         let mut performing = Performing { operation, reply: None };
         self.execute_boxed(origin, &mut performing).await?;
+        // Every successful attempt stores its reply.
         Ok(performing.reply.expect("an attempt has succeeded"))
     }
 

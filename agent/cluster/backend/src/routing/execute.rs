@@ -31,7 +31,7 @@ impl Backend {
         let needs_write_permit = is_limited && kind == RequestKind::Write && origin == Origin::Client;
         let mut remote = None;
         let mut resolved = Resolved::default();
-        // What few requests need is boxed, so that a blocking query takes no memory for it.
+        // Rarely used futures are boxed, so that a blocking query takes no memory for them.
         if let Some(datacenter) = self.remote_datacenter(exchange.answered_by())? {
             remote = Some(CrossDcCall::begin(self, datacenter, exchange.wait().is_some()).boxed().await?);
         } else {

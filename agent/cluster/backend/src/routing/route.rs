@@ -261,7 +261,8 @@ mod tests {
 
     #[test]
     fn a_server_answers_stale_reads_and_forwards_the_rest_to_the_leader() {
-        let (confirmed, unconfirmed) = (LocalRole::Leader { confirmed: true }, LocalRole::Leader { confirmed: false });
+        let confirmed = LocalRole::Leader { confirmed: true };
+        let unconfirmed = LocalRole::Leader { confirmed: false };
         for kind in [READ, RequestKind::Read(Consistency::Consistent)] {
             check(&confirmed, kind, None, "local", NO_LEADER);
             check(&unconfirmed, kind, None, "wait", NO_LEADER);

@@ -30,6 +30,7 @@ impl Backend {
         Box::pin(async move {
             let mut writing = Writing { command, reply: None };
             self.execute(origin, &mut writing).await?;
+            // Every successful attempt stores its reply.
             Ok(writing.reply.expect("an attempt has succeeded"))
         })
     }
