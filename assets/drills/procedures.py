@@ -328,7 +328,7 @@ def upgrade(reader: Reader) -> None:
     reader.follow(UPGRADE, "agent leave")
     cluster.units["quorate"] = cluster.agent
     restart_in_turn(reader)
-    expect(voters(reader) == set(SERVERS), "a server has no vote")
+    until("each server has a vote", lambda: voters(reader) == set(SERVERS))
 
 
 @procedure(NEW_SERVERS)

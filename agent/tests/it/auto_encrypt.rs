@@ -1,7 +1,7 @@
 //! Clients that get their certificates from the servers, ours and HashiCorp's in any mix.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use agent_tls::ca::{self, Subject};
@@ -68,18 +68,28 @@ fn saved(dir: &Path) -> (Value, Value) {
 fn renew_and_rotate_under_writes(dir: &Path, server: &str, clients: &[String]) {
     clients.iter().for_each(|client| wait_until_served(client));
     let ends = AtomicBool::new(false);
+    let counts: Vec<_> = clients.iter().map(|_| AtomicUsize::new(0)).collect();
     std::thread::scope(|scope| {
-        let writers: Vec<_> = clients.iter().map(|client| scope.spawn(|| write(client, &ends))).collect();
+        let writers: Vec<_> =
+            clients.iter().zip(&counts).map(|(client, count)| scope.spawn(|| write(client, &ends, count))).collect();
+        let wait_for_writes = || {
+            for (writer, count) in writers.iter().zip(&counts) {
+                let written = || count.load(Ordering::Relaxed);
+                let before = written();
+                eventually("seven more writes", written, |now| *now >= before + 7 || writer.is_finished());
+            }
+        };
         let guard = EndsWriter(&ends);
+        wait_for_writes();
         let first = saved(dir);
         within(RENEWAL_MAX, "a renewal", || saved(dir), |now| now.1 != first.1);
+        wait_for_writes();
         let root = rotate(server);
         within(RENEWAL_MAX, "a certificate of the new root", || saved(dir), |now| now.0 == root);
+        wait_for_writes();
         drop(guard);
         for writer in writers {
-            let (count, failed) = writer.join().unwrap();
-            assert_eq!(failed, None, "after {count} writes");
-            assert!(count > 20, "{count} writes");
+            assert_eq!(writer.join().unwrap(), None, "after {counts:?} writes");
         }
     });
 }

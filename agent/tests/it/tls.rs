@@ -3,7 +3,7 @@
 
 use std::path::Path;
 use std::process::{Command, Output};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -53,19 +53,19 @@ impl Drop for EndsWriter<'_> {
     }
 }
 
-/// Writes keys through the client until told to end. Returns their number, and the answer to the first failed write.
-pub(crate) fn write(client: &str, ends: &AtomicBool) -> (usize, Option<String>) {
-    let mut count = 0;
+/// Writes keys through the client until told to end, and counts them. Returns the answer to the first failed write.
+pub(crate) fn write(client: &str, ends: &AtomicBool, written: &AtomicUsize) -> Option<String> {
     while !ends.load(Ordering::Relaxed) {
+        let count = written.load(Ordering::Relaxed);
         let answer =
             http_request(client, &format!("PUT /v1/kv/{count}"), "x", Duration::from_secs(30)).expect("an answer");
         if answer.status != 200 || answer.body.trim() != "true" {
-            return (count, Some(format!("{} {}", answer.status, answer.body)));
+            return Some(format!("{} {}", answer.status, answer.body));
         }
-        count += 1;
+        written.fetch_add(1, Ordering::Relaxed);
         std::thread::sleep(Duration::from_millis(10));
     }
-    (count, None)
+    None
 }
 
 /// Starts three servers with this configuration file, and waits for a leader.
@@ -118,8 +118,9 @@ fn a_running_cluster_switches_to_tls_server_by_server_without_a_failed_write() {
         |body| body.matches("\"consul\"").count() >= 3,
     );
     let ends = AtomicBool::new(false);
-    let (count, failed) = std::thread::scope(|scope| {
-        let writer = scope.spawn(|| write(&client.http(), &ends));
+    let written = AtomicUsize::new(0);
+    let failed = std::thread::scope(|scope| {
+        let writer = scope.spawn(|| write(&client.http(), &ends, &written));
         let guard = EndsWriter(&ends);
         // First each agent takes TLS connections, then each uses them, then each demands them.
         for more in ["", OUTGOING, STRICT] {
@@ -135,6 +136,7 @@ fn a_running_cluster_switches_to_tls_server_by_server_without_a_failed_write() {
         drop(guard);
         writer.join().expect("the writer ends")
     });
+    let count = written.into_inner();
     assert_eq!(failed, None, "after {count} writes");
     let listed = servers[0].get("/v1/kv/?keys").json().as_array().map(Vec::len);
     assert_eq!(listed, Some(count), "every acknowledged write is there");
