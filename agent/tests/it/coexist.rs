@@ -33,7 +33,7 @@ fn a_newcomer_stops_before_it_names_itself() {
 
 #[test]
 #[ignore = "needs a real Consul"]
-fn a_newcomer_waits_until_gossip_has_failed_the_dead_servers() {
+fn a_newcomer_joins_the_clients_of_a_dead_server() {
     let consul = program();
     let mut real = RealConsul::start(&consul);
     let dir = scratch();

@@ -6,13 +6,13 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use agent_swim::admission::Rejection;
+use agent_swim::admission::{AdmissionPolicy, Rejection};
 use agent_swim::codec::{Message, Ping, State};
 use agent_swim::member::to_tags;
 use agent_swim::stream::{self, StreamMessage};
 
 use super::resolve::dial_text;
-use super::tcp::exchange;
+use super::tcp::{StreamFailure, exchange};
 use super::traffic::Traffic;
 use super::{Gossip, log_lines};
 
@@ -20,7 +20,7 @@ const PREFLIGHT_TIMEOUT: Duration = Duration::from_secs(10);
 /// As long as a probe interval.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// More than a datacenter has servers.
-const FOREIGN_PINGS_MAX: usize = 16;
+const FOREIGN_SERVERS_MAX: usize = 16;
 
 /// The address was not joined.
 #[derive(Debug, thiserror::Error)]
@@ -41,10 +41,6 @@ impl Gossip {
             member.and_then(|member| Some(SocketAddr::new(member.address.parse().ok()?, member.port)))
         };
         let Some(to) = address else { return false };
-        self.answers_at(name, to).await
-    }
-
-    async fn answers_at(&self, name: &str, to: SocketAddr) -> bool {
         let ping = self.keyring.encrypt_stream(Message::Ping(Ping { seq: 1, node: name, source: None }).to_bytes());
         let answer = exchange(self.local.ip(), to, &ping, PING_TIMEOUT, &self.keyring, &Traffic::new(self.pool)).await;
         answer.is_ok_and(|answer| {
@@ -58,39 +54,55 @@ impl Gossip {
         let Some(policy) = self.admission.as_ref().filter(|policy| policy.server && to != self.advertised) else {
             return Ok(());
         };
-        let empty_state = stream::push_pull(false, std::iter::empty(), &[]);
-        let traffic = Traffic::new(self.pool);
-        let received = exchange(
-            self.local.ip(),
-            to,
-            &self.keyring.encrypt_stream(empty_state),
-            PREFLIGHT_TIMEOUT,
-            &self.keyring,
-            &traffic,
-        )
-        .await
-        .map_err(|failure| JoinError::Unreachable(dial_text(to, &failure)))?;
+        let listed = self.foreign_servers(policy, to, PREFLIGHT_TIMEOUT).await;
+        let listed = listed.map_err(|failure| JoinError::Unreachable(dial_text(to, &failure)))?;
+        // This agent has the address of its own predecessor.
+        let others = listed.into_iter().filter(|(_, address)| *address != self.advertised);
+        let checks = others.map(|(rejection, address)| self.check_stopped(policy, rejection, address));
+        let errors = futures_util::future::join_all(checks).await.into_iter().filter_map(Result::err);
+        errors.max_by_key(|error| matches!(error, JoinError::ForeignServer(_))).map_or(Ok(()), Err)
+    }
+
+    /// A HashiCorp server that gossip still lists has stopped if its port is closed, or has another kind of agent.
+    /// A ping cannot tell, because a successor answers to the same name.
+    async fn check_stopped(
+        &self,
+        policy: &AdmissionPolicy,
+        rejection: Rejection,
+        address: SocketAddr,
+    ) -> Result<(), JoinError> {
+        let name = rejection.name();
+        match self.foreign_servers(policy, address, PING_TIMEOUT).await {
+            Ok(listed) if listed.iter().any(|(_, at)| *at == address) => {
+                log_lines::rejected(self.scope, name, &rejection.to_string());
+                Err(JoinError::ForeignServer(rejection))
+            }
+            Ok(_) => Ok(()),
+            Err(failure) if failure.is_connection_refused() => Ok(()),
+            // It may be paused or cut off. If it has died, a later attempt finds it failed.
+            Err(_) => Err(JoinError::Unreachable(format!(
+                "Consul server '{name}' does not answer, and gossip has not failed it yet"
+            ))),
+        }
+    }
+
+    /// HashiCorp's servers of this datacenter that the agent at `to` lists as alive or suspect.
+    async fn foreign_servers(
+        &self,
+        policy: &AdmissionPolicy,
+        to: SocketAddr,
+        limit: Duration,
+    ) -> Result<Vec<(Rejection, SocketAddr)>, StreamFailure> {
+        let empty_state = self.keyring.encrypt_stream(stream::push_pull(false, std::iter::empty(), &[]));
+        let received =
+            exchange(self.local.ip(), to, &empty_state, limit, &self.keyring, &Traffic::new(self.pool)).await?;
         // Other responses are reported by the join itself.
-        let Ok(StreamMessage::PushPull(theirs)) = StreamMessage::read(&received.bytes) else { return Ok(()) };
+        let Ok(StreamMessage::PushPull(theirs)) = StreamMessage::read(&received.bytes) else { return Ok(Vec::new()) };
         let living = theirs.members.iter().filter(|(_, state)| matches!(state, State::Alive | State::Suspect));
         let foreign = living.filter_map(|(alive, _)| match policy.check(alive.node, &to_tags(alive.meta)) {
             Err(rejection @ Rejection::ForeignServer { .. }) => Some((rejection, alive.address)),
             _ => None,
         });
-        let mut silent = None;
-        for (rejection, address) in foreign.take(FOREIGN_PINGS_MAX).collect::<Vec<_>>() {
-            if self.answers_at(rejection.name(), address).await {
-                log_lines::rejected(self.scope, rejection.name(), &rejection.to_string());
-                return Err(JoinError::ForeignServer(rejection));
-            }
-            silent = Some(rejection);
-        }
-        // They may have just died, and a later attempt finds them failed.
-        silent.map_or(Ok(()), |rejection| {
-            let name = rejection.name();
-            Err(JoinError::Unreachable(format!(
-                "Consul server '{name}' does not answer, and gossip has not failed it yet"
-            )))
-        })
+        Ok(foreign.take(FOREIGN_SERVERS_MAX).collect())
     }
 }

@@ -149,7 +149,23 @@ impl Swim {
         is_allowed
     }
 
-    /// Whether to merge the state of a join, in either direction.
+    /// Whether to merge the response to our own join. `gossip::preflight` has found that HashiCorp's servers in it have
+    /// stopped; they are not added to the members.
+    pub(super) fn check_join_response(
+        &mut self,
+        now: Moment,
+        members: &[(Alive<'_>, State)],
+        out: &mut Output,
+    ) -> Result<(), Rejection> {
+        let Some(policy) = &self.admission.policy else { return Ok(()) };
+        let is_foreign = |alive: &Alive<'_>| {
+            matches!(policy.check(alive.node, &to_tags(alive.meta)), Err(Rejection::ForeignServer { .. }))
+        };
+        let others: Vec<_> = members.iter().copied().filter(|(alive, _)| !is_foreign(alive)).collect();
+        self.check_merge(now, &others, out)
+    }
+
+    /// Whether to merge the state of a join.
     pub(super) fn check_merge(
         &mut self,
         now: Moment,

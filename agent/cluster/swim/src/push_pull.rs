@@ -189,7 +189,7 @@ impl Swim {
         let outcome = match StreamMessage::read(bytes) {
             Ok(StreamMessage::PushPull(theirs)) => {
                 let is_join = matches!(purpose, DialPurpose::Join { .. });
-                let outcome = if is_join { self.check_merge(now, &theirs.members, out) } else { Ok(()) };
+                let outcome = if is_join { self.check_join_response(now, &theirs.members, out) } else { Ok(()) };
                 outcome.map_err(PushPullError::from).and_then(|()| self.merge(now, &theirs, is_join, out))
             }
             Ok(StreamMessage::Error(text)) => Err(PushPullError::Remote(text.to_string())),
