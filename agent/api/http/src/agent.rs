@@ -76,7 +76,8 @@ fn stats(context: &Context) -> BTreeMap<&'static str, Value> {
         ("serf_lan", serf_stats(context, &context.lan)),
     ]);
     if let Some(raft) = &status.raft {
-        stats.insert("raft", raft_stats(raft));
+        let offset = context.backend.local_server().map_or(0, |server| server.store().index_of_entry(0));
+        stats.insert("raft", raft_stats(raft, offset));
     }
     if let Some(wan) = &context.wan {
         stats.insert("serf_wan", serf_stats(context, wan));
@@ -115,7 +116,9 @@ fn consul_stats(context: &Context, status: &Status) -> Value {
     ])
 }
 
-fn raft_stats(raft: &RaftState) -> Value {
+/// Consul: indexes are those of answers and archives, which a restore has raised by `offset`.
+fn raft_stats(raft: &RaftState, offset: u64) -> Value {
+    let index = |in_log: u64| if in_log == 0 { 0 } else { in_log + offset }.to_string();
     let servers: Vec<_> = raft
         .peers
         .iter()
@@ -126,19 +129,20 @@ fn raft_stats(raft: &RaftState) -> Value {
         .collect();
     let voters = raft.peers.iter().filter(|peer| peer.voter).count();
     let state = match raft.role {
-        Role::Leader => "Leader",
+        Role::Leader if raft.confirmed => "Leader",
         Role::Candidate => "Candidate",
-        Role::Follower | Role::Learner => "Follower",
+        // Consul: a leader without a quorum steps down.
+        Role::Leader | Role::Follower | Role::Learner => "Follower",
         Role::Shutdown => "Shutdown",
     };
     texts([
-        ("applied_index", raft.applied.to_string()),
-        ("commit_index", raft.commit.to_string()),
+        ("applied_index", index(raft.applied)),
+        ("commit_index", index(raft.commit)),
         ("fsm_pending", "0".to_owned()),
         ("last_contact", if raft.leader_id.is_some() { "0" } else { "never" }.to_owned()),
-        ("last_log_index", raft.last_log.to_string()),
+        ("last_log_index", index(raft.last_log)),
         ("last_log_term", raft.term.to_string()),
-        ("last_snapshot_index", raft.snapshot.to_string()),
+        ("last_snapshot_index", index(raft.snapshot)),
         ("last_snapshot_term", if raft.snapshot == 0 { 0 } else { raft.term }.to_string()),
         ("latest_configuration", format!("[{}]", servers.join(" "))),
         ("latest_configuration_index", "0".to_owned()),
