@@ -25,6 +25,7 @@ NO_MANAGEMENT_TOKEN = {"acl": {"tokens": {"master": None}}}
 
 ADD = "operations#add-remove-and-replace-servers"
 BACKUP = "operations#back-up-and-restore"
+EARLIER_VERSION = "operations#restore-with-an-earlier-version"
 FEDERATE = "operations#federate"
 LOSE_PRIMARY = "operations#lose-the-primary"
 MOVE_PRIMARY = "operations#move-the-primary"
@@ -112,10 +113,14 @@ def restart_in_turn(reader: Reader) -> None:
 
 
 def restore(reader: Reader, first: str = "") -> None:
-    reader.follow(NEW_SERVERS, first, before="snapshot restore")
+    reader.follow(NEW_SERVERS, first)
+
+
+def restore_behind_fence(reader: Reader) -> None:
+    reader.follow(EARLIER_VERSION, before="snapshot restore")
     # A person is slower than a script: the callers get time to find the empty cluster.
     time.sleep(3)
-    reader.follow(NEW_SERVERS, "snapshot restore")
+    reader.follow(EARLIER_VERSION, "snapshot restore")
 
 
 def voters(reader: Reader, host: str = CLIENT) -> set[str]:
@@ -208,12 +213,12 @@ def stop_and_save(reader: Reader) -> None:
     reader.words = words
 
 
-@procedure(NEW_SERVERS)
+@procedure(EARLIER_VERSION)
 def back_to_consul(reader: Reader) -> None:
     form(reader)
     stop_and_save(reader)
     reader.words |= {"agent": "consul", "quorate": "consul"}
-    restore(reader)
+    restore_behind_fence(reader)
     expect(reader.cluster.path("n1", f"{DATA_DIR}/raft/raft.db").exists(), "the servers are not Consul's")
 
 
@@ -259,6 +264,21 @@ def lose_primary(reader: Reader) -> None:
     restore(reader)
     reader.follow(FEDERATE)
     expect_replication(reader)
+
+
+@procedure(NEW_SERVERS)
+def restore_on_new_servers(reader: Reader) -> None:
+    """One server keeps its data, one only its node ID, and one nothing."""
+    cluster = reader.cluster
+    form(reader)
+    with reader.workload.announced_loss():
+        reader.shell("n1", "agent snapshot save backup.snap")
+        cluster.stop("n1")
+        cluster.lose(["n2", "n3"])
+    cluster.path("n3", f"{DATA_DIR}/node-id").unlink()
+    cluster.reconfigure(["n2", "n3"], {"encrypt": ROTATED_KEY})
+    restore(reader)
+    expect_registration(reader, "n3")
 
 
 @procedure(LOSE_PRIMARY)
@@ -331,14 +351,14 @@ def upgrade(reader: Reader) -> None:
     until("each server has a vote", lambda: voters(reader) == set(SERVERS))
 
 
-@procedure(NEW_SERVERS)
+@procedure(EARLIER_VERSION)
 def downgrade(reader: Reader) -> None:
     form(reader)
     stop_and_save(reader)
     for host in SERVERS:
         reader.shell(host, f"rm -rf {DATA_DIR}/{{format,registrations}}")
     reader.cluster.units["quorate"] = reader.earlier_agent
-    restore(reader)
+    restore_behind_fence(reader)
 
 
 @procedure(ADD)

@@ -13,7 +13,7 @@ use agent_gossip::{Gossip, SerfEvent};
 use agent_http::unix_socket::{Permissions, UnixSocket};
 use agent_leader::{Autopilot, Duties};
 use agent_local::Local;
-use agent_raft::bootstrap::{BootstrapConfig, BootstrapCoordinator, JoinTargets};
+use agent_raft::bootstrap::{BootstrapConfig, BootstrapCoordinator, JoinTargets, Seed};
 use agent_raft::{OnApplied, Raft};
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
@@ -25,6 +25,7 @@ use agent_swim::timing::Timing;
 use agent_user_events::filter::Service;
 use agent_user_events::{UserEvents, remote_exec};
 use agent_watch::Watches as ConfiguredWatches;
+use shared_events::consul_server::SNAPSHOT_TAG;
 use shared_events::{AgentEvent, MemberEvent, Pool};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -82,7 +83,7 @@ pub(super) struct Running {
 }
 
 /// Builds and starts the agent. It takes part in no election yet.
-pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running, StartError> {
+pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Result<Running, StartError> {
     let config = &start.config;
     let (rpc, sockets) = bind(start).await?;
     let boot = format!("{:016x}", uuid::Uuid::new_v4().as_u64_pair().0);
@@ -102,7 +103,7 @@ pub(super) async fn build(start: &StartContext, tasks: &Tasks) -> Result<Running
     let watches = Watches::new();
     let pool = rpc_pool(start, &engines);
     let (on_applied, session_notices) = session_events::observe(watches.on_applied());
-    let raft = open_raft(start, pool.clone(), &engines, raft_notices, on_applied).await?;
+    let raft = open_raft(start, seed, pool.clone(), &engines, raft_notices, on_applied).await?;
     let wan = open_wan(start, &engines, member_notices.clone()).await?;
     let lan = open_pool(start, Pool::Lan, &engines, member_notices, serf_events).await?;
     pool.follow(lan.members());
@@ -210,6 +211,7 @@ fn listen(address: SocketAddr) -> Result<TcpListener, ListenError> {
 
 async fn open_raft(
     start: &StartContext,
+    seed: Option<Seed>,
     pool: agent_rpc::Pool,
     engines: &Tasks,
     notices: mpsc::Sender<agent_raft::Notice>,
@@ -228,7 +230,7 @@ async fn open_raft(
         bootstrap: config.elects_itself(),
         retention: retention(config),
     };
-    let raft = Raft::prepare(options, pool, engines, notices, on_applied).await;
+    let raft = Raft::prepare(options, seed, pool, engines, notices, on_applied).await;
     raft.map(Some).map_err(|error| StartError::Raft(Box::new(error)))
 }
 
@@ -268,6 +270,8 @@ async fn open_pool(
         server: config.server,
         allowed: if wan { config.join_wan.allowed.clone() } else { config.join_lan.allowed.clone() },
     };
+    let mut tags = tags(config, start.node_id, wan);
+    tags.extend(start.snapshot.clone().filter(|_| !wan).map(|fingerprint| (SNAPSHOT_TAG.to_owned(), fingerprint)));
     let options = agent_gossip::Options {
         admission: Some(admission),
         pool,
@@ -275,7 +279,7 @@ async fn open_pool(
         bind,
         advertise: advertise.ip(),
         advertise_port: advertise.port(),
-        tags: tags(config, start.node_id, wan),
+        tags,
         timing: timing(config, wan),
         server: config.server,
         keyring,
@@ -547,6 +551,7 @@ fn bootstrap_coordinator(
         name: config.node_name.clone(),
         datacenter: config.datacenter.clone(),
         expect: config.bootstrap_expect,
+        snapshot: start.snapshot.clone(),
     };
     let seen = servers::watch_servers(lan.members(), workers);
     raft.follow_gossip(seen.clone(), workers);

@@ -6,15 +6,13 @@ use std::path::PathBuf;
 use agent_raft::Raft;
 use agent_runtime::tasks::Tasks;
 
-use crate::datadir;
-
 pub(super) fn stop_when_found(raft: Raft, data_dir: PathBuf, tasks: &Tasks) {
     let end = tasks.token();
     let group = tasks.clone();
     tasks.spawn("copied-server", async move {
         let Some(has_original_answered) = end.run_until_cancelled(raft.until_copy()).await else { return };
         if has_original_answered {
-            let marked = tokio::task::spawn_blocking(move || datadir::mark_as_copy(&data_dir).to_string()).await;
+            let marked = tokio::task::spawn_blocking(move || agent_datadir::mark_as_copy(&data_dir).to_string()).await;
             group.fail(marked.unwrap_or_else(|error| error.to_string()));
         } else {
             // Gossip is no proof, so nothing is marked. The agent runs on: after an automatic restart it would vote again.

@@ -56,6 +56,8 @@ pub(super) enum StartError {
     ResponseHeader { name: String, value: String },
     #[error(transparent)]
     Join(#[from] agent_discovery::JoinError),
+    #[error(transparent)]
+    ForeignServer(#[from] agent_gossip::ForeignServerError),
 }
 
 /// A socket that cannot be bound. `network` is `tcp` or `udp`.

@@ -36,6 +36,7 @@ fn local(start: &StartContext, notices: mpsc::Sender<Body>) -> Local {
         discard_output: config.checks.discard_output,
         enable_script_checks: config.checks.enable_script,
         data_dir: config.data_dir.clone(),
+        keeps_consul_files: start.snapshot.is_some(),
         events: Some(notices),
     })
 }

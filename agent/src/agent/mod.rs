@@ -4,6 +4,7 @@
 
 mod auto_encrypt;
 mod auto_reload;
+mod bootstrap_snapshot;
 mod build;
 mod certificates;
 mod control;
@@ -32,8 +33,10 @@ use std::sync::Arc;
 
 use agent_backend::acl::agent_tokens::AgentTokens;
 use agent_config::{Config, VERSION};
+use agent_datadir::DataDir;
 use agent_discovery::RetryJoin;
 use agent_raft::Raft;
+use agent_raft::bootstrap::Seed;
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
 use agent_sessions::SessionTimers;
@@ -50,7 +53,6 @@ use self::error::{ReloadError, StartError};
 use self::shutdown::Cause;
 use self::start_context::StartContext;
 use self::systemd::Systemd;
-use crate::datadir::DataDir;
 
 /// Why the agent did not start: the text for standard error and the exit code.
 pub struct Refusal {
@@ -72,7 +74,7 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, Refusal> {
 fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
     let loaded = agent_config::load(arguments, &agent_config::host())
         .map_err(|errors| Refusal { code: systemd::refusal_code(&errors), text: errors.to_string() })?;
-    let config = loaded.config.clone();
+    let mut config = loaded.config.clone();
     let certificates = Certificates::open(&config.tls).map_err(|error| format!("==> {error}"))?;
     let telemetry = Telemetry::install(&config, &agent_config::host().hostname)
         .map_err(|error| format!("==> failed to initialize telemetry: {}", shared_text::error::chain(&error)))?;
@@ -81,6 +83,8 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
         data =
             Some(DataDir::open(path, &config).map_err(|error| format!("==> {}", shared_text::error::chain(&error)))?);
     }
+    let snapshot = data.as_mut().and_then(DataDir::take_bootstrap_snapshot);
+    bootstrap_snapshot::complete_config(&mut config, snapshot.as_ref());
     last_seen::check(&config).map_err(|error| format!("==> {error}"))?;
     let node_id = match &data {
         Some(data) => data.node_id(),
@@ -92,6 +96,7 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
     logs.print_banner("");
     logs.flush_buffered();
     log_notices(&loaded);
+    bootstrap_snapshot::log(&config, snapshot.as_ref());
     if let Some(previous) = data.as_ref().and_then(DataDir::previous_datacenter) {
         let text = "the data directory is from another datacenter, with its services, tokens and gossip keys: \
                     unless this agent is meant to move, correct datacenter in its configuration";
@@ -101,6 +106,7 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
     let start = StartContext {
         descriptors: descriptors::raise(),
         raft_dir: data.as_ref().map(DataDir::raft),
+        snapshot: snapshot.as_ref().map(|snapshot| snapshot.fingerprint.clone()),
         serf_dir: data.as_ref().map(DataDir::serf),
         certificates,
         http_connections: ConnectionLimit::new(config.limits.http_max_conns_per_client),
@@ -121,7 +127,7 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
         .thread_name("agent")
         .build()
         .map_err(|error| format!("==> start the runtime: {error}"))?;
-    let code = runtime.block_on(serve(start, arguments));
+    let code = runtime.block_on(serve(start, snapshot.map(|snapshot| snapshot.seed), arguments));
     // Do not wait for threads that are blocked by a failing disk.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
     log.finish();
@@ -174,9 +180,9 @@ fn level(config: &Config) -> shared_events::Level {
     config.log.level.parse().unwrap_or(shared_events::Level::Info)
 }
 
-async fn serve(start: StartContext, arguments: &[String]) -> u8 {
+async fn serve(start: StartContext, seed: Option<Seed>, arguments: &[String]) -> u8 {
     match PidFile::write(&start.config) {
-        Ok(_pid_file) => match try_serve(start, arguments).await {
+        Ok(_pid_file) => match try_serve(start, seed, arguments).await {
             Ok(code) => return code,
             Err(error) => log_start_error(&error),
         },
@@ -190,12 +196,12 @@ fn log_start_error(error: &StartError) {
     tracing::error!(target: "agent", %error, "Error starting agent");
 }
 
-async fn try_serve(start: StartContext, arguments: &[String]) -> Result<u8, StartError> {
+async fn try_serve(start: StartContext, seed: Option<Seed>, arguments: &[String]) -> Result<u8, StartError> {
     let mut signals = Signals::listen()?;
     let tasks = Tasks::new();
     // Before anything is bound.
     let watches = watch_definitions(&start.config)?;
-    let mut running = build(&start, &tasks).await?;
+    let mut running = build(&start, seed, &tasks).await?;
     let joined = tokio::select! {
         joined = join(&start.config, &running, &start.logs) => Some(joined),
         () = signals.any() => None,
@@ -204,6 +210,9 @@ async fn try_serve(start: StartContext, arguments: &[String]) -> Result<u8, Star
         Some(joined) => joined?,
         // A signal interrupts joining, which can take long if members do not answer.
         None => return Ok(running.end_start().await),
+    }
+    if start.snapshot.is_some() {
+        bootstrap_snapshot::rejoin(&running).await?;
     }
     start.logs.print_line("==> Consul agent running!");
     start_retry_join(&start.config, &running);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use agent_raft::GossipServer;
 use agent_runtime::tasks::Tasks;
 use shared_events::MemberState;
-use shared_events::consul_server::ConsulServer;
+use shared_events::consul_server::{ConsulServer, SNAPSHOT_TAG};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -86,6 +86,7 @@ fn as_seen(member: &MemberState) -> Option<GossipServer> {
         datacenter: server.tags.datacenter.to_owned(),
         expect: server.tags.expect,
         bootstrap: server.tags.is_bootstrap,
+        snapshot: member.tags.get(SNAPSHOT_TAG).cloned(),
     })
 }
 

@@ -27,6 +27,8 @@ pub(super) struct StartContext {
     pub node_id: uuid::Uuid,
     /// `raft/` in the data directory. None with `-dev`.
     pub raft_dir: Option<PathBuf>,
+    /// The fingerprint of `bootstrap_snapshot`, if this server starts from it.
+    pub snapshot: Option<String>,
     /// `serf/` in the data directory. None with `-dev`.
     pub serf_dir: Option<PathBuf>,
     /// The limit of open file descriptors before it was raised.

@@ -90,7 +90,10 @@ impl<'a> ServerTags<'a> {
 }
 
 /// Tags that Quorate adds to Consul's. Consul's API does not show them.
-pub const ADDED_TAGS: [&str; 2] = ["impl", "state"];
+pub const ADDED_TAGS: [&str; 3] = ["impl", "state", SNAPSHOT_TAG];
+
+/// The fingerprint of the `bootstrap_snapshot` that a server has started from.
+pub const SNAPSHOT_TAG: &str = "snapshot";
 
 /// A Consul agent in client mode. Members of other programs, such as a bare `serf`, are neither server nor client.
 pub fn is_client(tags: &Tags) -> bool {

@@ -1,4 +1,4 @@
-//! The group `snapshot`, with `save` and `restore`. `snapshot_contents` has the commands that read a file.
+//! The group `snapshot`, with `save`, `restore` and `unpack`. `snapshot_contents` has the commands that read a file.
 
 use std::fs::File;
 use std::io::{BufReader, Write};
@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use agent_archive::Contents;
+use agent_datadir::Unpacked;
 use agent_runtime::atomic_file::PRIVATE;
 use serde_json::Value;
 use shared_api::query;
@@ -13,6 +14,7 @@ use shared_client::{Answer, Client};
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
 use shared_snapshot::Metadata;
+use shared_text::error::chain;
 
 use super::snapshot_contents::{DECODE, INSPECT};
 use super::{Call, Command, Entry, Group, Output, Target, failure};
@@ -29,7 +31,13 @@ pub(super) const GROUP: Group = Group {
             $ {program} snapshot restore backup.snap\n\n  \
             \"snapshot agent\", which saves regularly, exists only in Consul Enterprise. Run\n  \
             \"{program} snapshot save\" from cron or a systemd timer.",
-    commands: &[Entry::Command(&DECODE), Entry::Command(&INSPECT), Entry::Command(&RESTORE), Entry::Command(&SAVE)],
+    commands: &[
+        Entry::Command(&DECODE),
+        Entry::Command(&INSPECT),
+        Entry::Command(&RESTORE),
+        Entry::Command(&SAVE),
+        Entry::Command(&UNPACK),
+    ],
 };
 
 const RESTORE: Command = Command {
@@ -61,6 +69,24 @@ const SAVE: Command = Command {
     run: |call| Box::pin(async move { Output::from_result(save(call).await) }),
 };
 
+const UNPACK: Command = Command {
+    path: "snapshot unpack",
+    synopsis: "Hands a server's data directory to HashiCorp Consul",
+    arguments: "[options] FILE",
+    description: "  Prepares the data directory of a stopped server, so that HashiCorp Consul\n  \
+            starts there with the state of the snapshot. Run it on every server with the\n  \
+            same file. The Raft data is kept in raft/set-aside.\n\n      \
+            $ {program} snapshot unpack -data-dir /opt/consul last.snap\n\n  \
+            To return to that data, without what Consul has written since:\n\n      \
+            $ {program} snapshot unpack -undo -data-dir /opt/consul",
+    flags: &[
+        Flag::new("data-dir", Kind::String, "Data directory of the server. Required."),
+        Flag::new("undo", Kind::Bool, "Put the Raft data back, and set Consul's aside. Takes no FILE."),
+    ],
+    target: Target::Offline,
+    run: |call| Box::pin(async move { Output::from_result(unpack(call)) }),
+};
+
 pub(super) fn file_argument(call: &Call) -> Result<&Path, Output> {
     let file = call.at_most_one()?.filter(|file| !file.is_empty());
     file.map(Path::new).ok_or_else(|| Output::failure("Missing FILE argument"))
@@ -85,6 +111,38 @@ async fn restore(call: &Call) -> Result<Output, Output> {
     let response = request.send().await.map_err(failure("Error restoring snapshot"))?;
     let warning = response.header(query::WARNING).map(|warning| format!("Warning: {warning}\n"));
     Ok(Output { stderr: warning.unwrap_or_default(), ..Output::success("Restored snapshot\n") })
+}
+
+fn unpack(call: &Call) -> Result<Output, Output> {
+    let data_dir = match call.flags.text("data-dir") {
+        "" => return Err(Output::failure("Missing -data-dir")),
+        path => Path::new(path),
+    };
+    if call.flags.is_on("undo") {
+        return undo_unpack(call, data_dir);
+    }
+    let unpacked = agent_datadir::unpack(data_dir, file_argument(call)?)
+        .map_err(|error| Output::failure(format!("Error unpacking snapshot: {}", chain(&error))))?;
+    let Some(Unpacked { index, folder, warnings }) = unpacked else {
+        return Ok(Output::success("This snapshot is unpacked already, nothing changed\n"));
+    };
+    let kept = folder.map(|folder| format!("The Raft data is kept in {}\n", folder.display())).unwrap_or_default();
+    let warnings: Vec<String> = warnings.iter().map(|warning| format!("Warning: {warning}")).collect();
+    let text = format!("Unpacked snapshot of index {index} for HashiCorp Consul\n{kept}");
+    Ok(Output { stderr: warnings.join("\n"), ..Output::success(text) })
+}
+
+fn undo_unpack(call: &Call, data_dir: &Path) -> Result<Output, Output> {
+    if !call.flags.rest().is_empty() {
+        return Err(Output::failure("-undo takes no FILE argument"));
+    }
+    let is_changed = agent_datadir::undo_unpack(data_dir)
+        .map_err(|error| Output::failure(format!("Error undoing the unpack: {}", chain(&error))))?;
+    Ok(Output::success(if is_changed {
+        "Put the Raft data back\n"
+    } else {
+        "The Raft data is in place, nothing changed\n"
+    }))
 }
 
 async fn save(call: &Call) -> Result<Output, Output> {

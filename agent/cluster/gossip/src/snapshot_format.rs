@@ -36,6 +36,19 @@ pub fn ever_alive(text: &str) -> impl Iterator<Item = (&str, std::net::SocketAdd
     })
 }
 
+/// Edits the file of the server `own` so that it rejoins through a client, or through a server with an earlier name.
+/// Serf joins one member, so servers that start together could meet only each other, and their leader would then remove
+/// all clients from the catalog. None if the file has no client.
+pub fn prefer_clients(bytes: &[u8], own: &str, servers: &[&str]) -> Option<Vec<u8>> {
+    PoolSnapshot::read(bytes, false).alive.keys().find(|name| !servers.contains(&name.as_str()))?;
+    let mut lines = String::new();
+    for name in servers.iter().filter(|name| **name > own) {
+        put(&mut lines, format_args!("not-alive: {name}\n"));
+    }
+    let last_line_feed = bytes.iter().rposition(|byte| *byte == b'\n')?;
+    Some([&bytes[..=last_line_feed], lines.as_bytes()].concat())
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PoolSnapshot {
     alive: BTreeMap<String, String>,

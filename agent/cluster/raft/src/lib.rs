@@ -6,6 +6,7 @@ mod election;
 mod follower_progress;
 mod membership;
 mod node;
+pub mod offline;
 mod open;
 mod recovery;
 #[cfg(test)]
@@ -68,6 +69,8 @@ pub struct GossipServer {
     pub expect: u32,
     /// It has `bootstrap`, and forms a cluster alone.
     pub bootstrap: bool,
+    /// The fingerprint of its `bootstrap_snapshot`.
+    pub snapshot: Option<String>,
 }
 
 /// An event for the event pump.

@@ -21,7 +21,7 @@ use shared_time::{Moment, WallTime};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::bootstrap::agreement::Agreement;
+use super::bootstrap::Seed;
 use super::bootstrap::initialize::Initializer;
 use super::election::heartbeat::Heartbeat;
 use super::election::observations::Observations;
@@ -77,7 +77,7 @@ struct Inner {
     first_step: FirstStep,
     observed: Observations,
     notices: mpsc::Sender<Notice>,
-    agreement: Agreement,
+    initializer: Initializer,
     reconfiguration: Reconfiguration,
     incoming: Arc<AsyncMutex<IncomingSnapshot>>,
     /// Cancelled when Raft is stopped on purpose.
@@ -105,7 +105,7 @@ impl Raft {
         notices: mpsc::Sender<Notice>,
         on_applied: OnApplied,
     ) -> Result<Self, OpenError> {
-        let raft = Self::prepare(options, Pool::new(None, tasks), tasks, notices, on_applied).await?;
+        let raft = Self::prepare(options, None, Pool::new(None, tasks), tasks, notices, on_applied).await?;
         raft.start_first_election().await?;
         Ok(raft)
     }
@@ -114,13 +114,14 @@ impl Raft {
     /// reach this one once [`Raft::handler`] is served.
     pub fn prepare(
         options: Options,
+        seed: Option<Seed>,
         pool: Pool,
         tasks: &Tasks,
         notices: mpsc::Sender<Notice>,
         on_applied: OnApplied,
     ) -> BoxFuture<'_, Result<Self, OpenError>> {
         Box::pin(async move {
-            let storage = open::open(&options, tasks).await?;
+            let storage = Storage { seed, ..open::open(&options, tasks).await? };
             Self::prepare_on(storage, options, pool, tasks, notices, on_applied).await
         })
     }
@@ -136,8 +137,9 @@ impl Raft {
     ) -> Result<Self, OpenError> {
         let id = ServerId::from(options.node_id);
         let own = Peer { name: options.node_name.clone(), address: options.address.clone() };
-        let published = Arc::new(PublishedStore::default());
-        let Storage { log, snapshots, incoming, agreement, chunk_bytes } = storage;
+        let Storage { log, snapshots, incoming, agreement, chunk_bytes, seed } = storage;
+        let takeover = seed.as_ref().map(|seed| seed.takeover.clone());
+        let published = Arc::new(seed.map(|seed| PublishedStore::with_seed(seed.store)).unwrap_or_default());
         let observed = Observations::new(id, own.clone(), notices.clone());
         let clients =
             ClientFactory { id, pool: pool.clone(), observed: observed.clone(), log: log.clone(), chunk_bytes };
@@ -160,16 +162,25 @@ impl Raft {
         let interval = Duration::from_millis(HEARTBEAT_MS * multiplier(&options));
         Heartbeat { core: core.clone(), id: id.to_string(), contact: observed.contact.clone(), interval }
             .start(state.clone(), tasks);
-        start_storage_tasks(&options, &core, &log, snapshots, retention.subscribe(), &state, tasks);
+        start_storage_tasks(&options, &core, &log, Arc::clone(&snapshots), retention.subscribe(), &state, tasks);
         let peers = observed.peers.clone();
         let lost_voters = observed.lost_voters.clone();
         let reconfiguration = Reconfiguration { core: core.clone(), pool, state: state.clone(), peers, lost_voters };
         let inner = Inner {
             stall: disk_faults::start(reconfiguration.clone(), log.clone(), tasks),
             id,
-            core,
             log,
+            initializer: Initializer {
+                core: core.clone(),
+                state: state.clone(),
+                agreement,
+                observed: observed.clone(),
+                published: Arc::clone(&published),
+                snapshots,
+                takeover,
+            },
             published,
+            core,
             state,
             entry_clock: Mutex::default(),
             in_flight: Semaphore::new(IN_FLIGHT_BYTES_MAX as usize),
@@ -179,7 +190,6 @@ impl Raft {
             first_step,
             observed,
             notices,
-            agreement,
             reconfiguration,
             incoming: Arc::new(AsyncMutex::new(incoming)),
             stopping,
@@ -198,9 +208,8 @@ impl Raft {
             }
             inner.observed.elections.set_cause("the only voter");
             match &inner.first_step {
-                // openraft then starts the election itself.
                 FirstStep::Initialize(members) => {
-                    inner.core.initialize(members.clone()).await.map_err(|e| e.to_string())
+                    inner.initializer.initialize(members.clone()).await.map_err(|e| e.to_string())
                 }
                 FirstStep::Elect | FirstStep::Follow => {
                     inner.core.trigger().elect(false).await.map_err(|e| e.to_string())
@@ -311,6 +320,11 @@ impl Raft {
         self.inner.published.store()
     }
 
+    /// Whether [`Raft::store`] is still the seed, which a cluster that this server joins may have outdated.
+    pub fn has_only_seed(&self) -> bool {
+        self.inner.published.is_seed()
+    }
+
     /// Role, term, leader and indexes. Never hold the borrow across an `.await`.
     pub fn state(&self) -> watch::Receiver<RaftState> {
         self.inner.state.clone()
@@ -329,13 +343,7 @@ impl Raft {
 
     /// The first start of Raft on a server without state.
     pub fn initializer(&self) -> Initializer {
-        let inner = &self.inner;
-        Initializer {
-            core: inner.core.clone(),
-            state: inner.state.clone(),
-            agreement: inner.agreement.clone(),
-            observed: inner.observed.clone(),
-        }
+        self.inner.initializer.clone()
     }
 
     pub fn set_retention(&self, retention: Retention) {
@@ -362,7 +370,9 @@ impl Raft {
             log: inner.log.clone(),
             reconfiguration: inner.reconfiguration.clone(),
             observed: inner.observed.clone(),
-            agreement: inner.agreement.clone(),
+            agreement: inner.initializer.agreement.clone(),
+            published: Arc::clone(&inner.published),
+            takeover: inner.initializer.takeover.clone(),
             incoming: Arc::clone(&inner.incoming),
             admission: Admission::default(),
             is_installing: AtomicBool::new(false),

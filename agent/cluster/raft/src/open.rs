@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use agent_runtime::tasks::Tasks;
 
+use super::bootstrap::Seed;
 use super::bootstrap::agreement::Agreement;
 use super::recovery::Recovery;
 use super::storage::file::{Disk, MemoryDisk, RealDisk, blocking};
@@ -24,6 +25,7 @@ pub(super) struct Storage {
     pub(super) agreement: Agreement,
     /// Bytes of a snapshot in one message.
     pub(super) chunk_bytes: usize,
+    pub(super) seed: Option<Seed>,
 }
 
 /// Opens log and snapshots below `options.dir`, or in memory, and recovers the configuration from `peers.json` if there
@@ -101,7 +103,7 @@ pub(super) fn open_disks(
 ) -> Result<(Storage, u64), OpenError> {
     let Disks { log: log_disk, snapshots: snapshot_disk, segment_bytes, is_log_expected } = disks;
     let is_log_missing = !is_log_expected && log::is_missing(&*log_disk).map_err(&io)?;
-    if is_log_missing && !snapshot_disk.list().map_err(&io)?.is_empty() {
+    if is_log_missing && !snapshot::names(&*snapshot_disk).map_err(&io)?.is_empty() {
         return Err(OpenError::Damaged(format!(
             "the Raft log in {} is gone, but there are snapshots in {}; nothing was changed. Restore the data \
              directory from a backup, or, where other servers have the data, remove this server from the \
@@ -124,6 +126,7 @@ pub(super) fn open_disks(
         snapshot::OpenSnapshotsError::Io(source) => io(source),
         snapshot::OpenSnapshotsError::Refused(text) => OpenError::Damaged(text),
     })?;
-    let storage = Storage { log, snapshots: Arc::new(snapshots), incoming, agreement, chunk_bytes: CHUNK_BYTES };
+    let storage =
+        Storage { log, snapshots: Arc::new(snapshots), incoming, agreement, chunk_bytes: CHUNK_BYTES, seed: None };
     Ok((storage, cut_bytes))
 }

@@ -54,11 +54,23 @@ pub fn replace_with(
         ReplaceError { is_replaced: false, source }
     })?;
     if options.is_synced {
-        let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let synced = File::open(directory).and_then(|directory| directory.sync_all());
-        synced.map_err(|source| ReplaceError { is_replaced: true, source })?;
+        sync_parent(path).map_err(|source| ReplaceError { is_replaced: true, source })?;
     }
     Ok(file)
+}
+
+/// Removes a file durably, if it exists.
+pub fn remove(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(missing) if missing.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| sync_parent(path)),
+    }
+}
+
+/// Makes the creation, rename or removal of `path` durable.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    File::open(directory)?.sync_all()
 }
 
 fn temporary(path: &Path) -> PathBuf {

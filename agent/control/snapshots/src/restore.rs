@@ -19,9 +19,9 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 /// Protects the memory of the servers: a small archive can unpack to a huge state.
-const STATE_BYTES_MAX: u64 = 4 << 30;
+pub const STATE_BYTES_MAX: u64 = 4 << 30;
 /// The format of the state that servers must read for the records of a restore.
-const PIECE_FORMAT: u32 = 4;
+pub const PIECE_FORMAT: u32 = 4;
 /// How long a step of a restore is repeated while there is no leader or its outcome is unknown.
 const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 

@@ -22,6 +22,7 @@ pub(super) const SETTING_FLAGS: &[(&str, &str)] = &[
     ("bind", "bind_addr"),
     ("bootstrap", "bootstrap"),
     ("bootstrap-expect", "bootstrap_expect"),
+    ("bootstrap-snapshot", "bootstrap_snapshot"),
     ("check_output_max_size", "check_output_max_size"),
     ("client", "client_addr"),
     ("data-dir", "data_dir"),

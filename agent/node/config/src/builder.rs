@@ -77,6 +77,7 @@ fn config(v: &mut Values<'_>) -> Config {
         skip_leave_on_interrupt: v.bool_if_set("skip_leave_on_interrupt"),
         bootstrap: v.bool("bootstrap"),
         bootstrap_expect: v.count("bootstrap_expect"),
+        bootstrap_snapshot: v.path("bootstrap_snapshot"),
         acl: acl::read(v),
         performance: performance(v),
         raft: raft(v),

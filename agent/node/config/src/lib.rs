@@ -126,6 +126,8 @@ pub struct Config {
     pub bootstrap: bool,
     /// Number of servers to wait for before the first election; 0 for none. Never 1.
     pub bootstrap_expect: u32,
+    /// The archive whose state a new cluster begins with.
+    pub bootstrap_snapshot: Option<PathBuf>,
     pub dev: bool,
     /// None only if `dev` is set.
     pub data_dir: Option<PathBuf>,

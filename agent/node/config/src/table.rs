@@ -115,6 +115,8 @@ pub(super) const KEYS: &[Key] = &[
     works("bootstrap", Bool, "false", "Lets this server elect itself. Only for the first server of a new datacenter."),
     works("bootstrap_expect", Int, "0",
         "Number of servers to wait for before the first election; the same on all servers."),
+    works("bootstrap_snapshot", Text, "",
+        "Snapshot file with the state of a new cluster; the same on all servers. Ignored by a server that has state."),
     works("ca_file", Text, "", "CA certificates to trust, in PEM.").reloadable(),
     works("ca_path", Text, "",
         "Directory with CA certificates to trust; ca_file overrides it.").reloadable(),

@@ -45,6 +45,8 @@ fn invalid_values_are_refused_with_the_text_of_consul() {
         "==> bootstrap_expect cannot be -1. Must be greater than or equal to zero",
     );
     refused("-data-dir d -bootstrap-expect 3", "==> 'bootstrap_expect > 0' requires 'server = true'");
+    refused("-data-dir d -bootstrap-snapshot f", "==> 'bootstrap_snapshot' requires 'server = true'");
+    refused("-dev -bootstrap-snapshot f", "==> 'bootstrap_snapshot' not allowed in dev mode");
     refused("-dev -bootstrap-expect 3", "==> 'bootstrap_expect > 0' not allowed in dev mode");
     refused(
         "-dev -log-level foo",

@@ -63,6 +63,11 @@ fn bootstrap(v: &mut Values<'_>, config: &mut Config) {
     if expect > 1 && config.bootstrap {
         v.refuse("bootstrap_expect", "'bootstrap_expect > 0' and 'bootstrap = true' are mutually exclusive");
     }
+    if config.bootstrap_snapshot.is_some() && config.dev {
+        v.refuse("bootstrap_snapshot", "'bootstrap_snapshot' not allowed in dev mode");
+    } else if config.bootstrap_snapshot.is_some() && !config.server {
+        v.refuse("bootstrap_snapshot", "'bootstrap_snapshot' requires 'server = true'");
+    }
     if expect == 1 {
         config.bootstrap = true;
         config.bootstrap_expect = 0;

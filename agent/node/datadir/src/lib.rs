@@ -1,5 +1,14 @@
 //! Opens the data directory: takes its lock, checks its format and its datacenter, and reads or creates the node ID.
 //! The root does this first; Raft and gossip keep their files in subdirectories. If opening fails, no file is changed.
+//!
+//! `takeover` starts a server from a snapshot, also on the directory of a HashiCorp server, and `unpack` hands it back.
+
+mod archive;
+mod consul_snapshot;
+mod error;
+mod raft_dir;
+mod takeover;
+mod unpack;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -15,6 +24,12 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use uuid::Uuid;
 
+pub use self::error::Error;
+use self::error::unusable;
+use self::raft_dir::RaftDir;
+pub use self::takeover::BootstrapSnapshot;
+pub use self::unpack::{Unpacked, undo_unpack, unpack};
+
 /// The format that this version writes, and the newest that it reads. 1 has positional records, 2 tagged ones too.
 const FORMAT: u32 = 2;
 /// Limit for the files that are read here. They hold an ID, a name or a number.
@@ -26,63 +41,12 @@ const NODE_ID: &str = "node-id";
 /// Marks the directory of a server as a copy of another's. Its original may be down at the next start.
 const COPY: &str = "copy";
 
-/// Why the directory cannot be used. Nothing was changed.
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error("data directory {0} is not a directory")]
-    NotDirectory(PathBuf),
-    #[error("create data directory {path}")]
-    Create { path: PathBuf, source: io::Error },
-    #[error("use data directory {path}: {what}")]
-    Unusable { path: PathBuf, what: &'static str, source: io::Error },
-    #[error("data directory {path} is in use by a running agent{}", pid.map(|p| format!(" (pid {p})")).unwrap_or_default())]
-    InUse { path: PathBuf, pid: Option<u32> },
-    #[error(
-        "data directory {path} belongs to node {found}, not to {configured}: \
-         give it -node-id={found}, or another -data-dir"
-    )]
-    OtherNode { path: PathBuf, found: Uuid, configured: Uuid },
-    #[error(
-        "data directory {path} belongs to node {found}, but its node-id file is gone: give it -node-id={found}, or \
-         another -data-dir"
-    )]
-    LostId { path: PathBuf, found: Uuid },
-    #[error(
-        "data directory {path} holds the Raft data of a server, but its node-id file is gone: restore that file, give \
-         -node-id the ID the server had, or give another -data-dir"
-    )]
-    UnknownId { path: PathBuf },
-    #[error(
-        "data directory {path} holds the state of datacenter {found:?}, but this agent is configured for \
-         {configured:?}: set datacenter = {found:?} (the last configuration file wins), or give another -data-dir. \
-         To rename the datacenter, write the new name into {path}/{DATACENTER} on all of its servers"
-    )]
-    OtherDatacenter { path: PathBuf, found: String, configured: String },
-    #[error(
-        "data directory {path} has format {found}, this version reads up to {FORMAT}: start the version that wrote it"
-    )]
-    Newer { path: PathBuf, found: u32 },
-    #[error("{path} does not hold {what}: restore it from a backup, or give another -data-dir")]
-    Unreadable { path: PathBuf, what: &'static str },
-    #[error(
-        "data directory {path} holds the Raft data of a HashiCorp Consul server (raft/raft.db), \
-         which cannot be read here: give another -data-dir"
-    )]
-    HashiCorp { path: PathBuf },
-    #[error(
-        "data directory {path} is a copy of that of another server, and lacks what that one has acknowledged since: \
-         delete everything in it and start again, then this agent joins as a new server. Only if the other server is \
-         lost for good, delete the file {COPY} alone"
-    )]
-    Copy { path: PathBuf },
-}
-
 /// An open data directory. It stays locked until this is dropped.
-#[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
     node_id: Uuid,
     previous_datacenter: Option<String>,
+    bootstrap_snapshot: Option<BootstrapSnapshot>,
     /// The kernel releases the lock when the process ends, even after a crash.
     _lock: File,
 }
@@ -91,6 +55,10 @@ impl DataDir {
     /// Opens the directory, and creates it if it does not exist.
     pub fn open(path: &Path, config: &Config) -> Result<Self, Error> {
         let path = path.to_path_buf();
+        // Only a directory that was ours before has a log to read. Others get no file before the snapshot is verified.
+        let early_lock = has_raft_log(&path).then(|| lock(&path)).transpose()?;
+        let format = if path.is_dir() { read_format(&path)? } else { None };
+        let bootstrap_snapshot = takeover::examine(&path, config)?;
         match fs::metadata(&path) {
             Ok(found) if !found.is_dir() => return Err(Error::NotDirectory(path)),
             Ok(_) => {}
@@ -99,22 +67,20 @@ impl DataDir {
             }
             Err(source) => return Err(unusable(&path, "read its metadata", source)),
         }
-        if path.join("raft/raft.db").exists() {
-            return Err(Error::HashiCorp { path });
-        }
         if path.join(COPY).exists() {
             return Err(Error::Copy { path });
         }
-        let lock = lock(&path)?;
-        let format = read_format(&path)?;
+        let lock = early_lock.map_or_else(|| lock(&path), Ok)?;
         let recorded = recorded_datacenter(&path)?;
         let is_recorded = recorded.as_ref() == Some(&config.datacenter);
         let found = recorded.or_else(|| datacenter_in_wan_pool(&path, config));
         let previous_datacenter = found.filter(|found| *found != config.datacenter);
-        if let Some(found) = previous_datacenter.clone().filter(|_| has_raft_log(&path)) {
+        let has_raft_data = has_raft_log(&path) || RaftDir::of(&path).has_consul_data();
+        if let Some(found) = previous_datacenter.clone().filter(|_| has_raft_data) {
             return Err(Error::OtherDatacenter { path, found, configured: config.datacenter.clone() });
         }
-        let node_id = node_id(&path, config.node_id)?;
+        let node_id =
+            node_id(&path, config.node_id, bootstrap_snapshot.as_ref().and_then(|snapshot| snapshot.node_id))?;
         if !is_recorded {
             atomic_file::replace(&path.join(DATACENTER), format!("{}\n", config.datacenter).as_bytes())
                 .map_err(|source| unusable(&path, "write its datacenter", source))?;
@@ -123,7 +89,16 @@ impl DataDir {
         if format != Some(FORMAT) {
             write_format(&path).map_err(|source| unusable(&path, "write its format", source))?;
         }
-        Ok(Self { path, node_id, previous_datacenter, _lock: lock })
+        if let Some(snapshot) = &bootstrap_snapshot {
+            takeover::begin(&path, snapshot)
+                .map_err(|source| unusable(&path, "prepare it for the snapshot", source))?;
+        }
+        Ok(Self { path, node_id, previous_datacenter, bootstrap_snapshot, _lock: lock })
+    }
+
+    /// None without `bootstrap_snapshot`, and if this server has state.
+    pub fn take_bootstrap_snapshot(&mut self) -> Option<BootstrapSnapshot> {
+        self.bootstrap_snapshot.take()
     }
 
     pub fn path(&self) -> &Path {
@@ -158,10 +133,6 @@ pub fn mark_as_copy(path: &Path) -> Error {
         tracing::error!(target: "agent", %cause, "cannot mark the data directory as a copy");
     }
     error
-}
-
-fn unusable(path: &Path, what: &'static str, source: io::Error) -> Error {
-    Error::Unusable { path: path.to_path_buf(), what, source }
 }
 
 /// Takes the lock. The file also holds the process ID, for the error message of a second agent.
@@ -205,7 +176,7 @@ fn read_format(path: &Path) -> Result<Option<u32>, Error> {
 
 /// Returns the node ID. If the directory has Raft data, its owner's ID must be used: with another ID the server could
 /// vote twice in one term, or not at all.
-fn node_id(path: &Path, configured: Option<Uuid>) -> Result<Uuid, Error> {
+fn node_id(path: &Path, configured: Option<Uuid>, restored: Option<Uuid>) -> Result<Uuid, Error> {
     let stored = stored_id(path)?;
     let server = server_id::read(path).map_err(|source| unusable(path, "read the owner of its Raft data", source))?;
     let owner = server.or(stored);
@@ -215,7 +186,7 @@ fn node_id(path: &Path, configured: Option<Uuid>) -> Result<Uuid, Error> {
         }
         (Some(found), None) => return Err(Error::LostId { path: path.to_path_buf(), found }),
         (None, None) if has_raft_log(path) => return Err(Error::UnknownId { path: path.to_path_buf() }),
-        (_, given) => given.unwrap_or_else(Uuid::new_v4),
+        (_, given) => given.or(restored).unwrap_or_else(Uuid::new_v4),
     };
     if stored != Some(id) {
         atomic_file::replace(&path.join(NODE_ID), id.to_string().as_bytes())
@@ -310,7 +281,7 @@ mod tests {
     #[track_caller]
     fn refuses(files: &[(&str, &str)], configured: Option<Uuid>, expected: &str) {
         let dir = directory_with(files);
-        let error = open(dir.path(), configured).expect_err("refused").to_string();
+        let error = open(dir.path(), configured).map(drop).expect_err("refused").to_string();
         assert!(error.contains(expected), "{error}");
         assert!(error.contains(&dir.path().display().to_string()), "names the directory: {error}");
         for (name, text) in files {
@@ -351,6 +322,7 @@ mod tests {
     #[test]
     fn an_unusable_data_directory_is_refused() {
         refuses(&[("raft/raft.db", "bolt")], None, "HashiCorp");
+        refuses(&[("raft/wal/wal-meta.db", "bolt")], None, "HashiCorp");
         refuses(&[("format", "3\n")], None, "format 3, this version reads up to 2");
         refuses(&[("format", "1\n"), ("node-id", "nobody")], None, "does not hold a node ID");
         refuses(&[("format", "new")], None, "does not hold a format number");
@@ -408,16 +380,16 @@ mod tests {
     fn a_directory_in_use_names_the_process() {
         let dir = tempfile::tempdir().expect("a directory");
         let _held = open(dir.path(), None).expect("opens");
-        let error = open(dir.path(), None).expect_err("in use").to_string();
+        let error = open(dir.path(), None).map(drop).expect_err("in use").to_string();
         assert!(error.ends_with(&format!("is in use by a running agent (pid {})", std::process::id())), "{error}");
     }
 
     #[test]
     fn a_path_that_cannot_be_a_directory_is_refused() {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        let error = open(file.path(), None).expect_err("a file").to_string();
+        let error = open(file.path(), None).map(drop).expect_err("a file").to_string();
         assert!(error.ends_with("is not a directory"), "{error}");
-        let error = open(Path::new("/proc/self/nothing"), None).expect_err("not there").to_string();
+        let error = open(Path::new("/proc/self/nothing"), None).map(drop).expect_err("not there").to_string();
         assert_eq!(error, "create data directory /proc/self/nothing");
     }
 }

@@ -1,5 +1,5 @@
-//! Parses the registrations that HashiCorp's agent stores in its data directory: a JSON file for each service, check
-//! and TTL report. Called by `files` when an agent starts on such a directory. These formats are never written.
+//! The registrations that HashiCorp's agent stores in its data directory: a JSON file for each service, check
+//! and TTL report. `files` parses them when an agent starts on such a directory, and `handover` writes them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,8 +7,9 @@ use std::time::Duration;
 use agent_config::check_definition::{Check, Probe};
 use agent_config::service_definition::validate_weights;
 use agent_store::command::{CheckStatus, Secret, ServiceFields};
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use shared_api::catalog::NodeService;
 use shared_api::service_options::{InService, ServiceOptions};
 
 use super::check_report::CheckReport;
@@ -44,7 +45,7 @@ struct Service {
     #[serde(flatten, with = "InService")]
     options: ServiceOptions,
     #[serde(default)]
-    proxy: serde_json::Value,
+    proxy: Value,
     connect: Option<Connect>,
 }
 
@@ -96,7 +97,7 @@ struct Entry {
     kind: String,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Definition {
     status: String,
@@ -138,7 +139,7 @@ struct Definition {
     #[serde(rename = "H2PING")]
     h2ping: String,
     #[serde(rename = "H2PingUseTLS")]
-    h2ping_use_tls: bool,
+    h2ping_use_tls: Option<bool>,
     output_max_size: i64,
 }
 
@@ -219,7 +220,7 @@ pub(super) fn check(text: &[u8]) -> Result<Check, FileError> {
         tls_server_name: given.tls_server_name,
         disable_redirects: given.disable_redirects,
         tcp_use_tls: given.tcp_use_tls,
-        h2ping_is_plain: !given.h2ping.is_empty() && !given.h2ping_use_tls,
+        h2ping_is_plain: !given.h2ping.is_empty() && given.h2ping_use_tls == Some(false),
         h2ping: given.h2ping,
         token,
     };
@@ -237,6 +238,75 @@ pub(super) fn check(text: &[u8]) -> Result<Check, FileError> {
 pub(super) fn report(text: &[u8]) -> Result<CheckReport, FileError> {
     let ReportFile { id, output, status: given, expires } = parse(text)?;
     Ok(CheckReport { id, status: status(&given)?, output, expires_at: expires.saturating_mul(1_000_000) })
+}
+
+pub(super) fn to_service_file(service: &StoredService) -> Value {
+    json!({"Token": service.token, "Service": NodeService::from(&service.fields), "Source": "remote"})
+}
+
+pub(super) fn to_check_file(check: &Check, service: Option<&ServiceFields>) -> Value {
+    let entry = json!({
+        "CheckID": check.id,
+        "Name": check.name,
+        "Status": "critical",
+        "Notes": check.notes,
+        "ServiceID": check.service_id,
+        "ServiceName": service.map(|service| &service.name),
+        "ServiceTags": service.map(|service| &service.tags),
+        "Type": check.kind(),
+    });
+    let definition = (check.probe() != Probe::Fixed).then(|| to_sparse_definition(check));
+    json!({"Check": entry, "ChkType": definition, "Token": check.token, "Source": "remote"})
+}
+
+/// Consul skips a check with a field that its release does not know, so defaults are left out.
+fn to_sparse_definition(check: &Check) -> Value {
+    let defaults =
+        json!(Definition { failures_before_warning: check.failures_before_critical, ..Definition::default() });
+    let mut definition = json!(to_definition(check.clone()));
+    if let Some(fields) = definition.as_object_mut() {
+        fields.retain(|name, value| *value != defaults[name] && *value != 0);
+    }
+    definition
+}
+
+fn to_definition(check: Check) -> Definition {
+    let nanos = |span: Duration| i64::try_from(span.as_nanos()).unwrap_or(i64::MAX);
+    Definition {
+        status: check.status.map(|status| status.as_str().to_owned()).unwrap_or_default(),
+        script_args: Some(check.args),
+        header: Some(check.header),
+        h2ping_use_tls: check.h2ping_is_plain.then_some(false),
+        h2ping: check.h2ping,
+        http: check.http,
+        method: check.method,
+        body: check.body,
+        tcp: check.tcp,
+        udp: check.udp,
+        grpc: check.grpc,
+        grpc_use_tls: check.grpc_use_tls,
+        tls_skip_verify: check.tls_skip_verify,
+        alias_node: check.alias_node,
+        alias_service: check.alias_service,
+        docker_container_id: check.docker_container_id,
+        shell: check.shell,
+        success_before_passing: check.success_before_passing,
+        failures_before_critical: check.failures_before_critical,
+        failures_before_warning: check.failures_before_warning,
+        tls_server_name: check.tls_server_name,
+        disable_redirects: check.disable_redirects,
+        tcp_use_tls: check.tcp_use_tls,
+        output_max_size: check.output_max_size,
+        interval: nanos(check.interval),
+        timeout: nanos(check.timeout),
+        ttl: nanos(check.ttl),
+        deregister_critical_service_after: nanos(check.deregister_critical_service_after),
+    }
+}
+
+pub(super) fn to_report_file(report: &CheckReport) -> Value {
+    let expires = report.expires_at / 1_000_000;
+    json!({"CheckID": report.id, "Output": report.output, "Status": report.status.as_str(), "Expires": expires})
 }
 
 fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, FileError> {

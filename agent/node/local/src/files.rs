@@ -27,9 +27,10 @@ const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 #[derive(Debug)]
 pub(super) struct Files {
-    services: PathBuf,
-    checks: PathBuf,
-    reports: PathBuf,
+    pub(super) services: PathBuf,
+    pub(super) checks: PathBuf,
+    pub(super) reports: PathBuf,
+    pub(super) keeps_consul_files: bool,
     /// Held while a report is written or removed.
     reports_lock: Mutex<()>,
 }
@@ -65,7 +66,11 @@ impl Files {
         let checks = data_dir.join("checks");
         let services = data_dir.join("services");
         let reports = checks.join("state");
-        Self { services, checks, reports, reports_lock: Mutex::default() }
+        Self { services, checks, reports, keeps_consul_files: false, reports_lock: Mutex::default() }
+    }
+
+    pub(super) fn keeping_consul_files(self, keeps_consul_files: bool) -> Self {
+        Self { keeps_consul_files, ..self }
     }
 
     fn lock_reports(&self) -> MutexGuard<'_, ()> {
@@ -102,7 +107,8 @@ impl Files {
     pub(super) fn reports(&self) -> Loaded<CheckReport> {
         let mut loaded = load(&self.reports, parse, consul_files::report);
         for (report, path) in loaded.items.iter().zip(&loaded.paths).filter(|(_, path)| path.extension().is_none()) {
-            let converted = self.save_report(|| Some(report.clone())).and_then(|()| fs::remove_file(path));
+            let remove = |()| if self.keeps_consul_files { Ok(()) } else { fs::remove_file(path) };
+            let converted = self.save_report(|| Some(report.clone())).and_then(remove);
             if let Err(problem) = converted {
                 loaded.warnings.push(format!("failed to convert the check report {}: {problem}", path.display()));
             }

@@ -12,7 +12,7 @@ use agent_runtime::atomic_file::{self, ReplaceError, replace_with};
 
 use super::record::{self, LINE_BYTES_MAX, Registrations};
 
-const NAME: &str = "registrations";
+pub(super) const NAME: &str = "registrations";
 
 const PREALLOCATED_BYTES: usize = 256 * 1024;
 

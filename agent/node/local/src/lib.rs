@@ -18,6 +18,7 @@ mod files;
 mod group_commit;
 #[cfg(test)]
 mod group_commit_tests;
+pub mod handover;
 mod journal;
 mod new_servers;
 mod record;
@@ -78,6 +79,8 @@ pub struct Settings {
     pub enable_script_checks: bool,
     /// Keeps the registrations of requests for the next start; `None` with `-dev`.
     pub data_dir: Option<PathBuf>,
+    /// Leave the files of HashiCorp's agent in place after reading them: it may run here again.
+    pub keeps_consul_files: bool,
     /// Receives registrations and changes of checks. While the channel is full, only the latest event of each is kept.
     pub events: Option<mpsc::Sender<Body>>,
 }

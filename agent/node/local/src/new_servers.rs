@@ -33,8 +33,8 @@ pub(super) async fn follow(mut members: watch::Receiver<Arc<Vec<MemberState>>>, 
     }
 }
 
-/// The names and IDs of the live servers.
-fn servers(members: &[MemberState]) -> BTreeSet<(String, String)> {
+/// The names, IDs and kinds of the live servers. A server that takes over a data directory changes only the last.
+fn servers(members: &[MemberState]) -> BTreeSet<(String, String, bool)> {
     let alive = members.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive);
-    alive.map(|server| (server.member.name.clone(), server.tags.id.to_owned())).collect()
+    alive.map(|server| (server.member.name.clone(), server.tags.id.to_owned(), server.tags.is_quorate)).collect()
 }

@@ -41,6 +41,7 @@ impl Registry {
         let has_old_files = !old_services.items.is_empty() || !old_checks.items.is_empty();
         if has_old_files || !is_complete || !recovered.warnings.is_empty() {
             match self.rewrite_journal() {
+                Ok(()) if files.keeps_consul_files => {}
                 Ok(()) => log_errors(old_services.remove_files().iter().chain(&old_checks.remove_files())),
                 Err(problem) => error!(target: "agent", "failed to persist the restored registrations: {problem}"),
             }

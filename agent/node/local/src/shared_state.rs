@@ -53,7 +53,10 @@ impl SharedState {
     pub(super) fn new(settings: Settings) -> Self {
         Self {
             state: Mutex::new(LocalState::new(settings.node.clone())),
-            files: settings.data_dir.as_deref().map(Files::new),
+            files: settings
+                .data_dir
+                .as_deref()
+                .map(|dir| Files::new(dir).keeping_consul_files(settings.keeps_consul_files)),
             check_runner: OnceLock::new(),
             events: EventQueue::new(settings.events.clone()),
             sync_requests: watch::Sender::new(SyncRequests::default()),

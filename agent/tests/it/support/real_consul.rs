@@ -40,7 +40,10 @@ impl RealConsul {
     }
 
     fn launch(program: &Path, more: &[&str]) -> Self {
-        let ip = own_address();
+        Self::launch_at(own_address(), program, more)
+    }
+
+    pub(crate) fn launch_at(ip: String, program: &Path, more: &[&str]) -> Self {
         let process = Command::new(program)
             .args(["agent", "-log-level=err", "-hcl=disable_update_check = true"])
             .args([format!("-bind={ip}"), format!("-client={ip}")])

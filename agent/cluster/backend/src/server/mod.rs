@@ -211,12 +211,17 @@ impl LocalServer {
 
     // Consul: a server that never was part of a cluster answers no stale reads either.
     fn has_state(&self) -> bool {
-        has_joined_cluster(&self.state.borrow())
+        self.has_joined_cluster(&self.state.borrow())
+    }
+
+    fn has_joined_cluster(&self, state: &RaftState) -> bool {
+        (state.applied > 0 || knows_leader(state)) && !self.raft.has_only_seed()
     }
 
     async fn until_state(&self, hold_until: Moment) -> Result<(), Error> {
         let mut states = self.state.clone();
-        let ready = timeout(hold_until.since(clock::now()), states.wait_for(has_joined_cluster)).await;
+        let ready =
+            timeout(hold_until.since(clock::now()), states.wait_for(|state| self.has_joined_cluster(state))).await;
         ready.map_err(|_| Error::NoLeader)?.map(|_| ()).map_err(|_| Error::NoLeader)
     }
 }
@@ -231,10 +236,6 @@ fn role(state: &RaftState) -> LocalRole {
         (Role::Leader, _) => LocalRole::Leader { confirmed: state.confirmed },
         (_, leader) => LocalRole::Follower { leader: leader.clone() },
     }
-}
-
-fn has_joined_cluster(state: &RaftState) -> bool {
-    state.applied > 0 || knows_leader(state)
 }
 
 /// A leader that lost its quorum still has the role of one, so its own claim counts only when confirmed.

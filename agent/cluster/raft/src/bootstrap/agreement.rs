@@ -13,7 +13,7 @@ use super::plan::Founders;
 use crate::types::ServerId;
 
 /// The file of the agreement. A new name would lose the agreements of existing servers.
-const NAME: &str = "promise.json";
+pub(crate) const NAME: &str = "promise.json";
 /// Far more than the servers of a cluster take.
 const BYTES_MAX: u64 = 64 << 10;
 

@@ -39,6 +39,9 @@ struct Proposal {
     servers: Vec<(u128, Founder)>,
     /// The servers that have agreed already, the proposer among them.
     agreed: Vec<u128>,
+    /// The fingerprint of the proposer's `bootstrap_snapshot`. Gossip may still have that of its last start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    snapshot: Option<String>,
 }
 
 /// The answer to a [`Proposal`].
@@ -241,7 +244,8 @@ impl BootstrapCoordinator {
     ) -> Result<ProposalResponse, RequestError> {
         let address: SocketAddr = to.address.parse().map_err(|_| RequestError::Address(to.address.clone()))?;
         let servers = founders.iter().map(|(id, founder)| (id.as_u128(), founder.clone())).collect();
-        let proposal = Proposal { datacenter: self.own.datacenter.clone(), servers, agreed };
+        let proposal =
+            Proposal { datacenter: self.own.datacenter.clone(), servers, agreed, snapshot: self.own.snapshot.clone() };
         let proposal = payload::encode(&proposal);
         let response = self.pool.call(address, Priority::Urgent, Service::Bootstrap, proposal, REQUEST_TIMEOUT).await;
         Ok(payload::decode(&response?)?)
@@ -263,6 +267,9 @@ impl BootstrapCoordinator {
         };
         if self.initializer.has_state().await {
             return Ok(ProposalResponse::HasState);
+        }
+        if proposal.snapshot != self.own.snapshot {
+            return Ok(Objection::OtherSnapshot(self.own.snapshot.clone()).into());
         }
         let servers = proposal.servers.into_iter();
         let founders: Founders = servers.map(|(id, founder)| (Uuid::from_u128(id), founder)).collect();
@@ -308,7 +315,8 @@ mod tests {
     #[test]
     fn a_proposal_and_its_responses_have_these_bytes() {
         let founder = Founder { name: "a".to_owned(), address: "b".to_owned() };
-        let proposal = Proposal { datacenter: "dc1".to_owned(), servers: vec![(1, founder)], agreed: vec![300] };
+        let proposal =
+            Proposal { datacenter: "dc1".to_owned(), servers: vec![(1, founder)], agreed: vec![300], snapshot: None };
         let service = Service::Bootstrap as u8;
         let tagged = payload::encode(&proposal);
         let positional = b"\x01\x03dc1\x01\x01\x01a\x01b\x01\xac\x02";

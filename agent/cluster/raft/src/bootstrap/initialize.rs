@@ -2,20 +2,35 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 
-use openraft::errors::{InitializeError, RaftError};
+use agent_store::Store;
+use openraft::Snapshot;
+use openraft::errors::{Fatal, InitializeError, RaftError};
 use shared_events::{RaftPeer, RaftState};
 use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::agreement::Agreement;
 use super::plan::{Founder, Founders};
+use super::seed::Takeover;
 use crate::election::observations::Observations;
 use crate::storage::OpenRaft;
 use crate::storage::file::blocking;
-use crate::types::{Config, Peer, ServerId};
+use crate::storage::record::SnapshotMetadata;
+use crate::storage::snapshot::Snapshots;
+use crate::storage::state_machine::PublishedStore;
+use crate::types::{Config, LogId, Membership, Peer, ServerId, StoredMembership, Vote};
 
-pub(crate) type FormError = RaftError<Config, InitializeError<Config>>;
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FormError {
+    #[error(transparent)]
+    Initialize(#[from] RaftError<Config, InitializeError<Config>>),
+    #[error(transparent)]
+    Stopped(#[from] Fatal<Config>),
+    #[error("cannot store the state of bootstrap_snapshot: {0}")]
+    StoreSeed(#[from] io::Error),
+}
 
 /// Clones act on the same server.
 #[derive(Clone)]
@@ -24,6 +39,9 @@ pub struct Initializer {
     pub(crate) state: watch::Receiver<RaftState>,
     pub(crate) agreement: Agreement,
     pub(crate) observed: Observations,
+    pub(crate) published: Arc<PublishedStore>,
+    pub(crate) snapshots: Arc<Snapshots>,
+    pub(crate) takeover: Option<Takeover>,
 }
 
 impl Initializer {
@@ -63,7 +81,31 @@ impl Initializer {
         };
         let members: BTreeMap<ServerId, Peer> = founders.iter().map(peer).collect();
         self.observed.elections.set_cause("the cluster is formed");
-        self.core.initialize(members).await
+        self.initialize(members).await
+    }
+
+    /// Stores the first configuration, with the seed if there is one, and starts an election.
+    pub(crate) async fn initialize(&self, members: BTreeMap<ServerId, Peer>) -> Result<(), FormError> {
+        let Some(takeover) = &self.takeover else { return Ok(self.core.initialize(members).await?) };
+        takeover.complete().await?;
+        let seed = self.published.store();
+        // The leader of a formed cluster may have added this server meanwhile.
+        if self.has_state().await {
+            return Ok(());
+        }
+        self.install_seed(seed, members.into()).await
+    }
+
+    async fn install_seed(&self, seed: Arc<Store>, membership: Membership) -> Result<(), FormError> {
+        let last = Some(LogId::new_term_index(0, seed.restore_index().saturating_sub(1)));
+        let meta = SnapshotMetadata { last, membership: StoredMembership::new(last, membership), at: seed.time() };
+        let snapshots = Arc::clone(&self.snapshots);
+        // From here on the cluster exists, also after a crash.
+        let body = blocking(move || snapshots.write(&meta, |out| seed.dump(out))).await?;
+        // openraft takes snapshots only from a leader. With its own ID, this server would lead without an election.
+        let sender = Vote::new_committed(0, ServerId::default());
+        self.core.install_full_snapshot(sender, Snapshot { meta: body.openraft_meta(), snapshot: body }).await?;
+        Ok(self.core.trigger().elect(false).await?)
     }
 }
 

@@ -5,6 +5,8 @@ pub(super) mod agreement;
 mod coordinator;
 pub(super) mod initialize;
 pub(super) mod plan;
+mod seed;
 
 pub use self::coordinator::{BootstrapCoordinator, JoinTargets};
 pub use self::plan::BootstrapConfig;
+pub use self::seed::{Seed, Takeover};

@@ -3,6 +3,8 @@
 //! Only the server with the lowest ID of exactly `bootstrap_expect` servers proposes, and forms the cluster once all
 //! have agreed durably. An agreement binds a server until the proposer of that cluster, the only one that could have
 //! formed it, has agreed to another.
+//!
+//! With `bootstrap_snapshot` there may be more servers: they replace a cluster that has grown since its bootstrap.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,6 +31,8 @@ pub struct BootstrapConfig {
     pub datacenter: String,
     /// `bootstrap_expect`; 0 when it is not set.
     pub expect: u32,
+    /// The fingerprint of its `bootstrap_snapshot`.
+    pub snapshot: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +57,9 @@ pub(crate) fn next_step(own: &BootstrapConfig, alive: &[GossipServer]) -> Step {
             conflicts.push(format!("{name} has bootstrap set, and forms a cluster alone"));
         } else if other.expect != expect && other.expect != 0 {
             conflicts.push(format!("{name} has bootstrap_expect {}, this server {expect}", other.expect));
+        } else if other.snapshot != own.snapshot {
+            let theirs = describe_snapshot(other.snapshot.as_deref());
+            conflicts.push(format!("{name} has {theirs}, this server {}", describe_snapshot(own.snapshot.as_deref())));
         }
     }
     let is_founder =
@@ -63,7 +70,8 @@ pub(crate) fn next_step(own: &BootstrapConfig, alive: &[GossipServer]) -> Step {
     let count = founders.len();
     let missing = (expect as usize).saturating_sub(count);
     let mut text = format!("{count} of {expect} servers: {names}");
-    if count > expect as usize {
+    let are_too_many = count > expect as usize && own.snapshot.is_none();
+    if are_too_many {
         text.push_str("; more than were expected, set bootstrap_expect to the same number of servers everywhere");
     } else if missing > 0 {
         let what = if missing == 1 { "one more server".to_owned() } else { format!("{missing} more servers") };
@@ -74,11 +82,18 @@ pub(crate) fn next_step(own: &BootstrapConfig, alive: &[GossipServer]) -> Step {
     }
     let names: BTreeSet<&str> = founders.values().map(|founder| founder.name.as_str()).collect();
     match founders.first_key_value().map(|(id, founder)| (*id, founder.name.clone())) {
-        Some(_) if count != expect as usize => Step::Wait(text),
+        Some(_) if missing > 0 || are_too_many => Step::Wait(text),
         Some(_) if names.len() != count => Step::Wait(format!("{text}; two of them have the same name")),
         Some((lowest, _)) if lowest == own.id => Step::Propose(founders),
         Some((_, proposer)) => Step::AwaitProposal { founders, proposer },
         None => Step::Wait(text),
+    }
+}
+
+fn describe_snapshot(fingerprint: Option<&str>) -> String {
+    match fingerprint {
+        Some(fingerprint) => format!("a bootstrap_snapshot whose SHA-256 begins with {fingerprint}"),
+        None => "no bootstrap_snapshot".to_owned(),
     }
 }
 
@@ -87,6 +102,8 @@ pub(crate) fn next_step(own: &BootstrapConfig, alive: &[GossipServer]) -> Step {
 pub(crate) enum Objection {
     #[error("it is in datacenter {0}")]
     OtherDatacenter(String),
+    #[error("it has {}", describe_snapshot(.0.as_deref()))]
+    OtherSnapshot(Option<String>),
     #[error("it proposes a cluster itself")]
     Proposing,
     #[error("this server is not among those named")]
@@ -150,11 +167,12 @@ mod tests {
             datacenter: "dc1".to_owned(),
             expect: 3,
             bootstrap: false,
+            snapshot: None,
         }
     }
 
     fn own(n: u128) -> BootstrapConfig {
-        BootstrapConfig { id: id(n), name: format!("n{n}"), datacenter: "dc1".to_owned(), expect: 3 }
+        BootstrapConfig { id: id(n), name: format!("n{n}"), datacenter: "dc1".to_owned(), expect: 3, snapshot: None }
     }
 
     fn founders(ids: &[u128]) -> Founders {
@@ -201,6 +219,17 @@ mod tests {
         let mut twin = alive(2);
         twin.name = "n3".to_owned();
         check_waits(&own(1), &[alive(1), twin, alive(3)], &["the same name"]);
+    }
+
+    #[test]
+    fn only_servers_with_the_same_snapshot_form_a_cluster_and_may_be_more_than_expected() {
+        let with = |n, sum: &str| GossipServer { snapshot: Some(sum.to_owned()), ..alive(n) };
+        let seeded = BootstrapConfig { snapshot: Some("aa".to_owned()), ..own(1) };
+        check_waits(&seeded, &[with(1, "aa"), with(2, "aa"), with(3, "bb")], &["n3 has a", "with bb, this server"]);
+        check_waits(&seeded, &[with(1, "aa"), with(2, "aa"), alive(3)], &["n3 has no bootstrap_snapshot"]);
+        check_waits(&own(1), &[alive(1), alive(2), with(3, "aa")], &["this server no bootstrap_snapshot"]);
+        let five = [1, 2, 3, 4, 5];
+        assert_eq!(next_step(&seeded, &five.map(|n| with(n, "aa"))), Step::Propose(founders(&five)));
     }
 
     #[test]

@@ -188,6 +188,7 @@ mod tests {
             datacenter: "dc1".to_owned(),
             expect: 3,
             bootstrap: false,
+            snapshot: None,
         };
         directory.set_configuration(&configured.iter().map(peer).collect::<Vec<_>>());
         directory.set_alive(&alive.iter().map(member).collect::<Vec<_>>());

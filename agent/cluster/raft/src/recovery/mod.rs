@@ -32,13 +32,13 @@ use crate::types::{Entry, LogId, Membership, Payload, Peer, ServerId, StoredMemb
 
 const PEERS: &str = "peers.json";
 const EXPLANATION: &str = "peers.info";
-const CURRENT_PEERS: &str = "peers.info.json";
+pub(crate) const CURRENT_PEERS: &str = "peers.info.json";
 /// The files for the operator have no secrets. A copy that root makes keeps this mode, and the agent must read it.
 const READABLE: atomic_file::Options = atomic_file::Options { mode: 0o644, is_synced: true };
 /// Far more than any cluster's servers take.
 const BYTES_MAX: u64 = 1 << 20;
 /// Entries applied at once; each may be as large as a command is.
-const BATCH: u64 = 64;
+pub(crate) const BATCH: u64 = 64;
 /// Between attempts to write a file.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -141,7 +141,7 @@ async fn replay(log: &LogStore, snapshots: &Arc<Snapshots>) -> io::Result<(State
     Ok((machine, applied))
 }
 
-fn next_index(id: Option<LogId>) -> u64 {
+pub(crate) fn next_index(id: Option<LogId>) -> u64 {
     id.map_or(0, |id| id.index + 1)
 }
 

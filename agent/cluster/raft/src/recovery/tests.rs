@@ -115,7 +115,7 @@ async fn a_killed_recovery_is_repeated_or_complete() {
     let tasks = Tasks::new();
     let pool = agent_rpc::Pool::new(None, &tasks);
     let options = options(Some(new.path().join("raft")));
-    let raft = Raft::prepare(options, pool, &tasks, notices, Arc::new(|_, _| {})).await;
+    let raft = Raft::prepare(options, None, pool, &tasks, notices, Arc::new(|_, _| {})).await;
     end(raft.expect("recovers"), tasks).await;
     let step = |log: &Path, snapshots: &Path, is_there: bool| {
         let dir = tempfile::tempdir().expect("a directory");

@@ -29,6 +29,7 @@ impl World {
             datacenter: "dc1".to_owned(),
             expect: 0,
             bootstrap: false,
+            snapshot: None,
         };
         let now: Vec<GossipServer> = up.map(one).collect();
         self.seen.send_if_modified(|before| {

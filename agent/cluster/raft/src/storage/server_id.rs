@@ -8,7 +8,7 @@ use std::path::Path;
 use agent_runtime::atomic_file;
 use uuid::Uuid;
 
-const NAME: &str = "server-id";
+pub const NAME: &str = "server-id";
 /// More than an ID takes, to bound what is read.
 const BYTES_MAX: u64 = 256;
 

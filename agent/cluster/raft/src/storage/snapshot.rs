@@ -263,7 +263,7 @@ fn index_of(name: &str) -> u64 {
 }
 
 /// The names of the snapshots, oldest first.
-fn names(disk: &dyn Disk) -> io::Result<Vec<String>> {
+pub(crate) fn names(disk: &dyn Disk) -> io::Result<Vec<String>> {
     let mut names: Vec<String> = disk.list()?.into_iter().filter(|name| name.ends_with(".snap")).collect();
     names.sort_unstable();
     Ok(names)

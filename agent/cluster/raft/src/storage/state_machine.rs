@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use agent_runtime::clock;
@@ -22,7 +22,7 @@ use super::file::{blocking, is_no_space};
 use super::record::SnapshotMetadata;
 use super::snapshot::{SnapshotFile, Snapshots};
 use crate::OnApplied;
-use crate::types::{Config, LogId, SnapshotMeta, StoredMembership, consul_index};
+use crate::types::{Config, LogId, SnapshotMeta, StoredMembership, consul_index, consul_index_of};
 
 /// Between attempts to write to a full disk.
 const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,9 +34,27 @@ pub(crate) struct PublishedStore {
     at_micros: AtomicI64,
     /// When the batch was applied, on the monotonic clock.
     applied_micros: AtomicU64,
+    /// `store` is the seed of a cluster, and no result of the log.
+    is_seed: AtomicBool,
+    /// The seed stays until this entry is applied, as Consul counts.
+    seed_until: AtomicU64,
 }
 
 impl PublishedStore {
+    pub(crate) fn with_seed(seed: Store) -> Self {
+        Self { store: ArcSwap::from_pointee(seed), is_seed: AtomicBool::new(true), ..Self::default() }
+    }
+
+    pub(crate) fn is_seed(&self) -> bool {
+        self.is_seed.load(Ordering::Acquire)
+    }
+
+    /// Hides the states before the first commit that a leader reports: the log of a formed cluster may begin empty.
+    pub(crate) fn keep_seed_until(&self, committed: Option<&LogId>) {
+        // Fails from the second report on, which a server that catches up might never reach.
+        let _ = self.seed_until.compare_exchange(0, consul_index_of(committed), Ordering::Relaxed, Ordering::Relaxed);
+    }
+
     pub(crate) fn store(&self) -> Arc<Store> {
         self.store.load_full()
     }
@@ -78,11 +96,19 @@ impl StateMachine {
     }
 
     fn publish(&self, changes: Option<&Changes>) {
+        let replaces_seed = self.published.is_seed();
+        let is_behind = consul_index_of(self.last_applied.as_ref()) < self.published.seed_until.load(Ordering::Relaxed);
+        if replaces_seed && is_behind {
+            return;
+        }
         let store = Arc::new(self.store.clone());
         self.published.store.store(Arc::clone(&store));
         self.published.applied_micros.store(clock::now().micros(), Ordering::Relaxed);
         self.published.at_micros.store(self.at.micros(), Ordering::Release);
-        if let Some(changes) = changes {
+        if replaces_seed {
+            self.published.is_seed.store(false, Ordering::Release);
+            (self.on_applied)(&store, &Changes::everything());
+        } else if let Some(changes) = changes {
             (self.on_applied)(&store, changes);
         }
     }

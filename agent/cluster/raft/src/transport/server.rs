@@ -23,6 +23,7 @@ use super::message::{
     Message, Request, Response, SnapshotChunk, SnapshotChunkResponse, StampRecord, TransferRequestRecord,
     TransferResponseRecord, VoteResponseRecord, id_bytes,
 };
+use crate::bootstrap::Takeover;
 use crate::bootstrap::agreement::Agreement;
 use crate::election::observations::Observations;
 use crate::election::vote_reason::VoteReason;
@@ -32,6 +33,7 @@ use crate::membership::divergence::{self, Claims, History};
 use crate::storage::file::{blocking, is_no_space};
 use crate::storage::log::LogStore;
 use crate::storage::record::DecodeError;
+use crate::storage::state_machine::PublishedStore;
 use crate::types::{Config, LogId, ServerId, Stamp, Vote, consul_index, consul_index_of};
 
 /// How long a leader's entries wait for space on a full disk. A refused leader sends them again at once.
@@ -45,6 +47,8 @@ pub(crate) struct Server {
     pub(crate) reconfiguration: Reconfiguration,
     pub(crate) observed: Observations,
     pub(crate) agreement: Agreement,
+    pub(crate) published: Arc<PublishedStore>,
+    pub(crate) takeover: Option<Takeover>,
     pub(crate) incoming: Arc<Mutex<IncomingSnapshot>>,
     pub(crate) admission: Admission,
     /// A received snapshot is being installed.
@@ -127,6 +131,12 @@ impl Server {
         Ok::<Bytes, Refusal>(payload::encode(&response))
     }
 
+    /// Precedes each message that Raft may store. A failure stops this server.
+    async fn take_over(&self) -> Result<(), Refusal> {
+        let Some(takeover) = &self.takeover else { return Ok(()) };
+        takeover.complete().await.inspect_err(|error| self.tasks.fail(error.to_string())).map_err(failed)
+    }
+
     /// `bytes` is the length of the message.
     async fn append(
         &self,
@@ -137,6 +147,8 @@ impl Server {
         if self.needs_admission(&request.vote) {
             return Ok(Response::NoLog);
         }
+        self.take_over().await?;
+        self.published.keep_seed_until(request.leader_commit.as_ref());
         self.check_history(Claims {
             vote: request.vote,
             committed: request.leader_commit,
@@ -233,6 +245,7 @@ impl Server {
                 (VoteResponse::new(current, None, false), reason)
             }
             Ok(()) => {
+                self.take_over().await?;
                 let asked = request.clone();
                 let response = if is_pre_vote { core.pre_vote(asked).await } else { core.vote(asked).await };
                 let response = response.map_err(failed)?;
@@ -344,6 +357,7 @@ impl Server {
         if current.leader_id.term > vote.leader_id.term {
             return Ok(SnapshotChunkResponse::HigherVote((&current).into()));
         }
+        self.take_over().await?;
         let committed = chunk.file.last.map(LogId::from);
         self.check_history(Claims { vote, committed, ids: std::iter::empty(), stamps: std::iter::empty() })?;
         let mut incoming = Arc::clone(&self.incoming).lock_owned().await;

@@ -51,7 +51,7 @@ pub(crate) async fn server(
     change(&mut options);
     let tasks = Tasks::new();
     let (notices, _notices) = mpsc::channel(4_096);
-    let raft = Raft::prepare(options, Pool::new(None, &tasks), &tasks, notices, on_applied).await.expect("opens");
+    let raft = Raft::prepare(options, None, Pool::new(None, &tasks), &tasks, notices, on_applied).await.expect("opens");
     serve(listener, vec![(Service::Raft, wrap(raft.handler()))], None, LIMITS, Certificates::default(), &tasks);
     raft.start_first_election().await.expect("stands");
     Server { raft, tasks, address }

@@ -123,6 +123,26 @@ impl Shared {
     }
 }
 
+/// The log of a stopped server. Creates no file.
+pub(crate) struct OfflineLog(State);
+
+impl OfflineLog {
+    pub(crate) fn open(disk: &dyn Disk) -> Result<Self, RecoverError> {
+        Ok(Self(State::new(recover::recover(disk, SEGMENT_BYTES, false)?, SEGMENT_BYTES)))
+    }
+
+    pub(crate) fn positions(&self) -> record::CarriedState {
+        self.0.index.carried()
+    }
+
+    pub(crate) fn entries(&self, range: std::ops::Range<u64>) -> io::Result<Vec<Entry>> {
+        let (locations, _) = self.0.read(range);
+        let mut entries = Vec::new();
+        LogStore::read(&locations, &mut entries)?;
+        Ok(entries)
+    }
+}
+
 /// Clones share one log.
 #[derive(Clone)]
 pub(crate) struct LogStore {

@@ -1,0 +1,42 @@
+//! The state with which a new cluster begins: `bootstrap_snapshot`.
+//!
+//! It stays in memory until the cluster forms. The proposer then makes it the first Raft snapshot, which the others get
+//! from their leader like any other. So no log has an entry before it, and no server ever replays an empty state.
+
+use std::io;
+use std::sync::Arc;
+
+use agent_store::Store;
+use tokio::sync::OnceCell;
+
+use crate::storage::file::blocking;
+
+/// For a server without Raft state.
+pub struct Seed {
+    /// Its [`Store::restore_index`] becomes the index of the first snapshot.
+    pub store: Store,
+    pub takeover: Takeover,
+}
+
+/// The work that must be durable before this server votes or stores state. Clones share it.
+#[derive(Clone)]
+pub struct Takeover {
+    work: Arc<dyn Fn() -> io::Result<()> + Send + Sync>,
+    done: Arc<OnceCell<()>>,
+}
+
+impl Takeover {
+    /// `work` may block. It runs again, but never concurrently, if it failed or its caller was cancelled.
+    pub fn new(work: impl Fn() -> io::Result<()> + Send + 'static) -> Self {
+        let work = parking_lot::Mutex::new(work);
+        Self { work: Arc::new(move || work.lock()()), done: Arc::default() }
+    }
+
+    pub(crate) async fn complete(&self) -> io::Result<()> {
+        let run = || {
+            let work = Arc::clone(&self.work);
+            blocking(move || work())
+        };
+        self.done.get_or_try_init(run).await.copied()
+    }
+}

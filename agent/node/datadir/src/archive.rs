@@ -1,0 +1,112 @@
+//! A verified snapshot file.
+
+use std::fs::File;
+use std::io::{self, BufReader, Read, Seek};
+use std::path::{Path, PathBuf};
+
+use agent_archive::{Contents, StateError, convert};
+use agent_runtime::clock;
+use agent_snapshots::{PIECE_FORMAT, STATE_BYTES_MAX};
+use agent_store::Store;
+use agent_store::command::{Command, Outcome, RestoreCommand};
+use sha2::{Digest, Sha256};
+use shared_snapshot::Metadata;
+use uuid::Uuid;
+
+use crate::error::Error;
+
+/// Hexadecimal digits. The tags of a member have 512 bytes in all.
+const FINGERPRINT_DIGITS: usize = 16;
+/// Leaves room for all later entries.
+const INDEX_MAX: u64 = 1 << 62;
+
+pub(crate) struct Archive {
+    pub(crate) path: PathBuf,
+    file: File,
+    /// The beginning of the file's SHA-256.
+    pub(crate) fingerprint: String,
+    pub(crate) metadata: Metadata,
+    pub(crate) contents: Contents,
+}
+
+impl Archive {
+    pub(crate) fn open(path: &Path) -> Result<Self, Error> {
+        let unreadable = |source| Error::ReadArchive { file: path.to_owned(), source };
+        let invalid = |source| Error::InvalidArchive { file: path.to_owned(), source };
+        // A pipe would block, and cannot be read twice.
+        if !path.metadata().map_err(unreadable)?.is_file() {
+            return Err(unreadable(io::Error::other("not a regular file")));
+        }
+        let mut file = File::open(path).map_err(unreadable)?;
+        let mut hasher = Sha256::new();
+        io::copy(&mut file, &mut hasher).map_err(unreadable)?;
+        let mut fingerprint = format!("{:x}", hasher.finalize());
+        fingerprint.truncate(FINGERPRINT_DIGITS);
+        let verify = |state: &mut dyn Read| convert(state, &Contents::default(), |_| Ok(()));
+        let (metadata, contents) = read(&file, verify).map_err(invalid)?;
+        metadata.check_restorable(contents.size).map_err(invalid)?;
+        let archive = Self { path: path.to_owned(), file, fingerprint, metadata, contents };
+        if archive.index() > INDEX_MAX {
+            return Err(Error::Unrestorable { file: archive.path, reason: "its index is too high".to_owned() });
+        }
+        Ok(archive)
+    }
+
+    pub(crate) fn index(&self) -> u64 {
+        self.metadata.index.max(self.contents.last_index)
+    }
+
+    pub(crate) fn lists_server(&self, id: Uuid) -> bool {
+        self.metadata.configuration.servers.iter().any(|server| server.id.parse() == Ok(id))
+    }
+
+    /// Refuses an archive that ends before the index that `data_dir` has `reached`.
+    pub(crate) fn check_current(&self, data_dir: &Path, reached: u64) -> Result<(), Error> {
+        if self.index() >= reached {
+            return Ok(());
+        }
+        Err(Error::OldArchive { file: self.path.clone(), index: self.index(), path: data_dir.to_owned(), reached })
+    }
+
+    /// Copies `state.bin`.
+    pub(crate) fn copy_state(&self, out: &mut dyn io::Write) -> io::Result<()> {
+        let copied = read(&self.file, |state| Ok(io::copy(state, out)));
+        copied.map_err(io::Error::other)?.1.map(drop)
+    }
+
+    /// The state after a restore at the entry that follows the archive, so that the log continues its indexes.
+    pub(crate) fn to_store(&self) -> Result<Store, Error> {
+        let id = Uuid::new_v4();
+        let last_index = self.index();
+        let now = clock::wall();
+        let mut store = Store::default();
+        let mut refusal = None;
+        let mut apply = |step| {
+            if let (Outcome::Refused(reason), _) = store.apply(last_index + 1, now, Command::Restore(step)) {
+                refusal.get_or_insert(reason);
+            }
+        };
+        apply(RestoreCommand::BeginFormat { id, format: PIECE_FORMAT });
+        let mut pieces = 0;
+        let mut checksum = crc32fast::Hasher::new();
+        let restored = read(&self.file, |state| {
+            convert(state, &self.contents, |records| {
+                checksum.update(&records);
+                apply(RestoreCommand::Piece { id, number: pieces, records });
+                pieces += 1;
+                Ok(())
+            })
+        });
+        restored.map_err(|source| Error::InvalidArchive { file: self.path.clone(), source })?;
+        apply(RestoreCommand::Commit { id, pieces, checksum: checksum.finalize(), last_index });
+        refusal.map_or(Ok(store), |reason| Err(Error::Unrestorable { file: self.path.clone(), reason }))
+    }
+}
+
+fn read<T>(
+    mut file: &File,
+    read_state: impl FnOnce(&mut dyn Read) -> Result<T, StateError>,
+) -> Result<(Metadata, T), shared_snapshot::Error> {
+    file.rewind().map_err(shared_snapshot::Error::Tar)?;
+    shared_snapshot::read(BufReader::new(file), STATE_BYTES_MAX, read_state)
+}

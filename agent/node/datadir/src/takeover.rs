@@ -1,0 +1,121 @@
+//! Starts a server from `bootstrap_snapshot`, on an empty directory or on that of a HashiCorp server.
+//!
+//! [`examine`] only reads, and [`begin`] touches only our own files, so Consul can still run here afterwards. Raft calls
+//! [`complete`] when the cluster forms or adds this server.
+
+use std::io;
+use std::path::Path;
+
+use agent_archive::Unused;
+use agent_config::Config;
+use agent_raft::bootstrap::{Seed, Takeover};
+use uuid::Uuid;
+
+use crate::archive::Archive;
+use crate::error::{Error, unusable};
+use crate::raft_dir::RaftDir;
+use crate::stored_id;
+
+/// The verified `bootstrap_snapshot` of a server without state.
+pub struct BootstrapSnapshot {
+    pub seed: Seed,
+    /// The beginning of the file's SHA-256.
+    pub fingerprint: String,
+    pub index: u64,
+    pub unused: Unused,
+    /// The ID of the server in the file that has this node's name, for a directory without one.
+    pub(crate) node_id: Option<Uuid>,
+    /// The number of servers in the file, if the configuration does not say how many servers to expect.
+    pub implied_expect: Option<u32>,
+}
+
+/// Returns the snapshot to start from, and refuses Consul's data without one.
+pub(crate) fn examine(data_dir: &Path, config: &Config) -> Result<Option<BootstrapSnapshot>, Error> {
+    let raft = RaftDir::of(data_dir);
+    let path = data_dir.to_owned();
+    let handback = raft.handback()?;
+    if handback.as_ref().is_some_and(|handback| !handback.is_complete) {
+        return Err(Error::Interrupted { path });
+    }
+    let Some(file) = &config.bootstrap_snapshot else {
+        return check_without_snapshot(&raft, config, handback.is_some()).map(|()| None);
+    };
+    let has_state = raft.has_own_state();
+    if has_state && !raft.has_consul_data() {
+        return Ok(None);
+    }
+    raft.check_consul_stopped()?;
+    let archive = Archive::open(file)?;
+    // Consul was started over our state. That is given up only for a later one.
+    if has_state && raft.own_index().is_ok_and(|own| archive.index() <= own) {
+        return Err(Error::BothKinds { path });
+    }
+    // Consul's first leader adds an entry to the snapshot that it was given.
+    let handed_back = handback.map_or(0, |handback| handback.index + u64::from(raft.has_consul_log()));
+    archive.check_current(data_dir, handed_back.max(raft.consul_index()))?;
+    let switched_off = if config.acl.enabled { 0 } else { archive.contents.access_control };
+    let store = archive.to_store()?;
+    // With a new ID, this agent could not register under the name of its restored node.
+    let namesake = store.node_health(&config.node_name).and_then(|health| health.node.fields.id.parse().ok());
+    Ok(Some(BootstrapSnapshot {
+        node_id: namesake.filter(|id| archive.lists_server(*id)),
+        implied_expect: implied_expect(data_dir, config, &archive)?,
+        seed: Seed { store, takeover: Takeover::new(move || complete(&raft)) },
+        index: archive.index(),
+        unused: Unused { switched_off, ..archive.contents.unused },
+        fingerprint: archive.fingerprint,
+    }))
+}
+
+fn check_without_snapshot(raft: &RaftDir, config: &Config, is_handed_back: bool) -> Result<(), Error> {
+    let path = raft.data_dir.clone();
+    if is_handed_back {
+        return Err(Error::BothKinds { path });
+    }
+    if !raft.has_consul_data() {
+        return Ok(());
+    }
+    let has_state = raft.has_own_state();
+    // Earlier releases started beside a WAL.
+    let is_leftover = !raft.path.join("raft.db").exists() && (has_state || !config.server);
+    if is_leftover {
+        return Ok(());
+    }
+    Err(if has_state { Error::BothKinds { path } } else { Error::HashiCorp { path } })
+}
+
+/// Operators often remove `bootstrap_expect` once a cluster has formed.
+fn implied_expect(data_dir: &Path, config: &Config, archive: &Archive) -> Result<Option<u32>, Error> {
+    if config.bootstrap || config.bootstrap_expect > 0 {
+        return Ok(None);
+    }
+    if !config.node_id.or(stored_id(data_dir)?).is_some_and(|id| archive.lists_server(id)) {
+        return Err(Error::NoServerCount { file: archive.path.clone() });
+    }
+    let servers = &archive.metadata.configuration.servers;
+    Ok(u32::try_from(servers.len()).ok())
+}
+
+/// Clears the way for a new log. A restart with the same file keeps its agreement and its vote.
+pub(crate) fn begin(data_dir: &Path, snapshot: &BootstrapSnapshot) -> io::Result<()> {
+    let raft = RaftDir::of(data_dir);
+    if raft.has_own_state() {
+        raft.set_own_aside(&raft.new_own_folder())?;
+    }
+    if raft.is_attempt_with(&snapshot.fingerprint) {
+        return Ok(());
+    }
+    raft.discard_attempt()?;
+    raft.record_attempt(&snapshot.fingerprint)
+}
+
+fn complete(raft: &RaftDir) -> io::Result<()> {
+    let failed = |source| {
+        io::Error::other(shared_text::error::chain(&unusable(&raft.data_dir, "set Consul's data aside", source)))
+    };
+    if let Some(folder) = raft.set_consul_aside().map_err(failed)? {
+        tracing::info!(target: "agent.server", folder = %folder.display(), "set the Raft data of HashiCorp Consul aside");
+    }
+    raft.remove_handback().map_err(failed)?;
+    agent_local::handover::remove_consul_files(&raft.data_dir).map_err(failed)
+}

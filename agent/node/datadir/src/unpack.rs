@@ -1,0 +1,162 @@
+//! `snapshot unpack`: hands the directory of a stopped server to HashiCorp's Consul with the state of an archive, and
+//! takes it back.
+//!
+//! Both mark the [`Handback`] as incomplete before they move a file. No agent of ours starts then, and either can finish
+//! what the other began.
+
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use agent_gossip::snapshot_format::prefer_clients;
+use agent_runtime::atomic_file;
+use agent_store::Store;
+use uuid::Uuid;
+
+use crate::archive::Archive;
+use crate::error::{Error, unusable};
+use crate::raft_dir::{Handback, RaftDir, rename};
+use crate::{NODE_ID, consul_snapshot, has_raft_log, lock, read_format, stored_id};
+
+/// The entries of a data directory that the next server must be able to write.
+const OWNED: [&str; 7] = ["acl-tokens.json", "checks", "lock", NODE_ID, "raft", "serf", "services"];
+
+/// The result of [`unpack`].
+pub struct Unpacked {
+    pub index: u64,
+    /// The place of our Raft data, if there was any.
+    pub folder: Option<PathBuf>,
+    pub warnings: Vec<String>,
+}
+
+/// Returns none, and changes nothing, if this file was unpacked here already.
+pub fn unpack(data_dir: &Path, file: &Path) -> Result<Option<Unpacked>, Error> {
+    let archive = Archive::open(file)?;
+    let raft = RaftDir::of(data_dir);
+    let no_server = || Error::NoServer { path: data_dir.to_owned() };
+    let id = stored_id(data_dir)?.ok_or_else(no_server)?;
+    let earlier = raft.handback()?;
+    if earlier.as_ref().is_some_and(|earlier| earlier.is_complete && earlier.fingerprint == archive.fingerprint) {
+        return Ok(None);
+    }
+    let is_interrupted = earlier.as_ref().is_some_and(|earlier| !earlier.is_complete);
+    let awaits_consul = earlier.is_some() && !raft.has_consul_log();
+    if !(has_raft_log(data_dir) || is_interrupted || awaits_consul) {
+        return Err(no_server());
+    }
+    let _lock = lock(data_dir)?;
+    read_format(data_dir)?;
+    raft.check_consul_stopped()?;
+    if !archive.lists_server(id) {
+        return Err(Error::OtherCluster { file: archive.path, id });
+    }
+    archive.check_current(data_dir, earlier.as_ref().map_or(0, |earlier| earlier.index).max(raft.consul_index()))?;
+    let mut folder = earlier.and_then(|earlier| earlier.folder);
+    let mut warnings = Vec::new();
+    if !is_interrupted && raft.has_own_state() {
+        match raft.own_index() {
+            Ok(index) => archive.check_current(data_dir, index)?,
+            // Damage may be the reason for going back.
+            Err(error) => warnings.push(format!("cannot tell whether the snapshot has all writes: {error}")),
+        }
+        folder = Some(raft.new_own_folder());
+    }
+    let store = archive.to_store()?;
+    let index = archive.index();
+    let mut handback = Handback { fingerprint: archive.fingerprint.clone(), index, folder, is_complete: false };
+    let handed_back = for_owner(data_dir, || {
+        warnings.extend(replace_data(&raft, &archive, &handback, is_interrupted)?);
+        rejoin_through_clients(data_dir, id, &archive, &store)?;
+        // A second run does nothing once the record is complete.
+        give_to_owner(data_dir)?;
+        handback.is_complete = true;
+        raft.record_handback(&handback)
+    });
+    handed_back.map_err(|source| unusable(data_dir, "unpack the snapshot", source))?;
+    Ok(Some(Unpacked { index, folder: handback.folder.map(|folder| raft.path.join(folder)), warnings }))
+}
+
+/// Puts our Raft data back, and sets Consul's aside. Returns whether anything changed.
+pub fn undo_unpack(data_dir: &Path) -> Result<bool, Error> {
+    let raft = RaftDir::of(data_dir);
+    let no_server = || Error::NoServer { path: data_dir.to_owned() };
+    stored_id(data_dir)?.ok_or_else(no_server)?;
+    let handback = raft.handback()?;
+    if handback.is_none() && !has_raft_log(data_dir) {
+        return Err(no_server());
+    }
+    if handback.is_none() && !raft.has_consul_data() {
+        return Ok(false);
+    }
+    let _lock = lock(data_dir)?;
+    read_format(data_dir)?;
+    raft.check_consul_stopped()?;
+    let folder = handback.as_ref().and_then(|handback| handback.folder.clone());
+    let is_set_aside = folder.as_ref().is_some_and(|folder| raft.path.join(folder).join("log").exists());
+    if !is_set_aside && !raft.has_own_state() {
+        return Err(no_server());
+    }
+    let undone = for_owner(data_dir, || {
+        if let Some(handback) = handback.filter(|handback| handback.is_complete) {
+            raft.discard_attempt()?;
+            raft.record_handback(&Handback { is_complete: false, ..handback })?;
+        }
+        raft.set_consul_aside()?;
+        folder.map_or(Ok(()), |folder| raft.put_own_back(&folder))?;
+        raft.remove_handback()
+    });
+    undone.map(|()| true).map_err(|source| unusable(data_dir, "put its Raft data back", source))
+}
+
+/// Returns warnings about damaged registrations.
+fn replace_data(raft: &RaftDir, archive: &Archive, handback: &Handback, is_resumed: bool) -> io::Result<Vec<String>> {
+    // First, so that a full disk leaves the directory as it was.
+    let staged = raft.path.join("unpack.tmp");
+    let name = consul_snapshot::write(archive, &staged)?;
+    raft.record_handback(handback)?;
+    if !is_resumed || handback.folder.is_none() {
+        raft.discard_attempt()?;
+    }
+    let warnings = agent_local::handover::export(&raft.data_dir)?;
+    handback.folder.as_ref().map_or(Ok(()), |folder| raft.set_own_aside(folder))?;
+    raft.set_consul_aside()?;
+    rename(&staged, &raft.path.join("snapshots").join(name))?;
+    Ok(warnings)
+}
+
+fn rejoin_through_clients(data_dir: &Path, own: Uuid, archive: &Archive, store: &Store) -> io::Result<()> {
+    let path = data_dir.join("serf/local.snapshot");
+    let Some(own) = store.node_name_by_id(&own.to_string()).filter(|_| path.exists()) else { return Ok(()) };
+    let servers = archive.metadata.configuration.servers.iter();
+    let servers: Vec<&str> = servers.filter_map(|server| store.node_name_by_id(&server.id)).collect();
+    prefer_clients(&fs::read(&path)?, own, &servers).map_or(Ok(()), |edited| atomic_file::replace(&path, &edited))
+}
+
+/// Leaves no file of root behind, even if `work` fails.
+fn for_owner(data_dir: &Path, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let result = work();
+    result.and(give_to_owner(data_dir))
+}
+
+fn give_to_owner(data_dir: &Path) -> io::Result<()> {
+    // A volume may belong to root while the agent runs as another user.
+    let candidates = [data_dir.metadata()?, data_dir.join(NODE_ID).metadata()?];
+    let owner = candidates.iter().find(|candidate| candidate.uid() != 0);
+    let Some(owner) = owner.filter(|_| rustix::process::geteuid().is_root()) else { return Ok(()) };
+    let mut pending: Vec<PathBuf> = OWNED.iter().map(|name| data_dir.join(name)).filter(|path| path.exists()).collect();
+    while let Some(path) = pending.pop() {
+        let found = path.symlink_metadata()?;
+        // A link must not give the owner a file elsewhere. `raft/` may link to a folder that is already the owner's.
+        let is_unshared = found.is_dir() || found.nlink() == 1;
+        if found.uid() == 0 && is_unshared {
+            lchown(&path, Some(owner.uid()), Some(owner.gid()))?;
+        }
+        let is_linked_raft = path == data_dir.join("raft") && path.metadata()?.uid() == owner.uid();
+        if found.is_dir() || is_linked_raft {
+            for entry in fs::read_dir(&path)? {
+                pending.push(entry?.path());
+            }
+        }
+    }
+    Ok(())
+}

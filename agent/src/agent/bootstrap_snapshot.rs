@@ -1,0 +1,41 @@
+//! The steps of a start that only a server with `bootstrap_snapshot` takes.
+
+use std::time::Duration;
+
+use agent_config::Config;
+use agent_datadir::BootstrapSnapshot;
+use agent_gossip::ForeignServerError;
+use futures_util::future::try_join_all;
+
+use super::build::Running;
+
+/// A member whose host is down must not delay the election for longer.
+const REJOIN_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Expects the servers of the snapshot, unless the configuration has a number.
+pub(super) fn complete_config(config: &mut Config, snapshot: Option<&BootstrapSnapshot>) {
+    match snapshot.and_then(|snapshot| snapshot.implied_expect) {
+        Some(1) => config.bootstrap = true,
+        Some(count) => config.bootstrap_expect = count,
+        None => {}
+    }
+}
+
+pub(super) fn log(config: &Config, snapshot: Option<&BootstrapSnapshot>) {
+    let Some(file) = config.bootstrap_snapshot.as_ref().map(|file| file.display()) else { return };
+    let Some(BootstrapSnapshot { fingerprint, index, unused, .. }) = snapshot else {
+        tracing::warn!(target: "agent.server", %file, "ignoring bootstrap_snapshot: this server has Raft state");
+        return;
+    };
+    tracing::info!(target: "agent.server", %file, index, sha256 = fingerprint, "starting from bootstrap_snapshot");
+    if let Some(warning) = unused.warning() {
+        tracing::warn!(target: "agent.server", "bootstrap_snapshot: {warning}");
+    }
+}
+
+/// Joins the members that the predecessor knew. Precedes the bootstrap, so that a running HashiCorp server among them
+/// stops this one while the data directory is still Consul's.
+pub(super) async fn rejoin(running: &Running) -> Result<(), ForeignServerError> {
+    let joins = std::iter::once(&running.lan).chain(&running.wan).map(agent_gossip::Gossip::rejoin_many);
+    tokio::time::timeout(REJOIN_TIME_MAX, try_join_all(joins)).await.map_or(Ok(()), |joined| joined.map(drop))
+}

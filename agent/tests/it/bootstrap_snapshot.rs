@@ -1,0 +1,250 @@
+//! Servers that start from a snapshot, and `snapshot unpack`. `takeover` has the tests with HashiCorp's servers.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use rustix::process::Signal;
+
+use crate::support::{Agent, eventually, own_address, scratch};
+use crate::tls::{run, succeeds};
+
+/// A folder with the files `old.snap` and `new.snap` of the stopped server `one`, whose key has these two values.
+struct Backups {
+    dir: tempfile::TempDir,
+    address: String,
+}
+
+impl Backups {
+    fn new() -> Self {
+        let backups = Self { dir: scratch(), address: own_address() };
+        let mut server = backups.launch("one", "-bootstrap");
+        server.wait_for_http();
+        let node = || server.get("/v1/health/node/one").body + &server.get("/v1/catalog/node/one").body;
+        eventually("its node", node, |node| node.contains("passing") && node.contains("lan_ipv4"));
+        server.put("/v1/agent/service/register", r#"{"Name": "web"}"#);
+        for value in ["old", "new"] {
+            assert_eq!(server.put("/v1/kv/key", value).body.trim(), "true");
+            backups.succeeds(&format!("snapshot save -http-addr={} {value}.snap", server.http()));
+        }
+        server.stop(Signal::TERM);
+        backups
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    /// Starts the server `name` in the directory `name`. A word of `flags` that is no flag is its snapshot.
+    fn launch(&self, name: &str, flags: &str) -> Agent {
+        let to_flag = |word: &str| {
+            if word.starts_with('-') {
+                word.to_owned()
+            } else {
+                format!("-bootstrap-snapshot={}", self.path(word).display())
+            }
+        };
+        let line = format!(
+            "-server -node={name} -data-dir={} -retry-join={} {flags}",
+            self.path(name).display(),
+            self.address
+        );
+        let flags: Vec<String> = line.split_whitespace().map(to_flag).collect();
+        let address = if name == "one" { self.address.clone() } else { own_address() };
+        let logs = tempfile::tempdir_in(&self.dir).unwrap().keep();
+        Agent::launch_at(address, None, &logs, &flags.iter().map(String::as_str).collect::<Vec<_>>())
+    }
+
+    #[track_caller]
+    fn refuses_start(&self, name: &str, flags: &str, expected: &str) {
+        let ended = self.launch(name, flags).ended();
+        assert!(ended.code == Some(1) && ended.output.contains(expected), "{ended:?}");
+    }
+
+    #[track_caller]
+    fn succeeds(&self, line: &str) -> String {
+        succeeds(self.dir.path(), line, &[])
+    }
+
+    #[track_caller]
+    fn refuses(&self, line: &str, expected: &str) {
+        let output = run(self.dir.path(), line, &[]);
+        assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected), "{output:?}");
+    }
+}
+
+/// The first answer to a stale read that is no error.
+#[track_caller]
+fn first_value(server: &Agent) -> String {
+    let read = || server.try_get("/v1/kv/key?raw&stale").map_err(|_| server.log());
+    eventually("an answer", read, |answer| answer.as_ref().is_ok_and(|answer| answer.status != 500)).unwrap().body
+}
+
+#[track_caller]
+fn logs(server: &Agent, text: &str) {
+    eventually(text, || server.log(), |log| log.contains(text));
+}
+
+fn raft_stat(server: &Agent, name: &str) -> String {
+    server.get("/v1/agent/self").json()["Stats"]["raft"][name].as_str().unwrap().to_owned()
+}
+
+pub(crate) fn names(dir: &Path) -> Vec<String> {
+    let mut names: Vec<_> =
+        fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+#[test]
+fn empty_servers_answer_with_the_snapshot_and_ignore_it_once_they_have_state() {
+    let backups = Backups::new();
+    let id = fs::read(backups.path("one/node-id")).unwrap();
+    fs::remove_dir_all(backups.path("one")).unwrap();
+    let mut servers = ["one", "two", "three"].map(|name| backups.launch(name, "-bootstrap-expect=3 new.snap"));
+    assert_eq!(servers.each_ref().map(first_value), ["new"; 3]);
+    assert_eq!(fs::read(backups.path("one/node-id")).unwrap(), id);
+    let index = || servers[0].get("/v1/kv/key").json()[0]["ModifyIndex"].as_u64().unwrap();
+    let restored = index();
+    servers[0].put("/v1/kv/key", "later");
+    assert!(index() > restored);
+    for server in &mut servers {
+        server.stop(Signal::KILL);
+    }
+    fs::remove_file(backups.path("new.snap")).unwrap();
+    servers.iter_mut().for_each(Agent::start_again);
+    logs(&servers[0], "ignoring bootstrap_snapshot");
+    eventually("the later write", || servers[0].get("/v1/kv/key?raw").body, |value| value == "later");
+}
+
+#[test]
+fn servers_with_other_files_or_none_form_no_cluster() {
+    let backups = Backups::new();
+    fs::remove_dir_all(backups.path("one")).unwrap();
+    let one = backups.launch("one", "-bootstrap-expect=3 new.snap");
+    let two = backups.launch("two", "-bootstrap-expect=3 old.snap");
+    let three = backups.launch("three", "-bootstrap-expect=3");
+    logs(&one, "two has a bootstrap_snapshot whose SHA-256");
+    logs(&one, "three has no bootstrap_snapshot");
+    logs(&three, "this server no bootstrap_snapshot");
+    for server in [one, two, three] {
+        logs(&server, "3 of 3 servers");
+        assert_eq!(raft_stat(&server, "last_log_index"), "0");
+    }
+}
+
+#[test]
+fn a_server_that_finds_a_cluster_answers_only_with_the_state_of_that() {
+    let backups = Backups::new();
+    let one = backups.launch("one", "-bootstrap");
+    assert_eq!(first_value(&one), "new");
+    // More than one message of entries.
+    for _ in 0..6 {
+        one.put("/v1/kv/large", &"x".repeat(400_000));
+    }
+    one.put("/v1/kv/key", "latest");
+    fs::create_dir_all(backups.path("two/raft/wal")).unwrap();
+    assert_eq!(first_value(&backups.launch("two", "-bootstrap-expect=3 old.snap")), "latest");
+    assert_eq!(names(&backups.path("two/raft/set-aside/001-consul")), ["wal"]);
+}
+
+#[test]
+fn an_unusable_file_is_refused_before_the_directory_is_made() {
+    let backups = Backups::new();
+    let whole = fs::read(backups.path("new.snap")).unwrap();
+    fs::write(backups.path("cut.snap"), &whole[..whole.len() - 9]).unwrap();
+    backups.refuses_start("two", "-bootstrap cut.snap", "cut.snap is not valid");
+    backups.refuses_start("two", "-bootstrap gone.snap", "No such file");
+    backups.refuses_start("two", "-bootstrap one", "not a regular file");
+    backups.refuses_start("two", "new.snap", "requires 'bootstrap_expect' or 'bootstrap'");
+    backups.refuses("snapshot unpack -data-dir one cut.snap", "cut.snap is not valid");
+    backups.refuses("snapshot unpack -data-dir two new.snap", "no Raft data of a Quorate server");
+    backups.refuses("snapshot unpack -data-dir two -undo", "no Raft data of a Quorate server");
+    assert!(!backups.path("two").exists());
+}
+
+#[test]
+fn unpack_and_its_undo_can_be_repeated_and_lose_no_write() {
+    let backups = Backups::new();
+    let unpack = "snapshot unpack -data-dir one new.snap";
+    let undo = "snapshot unpack -data-dir one -undo";
+    backups.refuses("snapshot unpack -data-dir one old.snap", "is older than data directory");
+    assert!(backups.succeeds(unpack).contains("set-aside/001-quorate"));
+    assert!(backups.succeeds(unpack).contains("nothing changed"));
+    backups.refuses_start("one", "-bootstrap", "snapshot unpack -undo");
+    backups.refuses_start("one", "-bootstrap old.snap", "is older than data directory");
+    // A start that forms no cluster leaves an empty log.
+    backups.launch("one", "-bootstrap-expect=3 new.snap").wait_for_http();
+    fs::write(backups.path("one/raft/raft.db"), "Consul has run").unwrap();
+    backups.refuses_start("one", "-bootstrap new.snap", "is older than data directory");
+    backups.succeeds(undo);
+    assert_eq!(names(&backups.path("one/raft/set-aside/002-consul")), ["raft.db", "snapshots"]);
+    let server = backups.launch("one", "-bootstrap old.snap");
+    assert_eq!(first_value(&server), "new");
+    assert_eq!(server.get("/v1/agent/service/web").status, 200);
+    assert!(backups.succeeds(undo).contains("nothing changed"));
+    backups.refuses(unpack, "in use by a running agent");
+}
+
+#[test]
+fn an_interrupted_unpack_is_finished_or_undone() {
+    for (finish, flags) in [("new.snap", "new.snap"), ("-undo", "")] {
+        let backups = Backups::new();
+        // A file in the place of a folder stops the command after its first changes.
+        fs::write(backups.path("one/raft/set-aside"), "").unwrap();
+        backups.refuses("snapshot unpack -data-dir one new.snap", "unpack the snapshot");
+        backups.refuses_start("one", flags, "was interrupted");
+        fs::remove_file(backups.path("one/raft/set-aside")).unwrap();
+        backups.succeeds(&format!("snapshot unpack -data-dir one {finish}"));
+        let server = backups.launch("one", flags);
+        assert_eq!(first_value(&server), "new");
+        assert_eq!(server.get("/v1/agent/service/web").status, 200);
+    }
+}
+
+#[test]
+fn a_stray_start_of_consul_does_not_bring_an_old_file_back() {
+    let backups = Backups::new();
+    fs::write(backups.path("one/raft/raft.db"), "Consul has run").unwrap();
+    backups.refuses_start("one", "-bootstrap old.snap", "of both");
+    backups.succeeds("snapshot unpack -data-dir one -undo");
+    assert_eq!(first_value(&backups.launch("one", "-bootstrap old.snap")), "new");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn root_unpacks_for_the_owner_of_the_directory() {
+    let backups = Backups::new();
+    let tool = |program: &str, words: [&str; 3]| {
+        std::process::Command::new(program).current_dir(&backups.dir).args(words).output().unwrap()
+    };
+    assert!(tool("chown", ["-R", "4321:4321", "one"]).status.success());
+    for last in ["new.snap", "-undo"] {
+        backups.succeeds(&format!("snapshot unpack -data-dir one {last}"));
+        assert_eq!(String::from_utf8_lossy(&tool("find", ["one", "-uid", "0"]).stdout), "");
+    }
+}
+
+#[test]
+fn a_leader_without_a_quorum_steps_down_and_saves_what_it_has_committed() {
+    let backups = Backups::new();
+    let one = backups.launch("one", "-bootstrap");
+    first_value(&one);
+    // A restore of higher indexes than those of the log.
+    for value in 0..50 {
+        one.put("/v1/kv/key", &value.to_string());
+    }
+    backups.succeeds(&format!("snapshot save -http-addr={} high.snap", one.http()));
+    drop(one);
+    fs::remove_dir_all(backups.path("one")).unwrap();
+    let mut servers = Vec::from(["one", "two"].map(|name| backups.launch(name, "-bootstrap-expect=2 old.snap")));
+    assert!(servers.iter().all(|server| first_value(server) == "old"));
+    backups.succeeds(&format!("snapshot restore -http-addr={} high.snap", servers[0].http()));
+    servers.retain(|server| raft_stat(server, "state") == "Leader");
+    let last = &servers[0];
+    eventually("no leader", || last.get("/v1/status/leader").json(), |leader| leader == "");
+    assert_eq!(raft_stat(last, "state"), "Follower");
+    let saved = backups.succeeds(&format!("snapshot save -stale -http-addr={} last.snap", last.http()));
+    for name in ["commit_index", "applied_index"] {
+        assert!(saved.ends_with(&format!("index {}\n", raft_stat(last, name))), "{saved}");
+    }
+}
