@@ -35,6 +35,15 @@ pub const INTERVAL: Duration = Duration::from_secs(10);
 /// Limit for the number of series. Further ones are dropped and counted.
 const SERIES_MAX: usize = 4096;
 
+/// Counters of servers that the alert rules watch. They start at 0, or Prometheus would miss their first increase.
+const ALERT_COUNTERS: [&str; 5] = [
+    "quorate.raft.disk_hangs",
+    "quorate.raft.refused_no_space",
+    "quorate.raft.snapshots_failed",
+    "quorate.rpc.reads_refused",
+    "quorate.rpc.writes_refused",
+];
+
 /// The quantiles in Consul's Prometheus format.
 pub const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 
@@ -147,6 +156,11 @@ impl Telemetry {
         let telemetry = Self::open(config, hostname)?;
         // Only fails if a test has installed another recorder.
         let _ = metrics::set_global_recorder(telemetry.clone());
+        if config.server {
+            for name in ALERT_COUNTERS {
+                metrics::counter!(name).increment(0);
+            }
+        }
         Ok(INSTALLED.get_or_init(|| telemetry).clone())
     }
 

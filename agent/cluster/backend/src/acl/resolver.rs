@@ -16,6 +16,7 @@ use agent_store::command::{ANONYMOUS_TOKEN, Secret};
 use agent_store::query::AclIdentity;
 use futures_util::future::BoxFuture;
 use lru::LruCache;
+use metrics::Histogram;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use shared_acl::{Authorizer, DefaultPolicy, Denial, DownPolicy, Holder, Rules};
@@ -71,6 +72,7 @@ struct Inner {
     of_agent: Arc<Authorizer>,
     unrestricted: Arc<Authorizer>,
     remembered: Mutex<Remembered>,
+    latency: Histogram,
     /// The tokens of those who read events on this client.
     reader_tokens: watch::Sender<VecDeque<Secret>>,
     /// Open while this client asks for its certificate.
@@ -92,6 +94,24 @@ struct Known {
     identity: Arc<AclIdentity>,
     authorizer: Arc<Authorizer>,
     valid: Valid,
+}
+
+/// Records the milliseconds until it is dropped.
+struct Timer<'a> {
+    histogram: &'a Histogram,
+    start: Moment,
+}
+
+impl<'a> Timer<'a> {
+    fn start(histogram: &'a Histogram) -> Self {
+        Self { histogram, start: clock::now() }
+    }
+}
+
+impl Drop for Timer<'_> {
+    fn drop(&mut self) {
+        self.histogram.record(clock::now().since(self.start).as_secs_f64() * 1_000.0);
+    }
 }
 
 /// How long a remembered result counts.
@@ -184,6 +204,7 @@ impl AccessControl {
             of_agent: Arc::new(Authorizer::new([&Rules::of_agent(node_name)], DefaultPolicy::Deny)),
             unrestricted: Arc::new(Authorizer::unrestricted()),
             remembered: Mutex::new(remembered),
+            latency: metrics::histogram!("consul.acl.ResolveToken"),
             reader_tokens: watch::Sender::default(),
             token_offers: Mutex::default(),
             primary: OnceLock::new(),
@@ -271,6 +292,7 @@ impl AccessControl {
     /// Resolves a token by the state of this server. None: access control is off.
     pub(crate) fn resolve(&self, view: &Store, secret: &str) -> Result<Option<Arc<Authorizer>>, Error> {
         let Some(settings) = self.settings() else { return Ok(None) };
+        let _timer = Timer::start(&self.0.latency);
         let key = digest(secret);
         let now = clock::wall();
         let valid = Valid::At(view.acl_index());
@@ -299,6 +321,7 @@ impl AccessControl {
     ) -> BoxFuture<'a, Result<Arc<Authorizer>, Error>> {
         Box::pin(async move {
             let Some(settings) = self.settings().copied() else { return Ok(self.unrestricted()) };
+            let _timer = Timer::start(&self.0.latency);
             let key = digest(secret);
             let known = self.0.remembered.lock().tokens.get(&key).cloned();
             if let Some(known) = &known {

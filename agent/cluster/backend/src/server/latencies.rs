@@ -11,6 +11,7 @@ pub(crate) struct Latencies {
     deregister: Histogram,
     session: Histogram,
     txn: Histogram,
+    acl: Histogram,
     prepared_query: Histogram,
     pub(crate) consistent_read: Histogram,
     /// Time since the last contact with a follower.
@@ -25,6 +26,7 @@ impl Latencies {
             deregister: histogram!("consul.catalog.deregister"),
             session: histogram!("consul.session.apply"),
             txn: histogram!("consul.txn.apply"),
+            acl: histogram!("consul.acl.apply"),
             prepared_query: histogram!("consul.prepared-query.apply"),
             consistent_read: histogram!("consul.rpc.consistentRead"),
             last_contact: histogram!("consul.raft.leader.lastContact"),
@@ -39,6 +41,7 @@ impl Latencies {
             Command::Session(_) => Some(&self.session),
             Command::Txn(_) => Some(&self.txn),
             Command::PreparedQuery(_) => Some(&self.prepared_query),
+            Command::Acl(_) => Some(&self.acl),
             _ => None,
         }
     }

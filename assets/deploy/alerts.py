@@ -1,0 +1,129 @@
+"""Checks alerts.yml with promtool, on the series of running agents. Usage: python3 -m deploy.alerts [AGENT]
+
+As scraped they must raise no alert. With the values of a fault in place of theirs, they must raise exactly its alert.
+"""
+
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import urllib.request
+from pathlib import Path
+from typing import Any
+
+from drills.credentials import TOKEN, certify
+from lab import programs
+from lab.isolation import isolate
+from lab.launcher import Launcher, Settings, wait_for
+
+RULES = Path(__file__).resolve().with_name("alerts.yml")
+# The address and the datacenter of each agent.
+AGENTS = {"server": ("127.0.0.2", "fra"), "client": ("127.0.0.3", "fra"), "secondary": ("127.0.0.4", "sin")}
+# For each alert, values for 30 minutes in promtool's notation.
+FAULTS = {
+    "AgentDown": {"up": "1 0x29", "consul_version": "1 stale"},
+    "NoLeader": {"consul_server_isLeader": "0x30"},
+    "NoFailureTolerance": {"consul_raft_peers": "3x30"},
+    "ServerUnhealthy": {"consul_autopilot_healthy": "0x30"},
+    "FrequentElections": {"quorate_raft_term": "1+1x30"},
+    "SlowCommits": {"consul_raft_commitTime_sum": "0+300x30", "consul_raft_commitTime_count": "0+1x30"},
+    "DiskFull": {"quorate_raft_refused_no_space": "0x29 1"},
+    "DiskHangs": {"quorate_raft_disk_hangs": "0x29 1"},
+    "SnapshotsFail": {"quorate_raft_snapshots_failed": "0x29 1"},
+    "Overloaded": {"quorate_rpc_writes_refused": "0+1x30"},
+    "MembersFailed": {"quorate_members_lan": "1x30"},
+    "FileDescriptors": {"process_open_fds": "900x30", "process_max_fds": "1024x30"},
+    "CertificateExpires": {"consul_agent_tls_cert_expiry": "86400x30"},
+    "CertificateNotRenewed": {"quorate_tls_auto_encrypt_renewal": "-1x30"},
+    "CaRootExpires": {"consul_mesh_active_root_ca_expiry": "86400x30"},
+    "AclReplicationFails": {"quorate_acl_replication_failing": "1x30"},
+}
+# Grafana's dashboard 13396 has panels for them, and only agents with ACLs have them.
+DASHBOARD_SERIES = {"consul_acl_ResolveToken_count", "consul_acl_apply_count"}
+
+# Name, labels and value.
+Sample = tuple[str, str, str]
+
+
+def settings(launcher: Launcher, name: str) -> Settings:
+    address, datacenter = AGENTS[name]
+    server = AGENTS["server"][0]
+    tokens = dict.fromkeys(("initial_management", "agent", "replication"), TOKEN)
+    common = launcher.agent_settings(name, address, [server if name == "client" else address]) | {
+        "datacenter": datacenter,
+        "primary_datacenter": "fra",
+        "acl": {"enabled": True, "default_policy": "deny", "tokens": tokens},
+        "ca_file": f"{launcher.directory}/ca.pem",
+        "verify_server_hostname": True,
+        "retry_interval": "1s",
+    }
+    if name == "client":
+        return common | {"auto_encrypt": {"tls": True}}
+    certify(launcher.directory, name, [f"DNS:server.{datacenter}.consul"])
+    common |= {"cert_file": f"{launcher.directory}/{name}.pem", "key_file": f"{launcher.directory}/{name}.pem.key"}
+    if name == "server":
+        return common | {"auto_encrypt": {"allow_tls": True}}
+    return common | {"retry_join_wan": [server], "retry_interval_wan": "1s"}
+
+
+def scrape(names: set[str]) -> list[Sample]:
+    """Raises `LookupError` unless the agents have all these series."""
+    samples: list[Sample] = []
+    for instance, (address, job) in AGENTS.items():
+        url = f"http://{address}:8500/v1/agent/metrics?format=prometheus"
+        with urllib.request.urlopen(urllib.request.Request(url, headers={"X-Consul-Token": TOKEN}), timeout=10) as body:
+            text = body.read().decode() + "\nup 1"
+        for name, labels, value in re.findall(r"^(\w+)(?:\{(.*)\})? (\S+)$", text, re.M):
+            if name in names:
+                samples.append((name, f'{{job="{job}",instance="{instance}",{labels}}}', value))
+    if missing := names - {name for name, _, _ in samples}:
+        raise LookupError(f"no agent has {', '.join(sorted(missing))}")
+    return samples
+
+
+def case(samples: list[Sample], alert: str | None) -> dict[str, Any]:
+    fault = FAULTS[alert] if alert else {}
+    series = [{"series": name + labels, "values": fault.get(name, f"{value}x30")} for name, labels, value in samples]
+    expected = [{"labels": f'{{alertname="Quorate{alert}"}}', "value": 1}] if alert else []
+    firing = {"expr": 'group by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "30m", "exp_samples": expected}
+    return {"interval": "1m", "input_series": series, "promql_expr_test": [firing]}
+
+
+def evaluate(samples: list[Sample], alerts: list[str | None], directory: Path) -> list[Sample]:
+    """Returns the samples, or raises `ValueError` with the output of promtool."""
+    file = directory / "test.json"
+    file.write_text(json.dumps({"rule_files": [str(RULES)], "tests": [case(samples, alert) for alert in alerts]}))
+    done = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise ValueError(done.stdout + done.stderr)
+    return samples
+
+
+def main() -> None:
+    programs.require("promtool", "openssl")
+    agent = programs.executable(sys.argv[1]) if sys.argv[1:] else programs.built("agent")
+    isolate()
+    subprocess.run(["promtool", "check", "rules", RULES], check=True)
+    rules = RULES.read_text()
+    if untested := set(re.findall(r"alert: (?:Quorate)?(\w+)", rules)) - FAULTS.keys():
+        sys.exit(f"add {', '.join(untested)} to FAULTS")
+    names = {"up", *re.findall(r"\b(?:consul|quorate|process)_\w+", rules), *DASHBOARD_SERIES}
+    with tempfile.TemporaryDirectory(prefix="alerts-") as temporary, Launcher(Path(temporary), os.environ) as launcher:
+        certify(launcher.directory, "ca")
+        for name in AGENTS:
+            launcher.write_config(name, settings(launcher, name))
+            launcher.start_agent(name, agent)
+
+        def healthy() -> list[Sample]:
+            launcher.check_running()
+            return evaluate(scrape(names), [None], launcher.directory)
+
+        samples = wait_for("no alert fires", healthy, every_s=1, retry_on=(OSError, LookupError, ValueError))
+        evaluate(samples, list(FAULTS), launcher.directory)
+    print(f"healthy agents raise no alert, and each of {len(FAULTS)} faults raises its own")
+
+
+if __name__ == "__main__":
+    main()
