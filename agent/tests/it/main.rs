@@ -26,6 +26,7 @@ mod docker_checks;
 mod events;
 mod federation;
 mod full_disk;
+mod grpc;
 mod hostile;
 mod identity;
 mod kill;

@@ -1,46 +1,76 @@
-//! A gRPC connection of one of HashiCorp's clients. It has one method, whose responses are a stream.
+//! A gRPC connection: its frames, statuses and limits, and the table of methods.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_backend::{Error, Throttled};
 use agent_rpc::ConsulConnection;
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
 use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::FutureExt;
 use h2::server::SendResponse;
-use h2::{Reason, RecvStream, SendStream};
+use h2::{Ping, PingPong, Reason, RecvStream, SendStream};
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{HeaderMap, Request, Response};
 use prost::Message;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::connection::ReadError;
 use super::protobuf::SubscribeRequest;
+use super::public_grpc::{Keepalive, acl, discovery};
 use super::subscription::Subscription;
 use super::{Context, STREAMS_PER_ADDRESS_MAX};
 
 const SUBSCRIBE: &str = "/subscribe.StateChangeSubscription/Subscribe";
+const LOGIN: &str = "/hashicorp.consul.acl.ACLService/Login";
+const LOGOUT: &str = "/hashicorp.consul.acl.ACLService/Logout";
+const FEATURES: &str = "/hashicorp.consul.dataplane.DataplaneService/GetSupportedDataplaneFeatures";
+const WATCH_SERVERS: &str = "/hashicorp.consul.serverdiscovery.ServerDiscoveryService/WatchServers";
 /// One byte of flags, four of length.
 const FRAME_HEADER: usize = 5;
 /// The limit of a request, and of its headers. It has a name and a token.
 const REQUEST_BYTES_MAX: u32 = 16 << 10;
+/// A login has a bearer token of up to 64 KiB.
+const LOGIN_BYTES_MAX: u32 = 80 << 10;
 /// The time for the preface of a connection, and for a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A client that reads nothing for this long loses its stream, and subscribes again.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The methods of a port. Those of one are not served on the other, whose rules for TLS differ.
+#[derive(Clone, Copy)]
+pub(super) enum Api {
+    /// Port 8300.
+    Internal,
+    Public(Keepalive),
+}
+
 /// Why a call ends. Clients look for some of these texts.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Status {
     #[error("{0}")]
-    Backend(#[from] agent_backend::Error),
+    Backend(#[from] Error),
     #[error("{0}")]
     InvalidArgument(&'static str),
     #[error("{0}")]
     Unimplemented(&'static str),
+    #[error("auth method {0:?} not found")]
+    UnknownAuthMethod(String),
+    #[error("{0}")]
+    FailedPrecondition(&'static str),
+    #[error("{}", .0.origin())]
+    PermissionDenied(Error),
+    #[error("{}", .0.origin())]
+    Unauthenticated(Error),
+    #[error("this method needs an ACL token: send it as the metadata x-consul-token")]
+    Anonymous,
+    /// A client of the public API changes to another server if that can help.
+    #[error(transparent)]
+    Throttled(Throttled),
     #[error("too many subscriptions from this address")]
     Exhausted,
     /// The client forgets what it has, and subscribes again.
@@ -56,11 +86,15 @@ impl Status {
             Self::Backend(error) if error.is_too_many_requests() => 8,
             // Consul: UNKNOWN, so that clients recognise a refused token by the text.
             Self::Backend(_) => 2,
-            Self::InvalidArgument(_) => 3,
-            Self::Exhausted => 8,
+            Self::InvalidArgument(_) | Self::UnknownAuthMethod(_) => 3,
+            Self::PermissionDenied(_) => 7,
+            Self::Exhausted | Self::Throttled(Throttled::Elsewhere) => 8,
+            Self::FailedPrecondition(_) => 9,
             Self::Aborted => 10,
             Self::Unimplemented(_) => 12,
             Self::Encode(_) => 13,
+            Self::Throttled(_) => 14,
+            Self::Unauthenticated(_) | Self::Anonymous => 16,
         };
         let text: String = self.to_string().chars().filter(|c| matches!(c, ' '..='~') && *c != '%').collect();
         let mut trailers = HeaderMap::new();
@@ -70,9 +104,10 @@ impl Status {
     }
 }
 
-/// Serves a connection until it ends. Its subscriptions end with it.
+/// Serves a connection until it ends. Its calls end with it.
 pub(super) async fn serve(
     connection: ConsulConnection,
+    api: Api,
     context: &Arc<Context>,
     streams: &ConnectionLimit,
     tasks: &Tasks,
@@ -89,7 +124,13 @@ pub(super) async fn serve(
     };
     let ended = CancellationToken::new();
     let _guard = ended.clone().drop_guard();
-    while let Some(Ok((request, respond))) = connection.accept().await {
+    let mut silence = pin!(until_silent(api, connection.ping_pong()));
+    loop {
+        let accepted = tokio::select! {
+            accepted = connection.accept() => accepted,
+            () = &mut silence => None,
+        };
+        let Some(Ok((request, respond))) = accepted else { return };
         metrics::counter!("consul.rpc.request").increment(1);
         let Some(permit) = streams.try_acquire(peer.ip()) else {
             ReadError::TooLarge.count();
@@ -98,10 +139,21 @@ pub(super) async fn serve(
         };
         let context = Arc::clone(context);
         let ended = ended.clone();
-        tasks.spawn("subscription", async move {
-            ended.run_until_cancelled(answer(request, respond, &context)).await;
+        tasks.spawn("grpc call", async move {
+            ended.run_until_cancelled(answer(api, request, respond, &context)).await;
             drop(permit);
         });
+    }
+}
+
+/// Returns once a client of the public API has missed a ping.
+async fn until_silent(api: Api, pings: Option<PingPong>) {
+    let (Api::Public(keepalive), Some(mut pings)) = (api, pings) else { return pending().await };
+    loop {
+        sleep(keepalive.interval).await;
+        if !matches!(timeout(keepalive.timeout, pings.ping(Ping::opaque())).await, Ok(Ok(_))) {
+            return;
+        }
     }
 }
 
@@ -111,22 +163,56 @@ fn begin(mut respond: SendResponse<Bytes>) -> Result<SendStream<Bytes>, h2::Erro
     respond.send_response(response, false)
 }
 
-async fn answer(request: Request<RecvStream>, respond: SendResponse<Bytes>, context: &Context) {
+async fn answer(api: Api, request: Request<RecvStream>, respond: SendResponse<Bytes>, context: &Context) {
     let Ok(mut out) = begin(respond) else { return };
-    if let Err(status) = stream(request, &mut out, context).await {
+    let answered = match api {
+        Api::Internal => subscribe(request, &mut out, context).await,
+        Api::Public(_) => answer_public(request, &mut out, context).boxed().await,
+    };
+    if let Err(status) = answered {
         metrics::counter!("consul.rpc.request_error").increment(1);
-        tracing::debug!(target: "agent.server.rpc", error = %status, "subscription ended");
+        tracing::debug!(target: "agent.server.rpc", error = %status, "gRPC call ended");
         let _ = out.send_trailers(status.trailers());
     }
 }
 
+async fn answer_public(
+    request: Request<RecvStream>,
+    out: &mut SendStream<Bytes>,
+    context: &Context,
+) -> Result<(), Status> {
+    let (head, body) = request.into_parts();
+    let token = head.headers.get("x-consul-token").and_then(|value| value.to_str().ok());
+    let backend = context.backend.with_sent_token(token.unwrap_or_default());
+    let response = match head.uri.path() {
+        LOGIN => frame(&acl::login(backend, read(body, LOGIN_BYTES_MAX).await?).await?),
+        LOGOUT => acl::logout(&backend, read(body, REQUEST_BYTES_MAX).await?).await.map(|()| frame(&()))?,
+        FEATURES => {
+            read::<()>(body, REQUEST_BYTES_MAX).await?;
+            frame(&discovery::features(&backend).await?)
+        }
+        WATCH_SERVERS => {
+            let request = read(body, REQUEST_BYTES_MAX).await?;
+            return watch_servers(discovery::ServerWatch::new(backend, context.lan.clone(), request), out).await;
+        }
+        _ => {
+            return Err(Status::Unimplemented(
+                "this port serves logins and server discovery, not the service mesh, peering or DNS",
+            ));
+        }
+    };
+    if send(out, response).await.is_some() {
+        let _ = out.send_trailers(HeaderMap::from_iter([(HeaderName::from_static("grpc-status"), 0.into())]));
+    }
+    Ok(())
+}
+
 /// Ends without an error when the client is gone.
-async fn stream(request: Request<RecvStream>, out: &mut SendStream<Bytes>, context: &Context) -> Result<(), Status> {
+async fn subscribe(request: Request<RecvStream>, out: &mut SendStream<Bytes>, context: &Context) -> Result<(), Status> {
     if request.uri().path() != SUBSCRIBE {
         return Err(Status::Unimplemented("this server has only the subscription to the health of a service"));
     }
-    let request = timeout(REQUEST_TIMEOUT, read(request.into_body())).await.ok().flatten();
-    let request = request.ok_or(Status::InvalidArgument("the request is incomplete, compressed or too large"))?;
+    let request: SubscribeRequest = read(request.into_body(), REQUEST_BYTES_MAX).await?;
     let mut subscription = Subscription::new(context, request)?;
     let mut permissions_changed = pin!(subscription.watch_permissions().await.changed());
     loop {
@@ -142,15 +228,43 @@ async fn stream(request: Request<RecvStream>, out: &mut SendStream<Bytes>, conte
     }
 }
 
-async fn read(mut body: RecvStream) -> Option<SubscribeRequest> {
+/// Ends without an error when the client is gone.
+async fn watch_servers(mut watch: discovery::ServerWatch, out: &mut SendStream<Bytes>) -> Result<(), Status> {
+    loop {
+        let servers = tokio::select! {
+            servers = watch.next() => servers?,
+            _ = poll_fn(|context| out.poll_reset(context)) => return Ok(()),
+        };
+        if send(out, frame(&servers)).await.is_none() {
+            out.send_reset(Reason::CANCEL);
+            return Ok(());
+        }
+    }
+}
+
+async fn read<M: Message + Default>(body: RecvStream, bytes_max: u32) -> Result<M, Status> {
+    let message = timeout(REQUEST_TIMEOUT, read_frame(body, bytes_max)).await.ok().flatten();
+    let request = message.and_then(|message| M::decode(&*message).ok());
+    request.ok_or(Status::InvalidArgument("the request is incomplete, compressed or too large"))
+}
+
+async fn read_frame(mut body: RecvStream, bytes_max: u32) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     while let Some(data) = body.data().await {
-        let data = data.ok().filter(|data| bytes.len() + data.len() <= REQUEST_BYTES_MAX as usize)?;
+        let data = data.ok().filter(|data| bytes.len() + data.len() <= bytes_max as usize)?;
         body.flow_control().release_capacity(data.len()).ok()?;
         bytes.extend_from_slice(&data);
     }
     let ([0, length @ ..], message) = bytes.split_first_chunk::<FRAME_HEADER>()? else { return None };
-    SubscribeRequest::decode(message).ok().filter(|_| u32::from_be_bytes(*length) as usize == message.len())
+    (u32::from_be_bytes(*length) as usize == message.len()).then(|| message.to_vec())
+}
+
+/// Accepts only the default namespace and partition.
+pub(super) fn refuse_enterprise(names: &[&str]) -> Result<(), Status> {
+    if names.iter().all(|name| matches!(*name, "" | "default")) {
+        return Ok(());
+    }
+    Err(Status::Unimplemented("namespaces and partitions are features of Consul Enterprise"))
 }
 
 pub(super) fn frame(message: &impl Message) -> Bytes {

@@ -5,6 +5,7 @@
 //! expects: it waits for an answer without a time limit.
 //!
 //! Clients from Consul 1.10 on watch the health of services by gRPC on the same port: `grpc` and `subscription`.
+//! `public_grpc` has the ports and methods for programs that are no agents.
 
 mod access_control;
 mod ca;
@@ -17,6 +18,7 @@ mod mesh_replication;
 mod methods;
 mod operator;
 mod protobuf;
+pub mod public_grpc;
 mod reads;
 mod request;
 mod snapshot;
@@ -45,6 +47,7 @@ pub use self::table::call;
 const STREAMS_PER_ADDRESS_MAX: usize = 16_384;
 
 /// The sources of the answers.
+#[derive(Clone)]
 pub struct Context {
     /// Acts for the agent itself. Each call gets the permissions of its token.
     pub backend: Backend,
@@ -67,7 +70,7 @@ pub fn handler(context: Context, tasks: &Tasks) -> ConsulHandler {
         Box::pin(async move {
             match connection.protocol {
                 ConsulProtocol::Multiplexed => connection::serve(connection, &context, &streams, &tasks).await,
-                ConsulProtocol::Grpc => grpc::serve(connection, &context, &streams, &tasks).await,
+                ConsulProtocol::Grpc => grpc::serve(connection, grpc::Api::Internal, &context, &streams, &tasks).await,
                 ConsulProtocol::AutoEncrypt => connection::serve_stranger(connection.stream, &context).await,
                 ConsulProtocol::Snapshot => snapshot::serve(connection, &context).await,
             }

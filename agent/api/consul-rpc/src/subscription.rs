@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use shared_api::health::ServiceEntry;
 
-use super::grpc::{Status, frame};
+use super::grpc::{Status, frame, refuse_enterprise};
 use super::protobuf::{Batch, Event, Instance, Payload, SubscribeRequest, Update};
 use crate::Context;
 
@@ -65,17 +65,13 @@ impl Subscription {
     pub(super) fn new(context: &Context, request: SubscribeRequest) -> Result<Self, Status> {
         let subject = request.subject.unwrap_or_default();
         let service = if subject.key.is_empty() { request.key } else { subject.key };
-        let is_default = |name: &String| name.is_empty() || name == "default";
         if ![SERVICE_HEALTH, CONNECT_HEALTH].contains(&request.topic) {
             return Err(Status::Unimplemented("the service mesh is not supported"));
         }
         if !subject.peer_name.is_empty() || !request.peer_name.is_empty() {
             return Err(Status::Unimplemented("cluster peering is not supported"));
         }
-        if ![&subject.namespace, &subject.partition, &request.namespace, &request.partition].into_iter().all(is_default)
-        {
-            return Err(Status::Unimplemented("namespaces and partitions are features of Consul Enterprise"));
-        }
+        refuse_enterprise(&[&subject.namespace, &subject.partition, &request.namespace, &request.partition])?;
         if service.is_empty() {
             return Err(Status::InvalidArgument("Key is required"));
         }

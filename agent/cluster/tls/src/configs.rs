@@ -138,6 +138,7 @@ fn provider(permitted: &[&str]) -> CryptoProvider {
 pub(super) struct Servers {
     https: Option<Arc<ServerConfig>>,
     rpc: Option<Arc<ServerConfig>>,
+    grpc: Option<Arc<ServerConfig>>,
     auto_encrypt: Option<Arc<ServerConfig>>,
     dns_tls: Option<Arc<ServerConfig>>,
     dns_https: Option<Arc<ServerConfig>>,
@@ -148,6 +149,7 @@ impl Servers {
     pub(super) fn new(
         rpc: &Interface,
         https: &Interface,
+        grpc: Option<&Interface>,
         roots: &[CertificateDer<'static>],
     ) -> Result<Self, LoadError> {
         let rpc = Interface { cas: [&rpc.cas, roots].concat(), ..rpc.clone() };
@@ -155,6 +157,7 @@ impl Servers {
             auto_encrypt: rpc.server(&[], false)?,
             https: https.server(&["h2", "http/1.1"], https.rules.verify_incoming)?,
             rpc: rpc.server(&[], rpc.rules.verify_incoming)?,
+            grpc: grpc.map_or(Ok(None), |grpc| grpc.server(&["h2"], grpc.rules.verify_incoming))?,
             dns_tls: https.server(&["dot"], false)?,
             dns_https: https.server(&["h2"], false)?,
         })
@@ -165,6 +168,7 @@ impl Servers {
             Purpose::Https => self.https.clone(),
             Purpose::Rpc => self.rpc.clone(),
             Purpose::AutoEncrypt => self.auto_encrypt.clone(),
+            Purpose::Grpc => self.grpc.clone(),
             Purpose::DnsTls => self.dns_tls.clone(),
             Purpose::DnsHttps => self.dns_https.clone(),
         }

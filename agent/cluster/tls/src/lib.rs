@@ -49,6 +49,8 @@ pub enum Purpose {
     Rpc,
     /// The same port, for a client that asks for its certificate and so has none.
     AutoEncrypt,
+    /// The public gRPC API.
+    Grpc,
     /// DNS over TLS. No client certificate is asked for.
     DnsTls,
     /// DNS over HTTPS, by HTTP/2. No client certificate is asked for.
@@ -61,6 +63,7 @@ impl Purpose {
         match self {
             Self::Https => "https",
             Self::Rpc | Self::AutoEncrypt => "rpc",
+            Self::Grpc => "grpc_tls",
             Self::DnsTls => "dns_tls",
             Self::DnsHttps => "dns_https",
         }
@@ -81,6 +84,8 @@ struct Sources {
     settings: Tls,
     rpc: Interface,
     https: Interface,
+    grpc: Option<Interface>,
+    grpc_error: Option<Arc<LoadError>>,
     automatic: Automatic,
 }
 
@@ -136,13 +141,13 @@ pub struct OwnCertificateError {
 impl Certificates {
     /// Reads the files that the configuration names. Without any, there are no configurations and RPC is not encrypted.
     pub fn open(settings: &Tls) -> Result<Self, LoadError> {
-        let set = Set::new(Sources::load(settings)?)?;
+        let set = Set::new(Sources::load(settings, false)?)?;
         Ok(Self { current: Arc::new(ArcSwap::from_pointee(set)), ..Self::default() })
     }
 
     /// Reads the files again. After an error the certificates stay as they are.
     pub fn reload(&self, settings: &Tls) -> Result<(), LoadError> {
-        let loaded = Sources::load(settings)?;
+        let loaded = Sources::load(settings, self.server(Purpose::Grpc).is_some())?;
         self.change(|old| Some(Sources { automatic: old.map(|old| old.automatic).unwrap_or_default(), ..loaded }))
     }
 
@@ -212,6 +217,11 @@ impl Certificates {
         self.current.load().servers.of(purpose)
     }
 
+    /// The reason why the files of the gRPC port were not loaded.
+    pub fn grpc_error(&self) -> Option<Arc<LoadError>> {
+        self.current.load().sources.as_ref()?.grpc_error.clone()
+    }
+
     /// Whether other agents must use TLS and show a certificate.
     pub fn demands_tls(&self) -> bool {
         self.current.load().demands_tls
@@ -265,27 +275,33 @@ impl Certificates {
 }
 
 impl Sources {
-    fn load(settings: &Tls) -> Result<Self, LoadError> {
+    /// Bad files of gRPC are an error only while it `serves_grpc`: earlier releases started without reading them.
+    fn load(settings: &Tls, serves_grpc: bool) -> Result<Self, LoadError> {
         let is_automatic = settings.auto_encrypt.tls;
         let rpc = Interface::load(&settings.rpc, is_automatic)?;
         let https = Interface::load(&settings.https, is_automatic)?;
         if settings.needs_certificate && https.identity.is_none() && !is_automatic {
             return Err(LoadError::ListenerWithoutCertificate);
         }
-        Ok(Self { settings: settings.clone(), rpc, https, automatic: Automatic::default() })
+        let (grpc, grpc_error) = match settings.grpc.as_ref().map(|rules| Interface::load(rules, false)).transpose() {
+            Err(error) if !serves_grpc => (None, Some(Arc::new(error))),
+            loaded => (loaded?, None),
+        };
+        Ok(Self { settings: settings.clone(), rpc, https, grpc, grpc_error, automatic: Automatic::default() })
     }
 }
 
 impl Set {
     fn new(sources: Sources) -> Result<Self, LoadError> {
-        let Sources { settings, mut rpc, mut https, automatic } = sources.clone();
+        let Sources { settings, mut rpc, mut https, grpc, automatic, .. } = sources.clone();
         let demands_name = settings.rpc.verify_incoming && settings.rpc.verify_server_hostname;
-        let mut expiries: Vec<_> = rpc.expiries().chain(https.expiries()).collect();
+        let mut expiries: Vec<_> = [&rpc, &https].into_iter().chain(&grpc).flat_map(Interface::expiries).collect();
         let mut files = HashSet::new();
         expiries.retain(|expiry| files.insert(expiry.file.clone()));
         let server_name = ServerName::try_from(settings.server_name.clone()).ok();
         let own_errors = [false, true].map(|is_server| rpc.check_own(server_name.as_ref()?, is_server));
-        let paths = [&settings.rpc, &settings.https].map(|it| [&it.ca_file, &it.ca_path, &it.cert_file, &it.key_file]);
+        let interfaces = [&settings.rpc, &settings.https].into_iter().chain(&settings.grpc);
+        let paths = interfaces.flat_map(|it| [&it.ca_file, &it.ca_path, &it.cert_file, &it.key_file]);
         // Consul: a certificate in a file serves HTTPS, and the automatic one goes to servers.
         https.identity = https.identity.or_else(|| automatic.identity.clone());
         rpc.identity = automatic.identity.or(rpc.identity);
@@ -294,10 +310,10 @@ impl Set {
         let is_waiting = settings.auto_encrypt.tls && rpc.identity.is_none();
         Ok(Self {
             expiries,
-            paths: paths.into_iter().flatten().flatten().cloned().collect(),
+            paths: paths.flatten().cloned().collect(),
             own_errors,
             server_name: server_name.filter(|_| demands_name),
-            servers: configs::Servers::new(&rpc, &https, &automatic.roots)?,
+            servers: configs::Servers::new(&rpc, &https, grpc.as_ref(), &automatic.roots)?,
             checks: settings.is_for_checks.then(|| CheckClients::new(&rpc)).transpose()?,
             outgoing: Outgoing::new(&rpc, &settings.server_name, is_waiting)?,
             anonymous: if settings.auto_encrypt.tls {

@@ -27,6 +27,8 @@ pub struct Tls {
     pub rpc: TlsInterface,
     /// HTTPS, and DNS over TLS and HTTPS.
     pub https: TlsInterface,
+    /// None unless `ports.grpc_tls` is served.
+    pub grpc: Option<TlsInterface>,
     /// The values of `verify_incoming`, `tls_min_version` and `tls_cipher_suites`, as `/v1/agent/self` shows them.
     pub verify_incoming: bool,
     pub min_version: String,

@@ -233,3 +233,17 @@ fn a_failed_reload_keeps_the_certificates() {
     certificates.reload(&tls).expect("loaded");
     assert!(until() > before);
 }
+
+#[test]
+fn bad_files_of_grpc_fail_only_the_reload_of_a_port_that_is_served() {
+    let files = Files::new();
+    let interface = files.interface("server.dc1.consul", 0);
+    let good = Tls { grpc: Some(interface.clone()), ..settings(&interface) };
+    let bad = Tls { grpc: Some(TlsInterface { key_file: Some(files.path("none")), ..interface }), ..good.clone() };
+    let closed = Certificates::open(&bad).expect("opened");
+    closed.reload(&bad).expect("reloaded");
+    assert!(closed.server(Purpose::Grpc).is_none());
+    let served = Certificates::open(&good).expect("opened");
+    assert!(served.reload(&bad).is_err());
+    assert!(served.server(Purpose::Grpc).is_some());
+}

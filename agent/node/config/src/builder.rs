@@ -172,22 +172,18 @@ fn node_id(v: &mut Values<'_>) -> Option<uuid::Uuid> {
 }
 
 fn ports(v: &mut Values<'_>) -> Ports {
-    let ports = Ports {
+    Ports {
         dns: v.port("ports.dns"),
         dns_tls: v.port("ports.dns_tls"),
         dns_https: v.port("ports.dns_https"),
         http: v.port("ports.http"),
         https: v.port("ports.https"),
-        grpc: None,
+        grpc: grpc::port(v, "ports.grpc"),
+        grpc_tls: grpc::port(v, "ports.grpc_tls"),
         server: required_port(v, "ports.server"),
         serf_lan: required_port(v, "ports.serf_lan"),
         serf_wan: v.port("ports.serf_wan"),
-    };
-    // Nothing listens on these ports, but Consul refuses an invalid number.
-    for key in ["ports.grpc", "ports.grpc_tls"] {
-        v.port(key);
     }
-    ports
 }
 
 fn required_port(v: &mut Values<'_>, key: &str) -> u16 {
@@ -273,12 +269,8 @@ fn listen(v: &mut Values<'_>, ports: &Ports, addresses: &Addresses) -> Listen {
         Some(all) if !all.is_empty() || !http_sockets.is_empty() => all,
         _ => addresses.client.clone(),
     };
-    // Nothing listens on these addresses, but Consul refuses invalid ones.
-    for key in ["addresses.grpc", "addresses.grpc_tls"] {
-        if !v.text(key).contains("unix:") {
-            v.addresses(key);
-        }
-    }
+    let grpc = grpc::addresses(v, "addresses.grpc", ports.grpc, &addresses.client);
+    let grpc_tls = grpc::addresses(v, "addresses.grpc_tls", ports.grpc_tls, &addresses.client);
     let lan = v.address("serf_lan").unwrap_or(addresses.bind);
     let wan = v.address("serf_wan").unwrap_or(addresses.bind);
     Listen {
@@ -289,7 +281,8 @@ fn listen(v: &mut Values<'_>, ports: &Ports, addresses: &Addresses) -> Listen {
         // Consul: the port switches these off too.
         http_sockets: if ports.http.is_some() { http_sockets } else { Vec::new() },
         https: at(&https, ports.https),
-        grpc: Vec::new(),
+        grpc: at(&grpc, ports.grpc),
+        grpc_tls: at(&grpc_tls, ports.grpc_tls),
         rpc_bind: SocketAddr::new(addresses.bind, ports.server),
         rpc_advertise: SocketAddr::new(addresses.advertise, ports.server),
         serf_lan_bind: SocketAddr::new(lan, ports.serf_lan),
@@ -413,6 +406,8 @@ fn performance(v: &mut Values<'_>) -> Performance {
         raft_multiplier: u32::try_from(raft_multiplier).unwrap_or(1),
         leave_drain_time: v.duration("performance.leave_drain_time"),
         rpc_hold_timeout: v.duration("performance.rpc_hold_timeout"),
+        grpc_keepalive_interval: grpc::keepalive(v, "performance.grpc_keepalive_interval"),
+        grpc_keepalive_timeout: grpc::keepalive(v, "performance.grpc_keepalive_timeout"),
     }
 }
 

@@ -110,6 +110,7 @@ fn network(c: &Config) -> Shown {
         ("HTTPSPort", port(c.ports.https)),
         ("GRPCAddrs", json!(at("tcp", &listen.grpc))),
         ("GRPCPort", port(c.ports.grpc)),
+        ("GRPCTLSPort", port(c.ports.grpc_tls)),
         ("RPCAdvertiseAddr", tcp(listen.rpc_advertise)),
         ("RPCBindAddr", tcp(listen.rpc_bind)),
         ("SerfAllowedCIDRsLAN", cidrs(&c.join_lan.allowed)),

@@ -17,6 +17,7 @@ mod definition_schema;
 mod document;
 mod errors;
 mod files;
+mod grpc;
 mod host;
 mod join_error;
 mod join_provider;
@@ -216,6 +217,7 @@ pub struct Listen {
     pub http_sockets: Vec<PathBuf>,
     pub https: Vec<SocketAddr>,
     pub grpc: Vec<SocketAddr>,
+    pub grpc_tls: Vec<SocketAddr>,
     /// Server RPC, port 8300 by default.
     pub rpc_bind: SocketAddr,
     pub rpc_advertise: SocketAddr,

@@ -38,10 +38,30 @@ fn refused(text: &str, expected: &str) {
 const BIND: &str = "bind_addr = \"10.2.0.9\"";
 
 #[test]
+fn a_grpc_port_is_served_or_closed_with_a_warning() {
+    let check = |text: &str, warnings: &[&str], expected: &str| {
+        let listen = loads(&format!("{BIND} server = true {text}"), warnings).listen;
+        assert_eq!(format!("{:?} {:?}", listen.grpc, listen.grpc_tls), expected, "{text}");
+    };
+    let with_pair = |text: &str| format!("cert_file = \"c\" key_file = \"k\" {text}");
+    check(&with_pair(""), &[], "[] []");
+    check("ports { grpc = 0 }", &[], "[] []");
+    check("ports { grpc = 8502 } addresses { grpc = \"10.1.1.5\" }", &[], "[10.1.1.5:8502] []");
+    check("ports { grpc = 8502 } addresses { grpc = \"unix:///g\" }", &["Unix sockets"], "[] []");
+    check("ports { grpc = 8502 grpc_tls = 8503 }", &["set cert_file"], "[127.0.0.1:8502] []");
+    check(&with_pair("ports { grpc = 8502 }"), &["it has no TLS"], "[] []");
+    check(&with_pair("ports { grpc = 8502 grpc_tls = -1 }"), &[], "[127.0.0.1:8502] []");
+    check(&with_pair("ports { grpc_tls = 8502 }"), &[], "[] [127.0.0.1:8502]");
+    let invalid = "ports { grpc_tls = 8502 } tls { grpc { tls_min_version = \"9\" } }";
+    check(&with_pair(invalid), &["stays closed: TLSMinVersion"], "[] []");
+    check("performance { grpc_keepalive_timeout = \"1ms\" }", &["minimum of 1s"], "[] []");
+}
+
+#[test]
 fn service_mesh_settings_are_ignored_with_a_warning() {
     let config = loads(
-        &format!("{BIND} server = true connect {{ enabled = true }} ports {{ grpc = 8502 grpc_tls = 8503 }}"),
-        &["ports.grpc, ports.grpc_tls have no effect: gRPC"],
+        &format!("{BIND} connect {{ enabled = true }} ports {{ grpc = 8502 grpc_tls = 8503 }}"),
+        &["has no effect on a client"; 2],
     );
     assert_eq!((config.ports.grpc, config.listen.grpc), (None, Vec::new()));
     loads(&format!("{BIND} connect {{ enabled = false }} ports {{ grpc = -1 }}"), &[]);

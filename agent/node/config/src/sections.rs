@@ -19,6 +19,7 @@ pub struct Ports {
     pub http: Option<u16>,
     pub https: Option<u16>,
     pub grpc: Option<u16>,
+    pub grpc_tls: Option<u16>,
     pub server: u16,
     pub serf_lan: u16,
     pub serf_wan: Option<u16>,
@@ -74,6 +75,8 @@ pub struct Performance {
     pub raft_multiplier: u32,
     pub leave_drain_time: Duration,
     pub rpc_hold_timeout: Duration,
+    pub grpc_keepalive_interval: Duration,
+    pub grpc_keepalive_timeout: Duration,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

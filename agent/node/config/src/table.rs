@@ -12,7 +12,7 @@ const OWN_NAMES: &str = "certificates of servers are checked for the name server
 const SUITE_ORDER: &str = "every suite is strong, so the client's order counts";
 const HTTPS_OUTGOING: &str = "the agent opens no connections with the certificates of its HTTPS port";
 pub(super) const NO_MESH: &str = "the service mesh is not supported";
-const NO_GRPC: &str = "gRPC only serves the service mesh, which is not supported";
+const GRPC_OUTGOING: &str = "agents do not connect to the gRPC ports";
 const NO_STREAMING: &str = "servers always stream to HashiCorp's clients, and ours use blocking queries";
 const OWN_RAFT: &str = "servers use their own Raft protocol";
 const OWN_LOG: &str = "servers use their own log format";
@@ -72,8 +72,8 @@ pub(super) const KEYS: &[Key] = &[
     works("addresses.dns", Addresses, "(same as client_addr)", "Addresses to serve DNS on."),
     works("addresses.dns_https", Addresses, "(same as client_addr)", "Addresses to serve DNS over HTTPS on."),
     works("addresses.dns_tls", Addresses, "(same as client_addr)", "Addresses to serve DNS over TLS on."),
-    unneeded("addresses.grpc", Addresses, NO_GRPC),
-    unneeded("addresses.grpc_tls", Addresses, NO_GRPC),
+    works("addresses.grpc", Addresses, "(same as client_addr)", "Addresses to serve gRPC on."),
+    works("addresses.grpc_tls", Addresses, "(same as client_addr)", "Addresses to serve gRPC over TLS on."),
     works("addresses.http", Addresses, "(same as client_addr)", "Addresses to serve the HTTP API on, and Unix sockets as `unix:///path`."),
     works("addresses.https", Addresses, "(same as client_addr)", "Addresses to serve HTTPS on."),
     works("advertise_addr", Address, "(same as bind_addr, or the only private IPv4 address)",
@@ -274,8 +274,8 @@ pub(super) const KEYS: &[Key] = &[
     enterprise("partition", Text),
     ignored("peering.enabled", Bool, "cluster peering is not supported"),
     unneeded("performance.enable_xds_load_balancing", Bool, NO_MESH),
-    unneeded("performance.grpc_keepalive_interval", Duration, NO_GRPC),
-    unneeded("performance.grpc_keepalive_timeout", Duration, NO_GRPC),
+    works("performance.grpc_keepalive_interval", Duration, "30s", "Time between two pings of a connection to a gRPC port."),
+    works("performance.grpc_keepalive_timeout", Duration, "20s", "Time without an answer to such a ping after which the connection is closed."),
     unneeded("performance.leave_drain_time", Duration, "a leave ends as soon as the other members know of it")
         .default("5s"),
     works("performance.raft_multiplier", Int, "1", "Factor for the Raft time-outs, from 1 to 10."),
@@ -286,8 +286,8 @@ pub(super) const KEYS: &[Key] = &[
     works("ports.dns_tls", Int, "-1", "Port for DNS over TLS, for example 853; -1 disables it."),
     unneeded("ports.expose_max_port", Int, NO_MESH),
     unneeded("ports.expose_min_port", Int, NO_MESH),
-    ignored("ports.grpc", Int, NO_GRPC),
-    ignored("ports.grpc_tls", Int, NO_GRPC),
+    works("ports.grpc", Int, "-1", "Port of a server's gRPC API, for logins and server discovery; -1 disables it."),
+    works("ports.grpc_tls", Int, "-1", "Port of a server's gRPC API over TLS; -1 disables it."),
     works("ports.http", Int, "8500", "Port for the HTTP API; -1 to disable."),
     works("ports.https", Int, "-1", "Port of the HTTP API over TLS; -1 disables it."),
     unneeded("ports.proxy_max_port", Int, NO_MESH),
@@ -392,16 +392,16 @@ pub(super) const KEYS: &[Key] = &[
     works("tls.defaults.verify_incoming", Bool, "", "Replaces verify_incoming.").reloadable(),
     works("tls.defaults.verify_outgoing", Bool, "", "Replaces verify_outgoing.").reloadable(),
     works("tls.defaults.verify_server_hostname", Bool, "", "Replaces verify_server_hostname.").reloadable(),
-    unneeded("tls.grpc.ca_file", Text, NO_GRPC),
-    unneeded("tls.grpc.ca_path", Text, NO_GRPC),
-    unneeded("tls.grpc.cert_file", Text, NO_GRPC),
-    unneeded("tls.grpc.key_file", Text, NO_GRPC),
-    unneeded("tls.grpc.tls_cipher_suites", Text, NO_GRPC),
-    unneeded("tls.grpc.tls_min_version", Text, NO_GRPC),
-    unneeded("tls.grpc.use_auto_cert", Bool, NO_GRPC),
-    unneeded("tls.grpc.verify_incoming", Bool, NO_GRPC),
-    unneeded("tls.grpc.verify_outgoing", Bool, NO_GRPC),
-    unneeded("tls.grpc.verify_server_hostname", Bool, NO_GRPC),
+    works("tls.grpc.ca_file", Text, "", "As ca_file, for the gRPC port alone.").reloadable(),
+    works("tls.grpc.ca_path", Text, "", "As ca_path, for the gRPC port alone.").reloadable(),
+    works("tls.grpc.cert_file", Text, "", "As cert_file, for the gRPC port alone.").reloadable(),
+    works("tls.grpc.key_file", Text, "", "As key_file, for the gRPC port alone.").reloadable(),
+    works("tls.grpc.tls_cipher_suites", Text, "", "As tls_cipher_suites, for the gRPC port alone.").reloadable(),
+    works("tls.grpc.tls_min_version", Text, "", "As tls_min_version, for the gRPC port alone.").reloadable(),
+    unneeded("tls.grpc.use_auto_cert", Bool, "only servers serve gRPC, and they have no automatic certificate"),
+    works("tls.grpc.verify_incoming", Bool, "", "Demands a client certificate on the gRPC port with TLS.").reloadable(),
+    unneeded("tls.grpc.verify_outgoing", Bool, GRPC_OUTGOING),
+    unneeded("tls.grpc.verify_server_hostname", Bool, GRPC_OUTGOING),
     works("tls.https.ca_file", Text, "", "As ca_file, for the HTTPS port alone.").reloadable(),
     works("tls.https.ca_path", Text, "", "As ca_path, for the HTTPS port alone.").reloadable(),
     works("tls.https.cert_file", Text, "", "As cert_file, for the HTTPS port alone.").reloadable(),

@@ -38,11 +38,11 @@ const CIPHER_SUITES: &[(&str, Option<&str>)] = &[
 ];
 
 pub(super) fn tls(v: &mut Values<'_>) -> Tls {
-    let mut rpc = interface(v, "internal_rpc", "verify_incoming_rpc");
+    let mut rpc = interface(v, "internal_rpc", Some("verify_incoming_rpc"));
     let auto_encrypt = auto_encrypt(v);
     // The request for the certificate has a token.
     rpc.verify_outgoing |= auto_encrypt.tls;
-    let https = interface(v, "https", "verify_incoming_https");
+    let https = interface(v, "https", Some("verify_incoming_https"));
     let min_version = v.text_if_filled("tls_min_version").unwrap_or_else(|| "tls12".to_owned());
     Tls {
         verify_incoming: v.bool("verify_incoming"),
@@ -143,7 +143,13 @@ fn keys(block: &str, name: &str) -> [String; 3] {
     [format!("tls.{block}.{name}"), format!("tls.defaults.{name}"), name.to_owned()]
 }
 
-fn interface(v: &mut Values<'_>, block: &str, verify_incoming: &str) -> TlsInterface {
+/// Whether a problem of `key` is reported for this block. One that several blocks share is reported once.
+fn reports(block: &str, key: &str) -> bool {
+    block == "internal_rpc" || key.starts_with(&format!("tls.{block}."))
+}
+
+/// `verify_incoming` is the key that Consul 1.8.7 has for this interface alone.
+pub(super) fn interface(v: &mut Values<'_>, block: &str, verify_incoming: Option<&str>) -> TlsInterface {
     let path = |name: &str| keys(block, name).iter().find_map(|key| v.path(key));
     let ca_file = path("ca_file");
     let ca_path = path("ca_path");
@@ -151,7 +157,7 @@ fn interface(v: &mut Values<'_>, block: &str, verify_incoming: &str) -> TlsInter
     let set = |name: &str| keys(block, name).iter().find_map(|key| v.bool_if_set(key));
     let verify_server_hostname = block == "internal_rpc" && set("verify_server_hostname").unwrap_or_default();
     let verify_outgoing = set("verify_outgoing").unwrap_or_default() || verify_server_hostname;
-    let verify_incoming = set("verify_incoming").unwrap_or_default() || v.bool(verify_incoming);
+    let verify_incoming = set("verify_incoming").unwrap_or_default() || verify_incoming.is_some_and(|key| v.bool(key));
     TlsInterface {
         ca_file,
         ca_path,
@@ -174,7 +180,7 @@ fn key_pair(v: &mut Values<'_>, block: &str) -> (Option<PathBuf>, Option<PathBuf
         (Some((key, _)), None) => (key, "key_file"),
         (None, Some((key, _))) => (key, "cert_file"),
     };
-    if block == "internal_rpc" || key.starts_with("tls.https") {
+    if reports(block, &key) {
         v.warn(&key, &format!("has no effect without {missing}"));
     }
     (None, None)
@@ -188,8 +194,7 @@ fn text(v: &Values<'_>, block: &str, name: &str) -> Option<(String, String)> {
 /// Whether the lowest permitted version is TLS 1.3. Lower ones than 1.2 are not spoken.
 fn only_tls13(v: &mut Values<'_>, block: &str) -> bool {
     let Some((key, text)) = text(v, block, "tls_min_version") else { return false };
-    // A value that both interfaces use is reported once.
-    let is_first = block == "internal_rpc" || key.starts_with("tls.https");
+    let is_first = reports(block, &key);
     match text.as_str() {
         "tls13" | "TLSv1_3" => return true,
         "tls12" | "TLSv1_2" | "TLS_AUTO" => {}
@@ -208,7 +213,7 @@ fn only_tls13(v: &mut Values<'_>, block: &str) -> bool {
 
 fn cipher_suites(v: &mut Values<'_>, block: &str) -> Vec<&'static str> {
     let Some((key, text)) = text(v, block, "tls_cipher_suites") else { return Vec::new() };
-    let is_first = block == "internal_rpc" || key.starts_with("tls.https");
+    let is_first = reports(block, &key);
     let mut suites = Vec::new();
     let mut missing = Vec::new();
     for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {

@@ -17,6 +17,7 @@ pub(super) fn check(v: &mut Values<'_>, config: &mut Config) {
     data_dir(v, config);
     super::tls::check_auto_encrypt(v, config);
     super::tls::complete(v, config);
+    super::grpc::complete(v, config);
     bootstrap(v, config);
     names(v, config);
     address_conflicts(v, config);

@@ -1,5 +1,6 @@
 //! The bytes of genuine clients, and of peers that violate the protocol.
 
+mod public_api;
 mod replication;
 mod today;
 
@@ -31,18 +32,6 @@ use super::*;
 struct Fixture {
     server: Server,
     context: Context,
-}
-
-fn copy(context: &Context) -> Context {
-    let Context { backend, lan, datacenter, replies, no_mesh, certificates } = context;
-    Context {
-        backend: backend.clone(),
-        lan: lan.clone(),
-        datacenter: datacenter.clone(),
-        replies: replies.clone(),
-        no_mesh: *no_mesh,
-        certificates: certificates.clone(),
-    }
 }
 
 fn install_handlers(backend: &Backend) {
@@ -135,7 +124,7 @@ impl Fixture {
     async fn listen(&self, handshake: Duration, certificates: Certificates) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
-        let handler = handler(copy(&self.context), &self.server.tasks);
+        let handler = handler(self.context.clone(), &self.server.tasks);
         let limits = Limits { handshake, connections_per_address_max: 0 };
         agent_rpc::serve(listener, Vec::new(), Some(handler), limits, certificates, &self.server.tasks);
         address

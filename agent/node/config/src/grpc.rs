@@ -1,0 +1,72 @@
+//! The settings of the gRPC ports.
+//!
+//! Earlier releases accepted these keys without an effect, and their configurations must still start. So a setting
+//! that cannot be obeyed closes its port with a warning.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use agent_tls::settings::TlsInterface;
+
+use super::Config;
+use super::values::Values;
+
+/// Consul's minimum.
+const KEEPALIVE_MIN: Duration = Duration::from_secs(1);
+
+/// Consul: 0 disables the port.
+pub(super) fn port(v: &mut Values<'_>, key: &str) -> Option<u16> {
+    let port = v.port(key).filter(|port| *port != 0)?;
+    if !v.bool("server") {
+        v.warn(key, "has no effect on a client, where gRPC serves the service mesh, which is not supported");
+        return None;
+    }
+    Some(port)
+}
+
+pub(super) fn addresses(v: &mut Values<'_>, key: &str, port: Option<u16>, client: &[IpAddr]) -> Vec<IpAddr> {
+    if !v.text(key).contains("unix:") {
+        return v.addresses(key).filter(|all| !all.is_empty()).unwrap_or_else(|| client.to_vec());
+    }
+    if port.is_some() {
+        v.warn(key, "the port stays closed: gRPC is not served on Unix sockets, give only IP addresses");
+    }
+    Vec::new()
+}
+
+pub(super) fn keepalive(v: &mut Values<'_>, key: &str) -> Duration {
+    let duration = v.duration(key);
+    if duration < KEEPALIVE_MIN {
+        v.warn(key, "is raised to the minimum of 1s");
+    }
+    duration.max(KEEPALIVE_MIN)
+}
+
+/// Adds the TLS settings, and closes the ports that they rule out.
+pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
+    let listen = &mut config.listen;
+    let problems_before = v.problems.len();
+    let tls = TlsInterface { verify_outgoing: false, ..super::tls::interface(v, "grpc", None) };
+    let problem = v.problems.drain(problems_before..).next();
+    // Before 1.14, Consul spoke TLS on this port if it had a certificate. Since then it refuses such a configuration.
+    let may_expect_tls = tls.cert_file.is_some() && !v.is_set("ports.grpc_tls");
+    if may_expect_tls && !listen.grpc.is_empty() {
+        v.warn("ports.grpc", "the port stays closed, as it has no TLS: set ports.grpc_tls, to -1 for plain text alone");
+        listen.grpc.clear();
+    }
+    match problem {
+        _ if listen.grpc_tls.is_empty() => {}
+        Some(problem) => v.warn(&problem.key, &format!("ports.grpc_tls stays closed: {}", problem.text)),
+        None if tls.cert_file.is_none() => {
+            v.warn("ports.grpc_tls", "the port stays closed: set cert_file and key_file, and restart the agent");
+        }
+        None => config.tls.grpc = Some(tls),
+    }
+    if config.tls.grpc.is_none() {
+        listen.grpc_tls.clear();
+        config.ports.grpc_tls = None;
+    }
+    if listen.grpc.is_empty() {
+        config.ports.grpc = None;
+    }
+}
