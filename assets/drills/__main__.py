@@ -14,7 +14,7 @@ from typing import Any
 
 from lab import programs
 
-from . import actions, by_hand, manual, statements, trials, wan
+from . import actions, by_hand, manual, rehearsal, statements, trials, wan
 from .cluster import CLIENT, VANTAGES, Cluster, Maker, until
 from .faults import FAULTS, Fault
 from .installation import Installation
@@ -156,8 +156,8 @@ def procedures(agents: dict[str, str], console: str, args: argparse.Namespace) -
 
 def main() -> bool:
     parser = argparse.ArgumentParser(prog="run", description=__doc__)
-    parser.add_argument("drill", choices=["console", "faults", "healthy", "manual", "restart", "up", "wan"])
-    parser.add_argument("names", nargs="*", help="console, faults, manual: only those of these names")
+    parser.add_argument("drill", choices=["console", "faults", "healthy", "manual", "rehearsal", "restart", "up", "wan"])
+    parser.add_argument("names", nargs="*", help="console, faults, manual, rehearsal: only those of these names")
     parser.add_argument("--agent", type=programs.executable, help="default: the release build")
     parser.add_argument("--console", type=programs.executable, help="default: the release build")
     parser.add_argument("--earlier", type=programs.executable, help="manual: the agent before an upgrade")
@@ -166,7 +166,7 @@ def main() -> bool:
     parser.add_argument("--verbose", action="store_true", help="faults: print all findings; manual: all commands")
     parser.add_argument("--kind", choices=["Quorate", "Consul"], help="only the agents of this program")
     parser.add_argument("--federated", action="store_true", help="up: add a second datacenter")
-    parser.add_argument("--times", type=int, default=4, help="console: runs of each drill on each program")
+    parser.add_argument("--times", type=int, default=4, help="console, rehearsal: runs of each drill")
     parser.add_argument("--at", choices=list(VANTAGES), help="console: only this vantage point")
     parser.add_argument("--quick", action="store_true", help="console, manual: only the drills of .ci/run")
     args = parser.parse_intermixed_args()
@@ -194,6 +194,10 @@ def main() -> bool:
         return procedures(agents, console, args)
     if args.drill == "faults":
         return faults(makers, args)
+    if args.drill == "rehearsal":
+        if "Consul" not in makers:
+            sys.exit("rehearsal runs on Consul's agents: remove --kind")
+        return rehearsal.run(makers["Consul"], args.names, args.times)
     if args.drill == "wan":
         return links(makers)
     with ThreadPoolExecutor(len(makers)) as pool:

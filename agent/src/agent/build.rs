@@ -209,7 +209,7 @@ fn listen(address: SocketAddr) -> Result<TcpListener, ListenError> {
     sockets::listen(address).map_err(|cause| ListenError { network: "tcp", address, cause })
 }
 
-async fn open_raft(
+pub(super) async fn open_raft(
     start: &StartContext,
     seed: Option<Seed>,
     pool: agent_rpc::Pool,
@@ -451,7 +451,7 @@ pub(super) fn retention(config: &Config) -> agent_raft::Retention {
 }
 
 /// The backend: a server uses its own Raft node, a client sends requests to servers.
-fn backend(
+pub(super) fn backend(
     start: &StartContext,
     raft: Option<&Raft>,
     watches: Watches,

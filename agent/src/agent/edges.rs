@@ -27,6 +27,7 @@ use super::start_context::StartContext;
 use super::web_view;
 
 /// The bound sockets of the DNS and HTTP servers, and the resolved recursors.
+#[derive(Default)]
 pub(super) struct Sockets {
     pub dns: Vec<agent_dns::Sockets>,
     pub encrypted_dns: Vec<(agent_dns::Encrypted, TcpListener)>,

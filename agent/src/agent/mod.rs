@@ -19,6 +19,7 @@ mod local_wiring;
 mod protection;
 pub mod quorum;
 mod rpc_server;
+pub mod sandbox;
 mod servers;
 mod shutdown;
 mod start_context;

@@ -1,5 +1,6 @@
 //! Parses the command line's flags, in the notation of Consul's programs: `-x v`, `-x=v`, `--x`.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -57,6 +58,11 @@ pub struct Options {
     /// The command that restarts a server.
     pub exec: Option<String>,
     pub trust_command: bool,
+    /// Only rehearse the migration.
+    pub check: bool,
+    /// Configuration files and directories of the servers, for the rehearsal.
+    pub server_configs: Vec<String>,
+    pub dns_address: Option<SocketAddr>,
     /// How far a report reaches back.
     pub since: Option<Duration>,
     /// The given flags that only some verbs obey, each with these verbs.
@@ -278,6 +284,29 @@ pub const FLAGS: &[Flag] = &[
         sets!(trust_command),
     )
     .only(&["restart", ""]),
+    switch("check", "migrate: only rehearse, which changes nothing", sets!(check)).only(&["migrate"]),
+    flag(
+        "server-config",
+        "PATH",
+        "migrate: configuration directory or file of a server; repeat it for more",
+        |options, value| {
+            options.server_configs.push(value.to_owned());
+            Ok(())
+        },
+    )
+    .only(&["migrate"]),
+    flag(
+        "dns-addr",
+        "IP:PORT",
+        "migrate: DNS address of the agent, over TCP  [the one that it reports]",
+        |options, value| {
+            let address =
+                value.parse().map_err(|_| eyre!("must be an address such as 10.0.0.1:8600, not {value:?}"))?;
+            options.dns_address = Some(address);
+            Ok(())
+        },
+    )
+    .only(&["migrate"]),
     flag("since", "AGE", "report: begin this long ago, such as 30m or 2d  [1h]", |options, value| {
         options.since = Some(parse_duration(value)?);
         Ok(())

@@ -52,7 +52,7 @@ impl DevAgent {
         agent
     }
 
-    fn request(&self, path: &str, body: Option<&str>) -> Option<Vec<u8>> {
+    pub(crate) fn request(&self, path: &str, body: Option<&str>) -> Option<Vec<u8>> {
         let settings = Settings { address: self.address.clone(), token: Some(TOKEN.into()), ..Settings::default() };
         let (path, query) = path.split_once('?').map_or((path, None), |(path, query)| (path, query.split_once('=')));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");

@@ -30,6 +30,7 @@ mod pty;
 mod raft_operations;
 mod random_keys;
 mod recording;
+mod rehearsal;
 mod rolling_restart;
 mod scenarios;
 mod screens;

@@ -13,7 +13,9 @@ use shared_api::address;
 use shared_client::{Client, Settings};
 
 use crate::tables::{self, Table};
-use crate::{completion, datacenters, discover, doctor, help, impact, replay, report, restart, status, wait, why};
+use crate::{
+    completion, datacenters, discover, doctor, help, impact, rehearsal, replay, report, restart, status, wait, why,
+};
 
 /// A row of [`VERBS`].
 pub struct Verb {
@@ -96,6 +98,19 @@ pub const VERBS: &[Verb] = &[
                 bail!("restart changes the cluster, and this console is read-only");
             }
             restart::run(&target, options)
+        },
+    },
+    Verb {
+        name: "migrate",
+        arguments: "[flags]",
+        help: "rehearse a move to Quorate on a snapshot of the cluster\n\
+               Exit code: 0 for go, 2 for no go, 1 if it could not rehearse.",
+        flags: &["addr", "send-token", "ssh-servers", "json"],
+        run: |options| {
+            if !options.check {
+                bail!("migrate needs --check");
+            }
+            Ok(print_report(rehearsal::report(&target(options)?, options)?))
         },
     },
     Verb {

@@ -17,6 +17,7 @@ mod tests;
 mod transport;
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -142,6 +143,18 @@ impl Client {
         async move {
             let Some(tunnel) = &self.transport.tunnel else { return Ok(()) };
             tunnel.open(ssh::Prompts::Allowed, LOGIN_TIMEOUT).await
+        }
+        .boxed()
+    }
+
+    /// Opens a tunnel to another port on the agent's loopback, and returns its Unix socket. None without `ssh://`.
+    pub fn forward(&self, port: u16) -> BoxFuture<'_, Result<Option<PathBuf>, Error>> {
+        async move {
+            let Some(tunnel) = &self.transport.tunnel else { return Ok(None) };
+            let tunnel = tunnel.to_port(port)?;
+            let failed = |failure| Error::Request { method: "Forward", url: self.shown.clone(), failure };
+            tunnel.open(ssh::Prompts::Refused, TIMEOUT_DEFAULT).await.map_err(failed)?;
+            Ok(Some(tunnel.socket()))
         }
         .boxed()
     }

@@ -135,6 +135,11 @@ impl Tunnel {
         Err(io::Error::other("this system has no Unix sockets: use ssh -L"))
     }
 
+    /// The tunnel to another port of the same host.
+    pub(super) fn to_port(&self, port: u16) -> Result<Arc<Self>, Error> {
+        Self::to(Destination { port, ..self.destination.clone() })
+    }
+
     pub(super) fn socket(&self) -> PathBuf {
         self.directory.join("agent")
     }

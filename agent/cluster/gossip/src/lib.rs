@@ -5,6 +5,7 @@
 
 mod coordinates;
 mod decrypt_failures;
+mod detached;
 mod driver;
 pub mod keyring;
 pub mod keyring_file;

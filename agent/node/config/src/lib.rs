@@ -29,6 +29,7 @@ mod lookup;
 mod real_world_tests;
 #[cfg(test)]
 mod reference_tests;
+mod review;
 mod sections;
 pub mod service_definition;
 mod settings;
@@ -56,6 +57,7 @@ pub use files::{CERTIFICATES_DIR, FileStamps, SECURE_FILE, file_stamps};
 pub use join_error::{ArgumentError, JoinTargetError};
 pub use join_target::{JoinTarget, ProviderEntry};
 pub use load::{Loaded, Notice, load, load_services, load_settings, validate};
+pub use review::{review_files, review_settings};
 pub use sections::*;
 pub use settings::Settings;
 pub use telemetry::Telemetry;

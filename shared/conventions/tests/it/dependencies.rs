@@ -22,6 +22,7 @@ const PURE: &[&str] = &[
     "shared-events",
     "shared-go",
     "shared-hcl",
+    "shared-sandbox",
     "shared-snapshot",
     "shared-text",
     "shared-time",

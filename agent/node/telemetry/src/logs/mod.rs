@@ -161,7 +161,7 @@ impl Logs {
         (logs, first)
     }
 
-    /// A log that is not installed, for tests.
+    /// A log that is not installed, for tests and the sandbox.
     pub fn detached(level: Level) -> Self {
         let inner = Inner {
             stdout: AtomicU8::new(rank(level)),

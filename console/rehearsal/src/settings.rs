@@ -1,0 +1,189 @@
+//! Reads an agent's configuration from `/v1/agent/self`, whose `DebugConfig` differs between releases of Consul.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use shared_go::json::is_blank;
+
+use crate::findings::release;
+use crate::query::{items, text};
+
+/// Settings that shape responses: the place in `DebugConfig`, and the key. None of them makes an agent act.
+const OF_RESPONSES: [(&str, &str); 8] = [
+    ("/Datacenter", "datacenter"),
+    ("/DNSDomain", "domain"),
+    ("/DNSAltDomain", "alt_domain"),
+    ("/DNSARecordLimit", "dns_config.a_record_limit"),
+    ("/DNSNodeTTL", "dns_config.node_ttl"),
+    ("/DNSOnlyPassing", "dns_config.only_passing"),
+    ("/DNSServiceTTL", "dns_config.service_ttl"),
+    ("/HTTPBlockEndpoints", "http_config.block_endpoints"),
+];
+
+/// Settings for the agent to judge. Peering and gRPC with TLS are missing: Consul turns them on by default.
+const REVIEWED: [(&str, &str); 15] = [
+    ("/AutoConfig/Authorizer/Enabled", "auto_config.authorization.enabled"),
+    ("/Cloud/ResourceID", "cloud.resource_id"),
+    ("/ConfigEntryBootstrap", "config_entries.bootstrap"),
+    ("/ConnectCAProvider", "connect.ca_provider"),
+    ("/ConnectMeshGatewayWANFederationEnabled", "connect.enable_mesh_gateway_wan_federation"),
+    ("/Experiments", "experiments"),
+    ("/GRPCPort", "ports.grpc"),
+    ("/NonVotingServer", "non_voting_server"),
+    ("/PrimaryGateways", "primary_gateways"),
+    ("/ReadReplica", "read_replica"),
+    ("/Segments", "segments"),
+    ("/Telemetry/CirconusSubmissionURL", "telemetry.circonus_submission_url"),
+    ("/UIConfig/Dir", "ui_config.dir"),
+    ("/UIConfig/MetricsProvider", "ui_config.metrics_provider"),
+    ("/UIDir", "ui_dir"),
+];
+
+/// From this release on DNS may have a token of its own, which the API does not show.
+const DNS_TOKEN_SINCE: (u32, u32) = (1, 17);
+
+/// The body of `/v1/agent/self`.
+#[derive(Clone)]
+pub(crate) struct AgentSelf(pub Value);
+
+impl AgentSelf {
+    pub(crate) fn node(&self) -> &str {
+        text(&self.0["Config"]["NodeName"])
+    }
+
+    pub(crate) fn datacenter(&self) -> &str {
+        text(&self.0["Config"]["Datacenter"])
+    }
+
+    pub(crate) fn is_server(&self) -> bool {
+        self.0["Config"]["Server"] == true
+    }
+
+    pub(crate) fn has_acls(&self) -> bool {
+        self.setting("ACLsEnabled") == true
+    }
+
+    pub(crate) fn denies_by_default(&self) -> bool {
+        self.setting("ACLDefaultPolicy") == "deny"
+    }
+
+    /// How long the agent may decide by rules that have changed.
+    pub(crate) fn acl_cache_ttl(&self) -> Duration {
+        let ttls = ["ACLTokenTTL", "ACLPolicyTTL", "ACLRoleTTL"].map(|name| self.duration(name));
+        ttls.into_iter().max().filter(|_| !self.is_server()).unwrap_or_default()
+    }
+
+    pub(crate) fn leader_lease(&self) -> Duration {
+        self.duration("ConsulRaftLeaderLeaseTimeout")
+    }
+
+    pub(crate) fn domain(&self) -> &str {
+        text(self.setting("DNSDomain")).trim_matches('.')
+    }
+
+    /// 0: none.
+    pub(crate) fn dns_record_limit(&self) -> u64 {
+        self.setting("DNSARecordLimit").as_u64().unwrap_or(0)
+    }
+
+    pub(crate) fn may_have_dns_token(&self) -> bool {
+        release(text(&self.0["Config"]["Version"])).is_none_or(|release| release >= DNS_TOKEN_SINCE)
+    }
+
+    pub(crate) fn dns_listeners(&self) -> Vec<SocketAddr> {
+        self.listeners("DNSAddrs").collect()
+    }
+
+    /// The agent's DNS address for a console whose HTTP connection goes to `peer`, or else to a Unix socket.
+    /// None behind a proxy or a tunnel, whose host may have another DNS server.
+    pub(crate) fn dns_address(&self, peer: Option<SocketAddr>) -> Option<SocketAddr> {
+        let ip = peer.map_or(Ipv4Addr::LOCALHOST.into(), |peer| peer.ip());
+        let is_own_ip = ip.is_loopback() || text(self.setting("AdvertiseAddrLAN")).parse::<IpAddr>() == Ok(ip);
+        let resolve = |it: SocketAddr| if it.ip().is_unspecified() && is_own_ip { (ip, it.port()).into() } else { it };
+        let mut http = self.listeners("HTTPAddrs").chain(self.listeners("HTTPSAddrs")).map(resolve);
+        let is_direct = peer.is_none_or(|peer| http.any(|listener| listener == peer));
+        let mut dns = self.listeners("DNSAddrs").map(resolve);
+        dns.find(|listener| is_direct && (listener.ip() == ip || ip.is_loopback()))
+    }
+
+    /// The configuration with which the sandbox answers as this agent does with that server.
+    pub(crate) fn sandbox_settings(&self, server: &Self, denies_by_default: bool) -> Value {
+        let mut settings = self.settings(&OF_RESPONSES);
+        let default_policy = if denies_by_default { "deny" } else { "allow" };
+        let enable_key_list_policy = server.setting("ACLEnableKeyListPolicy") == true;
+        settings["acl"] = json!({
+            "enabled": self.has_acls(),
+            "default_policy": default_policy,
+            "enable_key_list_policy": enable_key_list_policy,
+        });
+        settings
+    }
+
+    pub(crate) fn reviewed_settings(&self) -> Value {
+        self.settings(&REVIEWED)
+    }
+
+    fn settings(&self, table: &[(&str, &str)]) -> Value {
+        let mut settings = json!({});
+        for (pointer, key) in table {
+            // A port of -1 is off.
+            if let Some(value) = self.0["DebugConfig"].pointer(pointer).filter(|it| !is_blank(it) && **it != -1) {
+                *key.split('.').fold(&mut settings, |block, name| &mut block[name]) = value.clone();
+            }
+        }
+        settings
+    }
+
+    /// Consul: later releases have some in a block.
+    fn setting(&self, name: &str) -> &Value {
+        let config = &self.0["DebugConfig"];
+        config.get(name).unwrap_or(&config["ACLResolverSettings"][name])
+    }
+
+    fn duration(&self, name: &str) -> Duration {
+        shared_go::duration::parse(text(self.setting(name))).unwrap_or_default()
+    }
+
+    fn listeners(&self, name: &str) -> impl Iterator<Item = SocketAddr> {
+        items(self.setting(name)).iter().filter_map(|it| text(it).strip_prefix("tcp://")?.parse().ok())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn defaults_of_todays_consul_need_no_review() {
+        let mut agent = AgentSelf(json!({"Config": {"Version": "1.21.4"}, "DebugConfig": {
+            "ACLResolverSettings": {"ACLDefaultPolicy": "deny", "ACLTokenTTL": "30s"},
+            "AutoConfig": {"Authorizer": {"Enabled": false}, "IntroToken": "hidden"},
+            "Cloud": {"ClientSecret": "hidden", "ResourceID": ""},
+            "ConnectEnabled": true, "PeeringEnabled": true, "GRPCPort": -1, "GRPCTLSPort": 8503, "Segments": [],
+        }}));
+        assert_eq!(agent.reviewed_settings(), json!({}));
+        assert!(agent.denies_by_default() && agent.may_have_dns_token());
+        assert_eq!(agent.acl_cache_ttl(), Duration::from_secs(30));
+        agent.0["DebugConfig"]["AutoConfig"]["Authorizer"]["Enabled"] = true.into();
+        assert_eq!(agent.reviewed_settings(), json!({"auto_config": {"authorization": {"enabled": true}}}));
+    }
+
+    #[test]
+    fn dns_is_asked_only_on_the_host_of_the_agent() {
+        for (dns, peer, expected) in [
+            ("127.0.0.1:8600", "127.0.0.1:8500", "127.0.0.1:8600"),
+            ("172.17.0.1:53", "127.0.0.1:8500", "172.17.0.1:53"),
+            ("0.0.0.0:53", "unix", "127.0.0.1:53"),
+            ("0.0.0.0:8600", "10.0.0.1:8500", "10.0.0.1:8600"),
+            ("127.0.0.1:8600", "10.0.0.1:8500", "none"),
+            ("0.0.0.0:8600", "10.0.0.9:8500", "none"),
+            ("0.0.0.0:8600", "127.0.0.1:18500", "none"),
+        ] {
+            let agent = AgentSelf(json!({"DebugConfig": {
+                "AdvertiseAddrLAN": "10.0.0.1", "HTTPAddrs": ["tcp://0.0.0.0:8500"], "DNSAddrs": [format!("tcp://{dns}")],
+            }}));
+            assert_eq!(agent.dns_address(peer.parse().ok()), expected.parse().ok(), "{dns} from {peer}");
+        }
+    }
+}
