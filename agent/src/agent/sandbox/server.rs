@@ -119,6 +119,7 @@ fn start_context(settings: &Value) -> Result<StartContext, Error> {
         http_connections: ConnectionLimit::new(0),
         node_id: Uuid::new_v4(),
         raft_dir: None,
+        snapshot: None,
         serf_dir: None,
         descriptors: None,
         tokens: AgentTokens::new(&config.acl.tokens),
@@ -136,7 +137,7 @@ async fn start_api(start: &StartContext, tasks: &Tasks) -> Result<Arc<agent_http
     let name = &start.config.node_name;
     let watches = Watches::new();
     let pool = agent_rpc::Pool::with_certificates(None, Certificates::default(), tasks);
-    let raft = build::open_raft(start, pool.clone(), tasks, mpsc::channel(1).0, watches.on_applied()).await?;
+    let raft = build::open_raft(start, None, pool.clone(), tasks, mpsc::channel(1).0, watches.on_applied()).await?;
     if let Some(raft) = &raft {
         raft.start_first_election().await.map_err(|error| StartError::FirstElection(Box::new(error)))?;
     }
