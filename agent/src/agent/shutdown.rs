@@ -19,6 +19,8 @@ use super::quorum::{LeaveImpact, Voters, leave_impact};
 const WATCHERS_END: Duration = Duration::from_secs(3);
 /// Time for the HTTP and DNS servers to finish their responses.
 const EDGES_END: Duration = Duration::from_secs(3);
+/// The same on a leader without a quorum, whose waiting writes cannot commit.
+const EDGES_END_WITHOUT_QUORUM: Duration = Duration::from_millis(200);
 const PARTS_END: Duration = Duration::from_secs(5);
 /// Time for the last event to be published after those that still wait.
 const LAST_EVENT_MAX: Duration = Duration::from_secs(1);
@@ -169,11 +171,14 @@ impl Running {
             tracing::info!(target: "agent", protocol = "HTTP", address = %path.display(), network = "unix", "Stopping server");
         }
         tracing::info!(target: "agent", "Waiting for endpoints to shut down");
-        if !self.edges.end(EDGES_END).await {
+        let has_lost_quorum =
+            self.backend.status().raft.is_some_and(|raft| raft.role == Role::Leader && !raft.confirmed);
+        let edges_end = if has_lost_quorum { EDGES_END_WITHOUT_QUORUM } else { EDGES_END };
+        if !self.edges.end(edges_end).await {
             tracing::warn!(target: "agent", "some endpoints did not end in time");
         }
         tracing::info!(target: "agent", "Endpoints down");
-        if !self.backend.end_sent_writes(EDGES_END).await {
+        if !self.backend.end_sent_writes(edges_end).await {
             tracing::warn!(target: "agent", "some writes of other agents did not end in time");
         }
         let server = self.raft.is_some();
