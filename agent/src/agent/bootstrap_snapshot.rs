@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use agent_config::Config;
 use agent_datadir::BootstrapSnapshot;
-use agent_gossip::ForeignServerError;
+use agent_gossip::{ForeignServerError, Gossip};
+use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 
 use super::build::Running;
@@ -36,6 +37,16 @@ pub(super) fn log(config: &Config, snapshot: Option<&BootstrapSnapshot>) {
 /// Joins the members that the predecessor knew. Precedes the bootstrap, so that a running HashiCorp server among them
 /// stops this one while the data directory is still Consul's.
 pub(super) async fn rejoin(running: &Running) -> Result<(), ForeignServerError> {
-    let joins = std::iter::once(&running.lan).chain(&running.wan).map(agent_gossip::Gossip::rejoin_many);
-    tokio::time::timeout(REJOIN_TIME_MAX, try_join_all(joins)).await.map_or(Ok(()), |joined| joined.map(drop))
+    let pools: Vec<Gossip> = std::iter::once(running.lan.clone()).chain(running.wan.clone()).collect();
+    let mut joins = async move { try_join_all(pools.iter().map(Gossip::rejoin_many)).await.map(drop) }.boxed();
+    if let Ok(joined) = tokio::time::timeout(REJOIN_TIME_MAX, &mut joins).await {
+        return joined;
+    }
+    let workers = running.workers.clone();
+    running.workers.spawn("late rejoins", async move {
+        if let Some(Err(foreign_server)) = workers.token().run_until_cancelled(joins).await {
+            workers.fail(foreign_server.to_string());
+        }
+    });
+    Ok(())
 }

@@ -117,6 +117,28 @@ fn empty_servers_answer_with_the_snapshot_and_ignore_it_once_they_have_state() {
 }
 
 #[test]
+fn servers_that_are_killed_while_they_form_the_cluster_finish_after_a_restart() {
+    let all = ["one", "two", "three"];
+    let backups = Backups::new();
+    for step in ["attempting bootstrap", "Consul aside", "election won"] {
+        for name in all {
+            let _ = fs::remove_dir_all(backups.path(name));
+            fs::create_dir_all(backups.path(name).join("raft/wal")).unwrap();
+        }
+        let mut servers = all.map(|name| backups.launch(name, "-bootstrap-expect=3 new.snap"));
+        eventually(step, || servers.each_ref().map(Agent::log).concat(), |logs| logs.contains(step));
+        servers.iter().for_each(|server| server.signal(Signal::KILL));
+        for server in &mut servers {
+            server.ended();
+            server.start_again();
+        }
+        eventually("a write", || servers[0].put("/v1/kv/other", "1"), |answer| answer.status == 200);
+        assert_eq!(servers.each_ref().map(first_value), ["new"; 3], "{step}");
+        assert!(all.iter().all(|name| backups.path(name).join("raft/set-aside/001-consul/wal").exists()));
+    }
+}
+
+#[test]
 fn servers_with_other_files_or_none_form_no_cluster() {
     let backups = Backups::new();
     fs::remove_dir_all(backups.path("one")).unwrap();

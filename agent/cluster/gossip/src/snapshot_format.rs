@@ -232,6 +232,15 @@ mod tests {
     }
 
     #[test]
+    fn a_server_forgets_the_later_servers_only_if_it_knows_a_client() {
+        let servers = "alive: a 10.0.0.1:8301\nalive: b 10.0.0.2:8301\nalive: c 10.0.0.3:8301\n";
+        let edit = |more: &str| prefer_clients(format!("{servers}{more}").as_bytes(), "b", &["a", "b", "c"]);
+        assert_eq!(edit("alive: web 10.0.0.4:8301\nnot-alive: web\n"), None);
+        let edited = edit("alive: web 10.0.0.4:8301\ncloc").expect("it knows a client");
+        assert_eq!(PoolSnapshot::read(&edited, false).alive.keys().collect::<Vec<_>>(), ["a", "b", "web"]);
+    }
+
+    #[test]
     fn consuls_snapshot_is_read_up_to_the_truncated_line() {
         let snapshot = PoolSnapshot::read(CONSULS.as_bytes(), false);
         assert_eq!(names(&snapshot), ["c1", "c3"]);

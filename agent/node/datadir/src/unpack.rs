@@ -113,10 +113,10 @@ fn replace_data(raft: &RaftDir, archive: &Archive, handback: &Handback, is_resum
     // First, so that a full disk leaves the directory as it was.
     let staged = raft.path.join("unpack.tmp");
     let name = consul_snapshot::write(archive, &staged)?;
-    raft.record_handback(handback)?;
-    if !is_resumed || handback.folder.is_none() {
+    if !is_resumed {
         raft.discard_attempt()?;
     }
+    raft.record_handback(handback)?;
     let warnings = agent_local::handover::export(&raft.data_dir)?;
     handback.folder.as_ref().map_or(Ok(()), |folder| raft.set_own_aside(folder))?;
     raft.set_consul_aside()?;
