@@ -6,13 +6,11 @@ use std::time::Duration;
 use agent_load::{INSTANCES_PER_NODE, Swarm};
 use rustix::process::Signal;
 
-use crate::support::{Agent, eventually, own_address, reserve_core, scratch};
+use crate::support::{Agent, eventually, own_address, run_alone, scratch};
 
 const CLIENTS: u32 = 50;
-/// The load of a thousand clients. Far more would test the speed of a debug build, and starve other tests.
-const SPEED: f64 = 20.0;
-/// Each client sends coordinates, syncs and pings within this time, which [`SPEED`] shortens.
-const REST: Duration = Duration::from_secs(200);
+/// Each client then sends coordinates, syncs and pings within a second.
+const SPEED: f64 = 200.0;
 const STEP_TIME_MAX: Duration = Duration::from_secs(240);
 
 /// Starts three servers that know nothing, and waits for a leader.
@@ -43,7 +41,7 @@ fn term(server: &Agent) -> String {
 
 #[test]
 fn clients_register_get_changes_without_an_election_and_return_after_a_restart() {
-    reserve_core();
+    run_alone();
     let dir = scratch();
     let mut servers = servers(dir.path());
     let term_before = term(&servers[0]);
@@ -56,7 +54,7 @@ fn clients_register_get_changes_without_an_election_and_return_after_a_restart()
         // The servers have one each, and so have the instances of the service that all watch.
         assert_eq!(checks.as_array().unwrap().len(), (CLIENTS * INSTANCES_PER_NODE) as usize + 6);
         assert_eq!(swarm.watch().await.unwrap().failures, 0);
-        assert_eq!(swarm.rest(REST.div_f64(SPEED)).await, (0, 0), "a query returned although nothing had changed");
+        assert_eq!(swarm.rest(Duration::from_secs(1)).await, (0, 0), "a query returned although nothing had changed");
         assert_eq!(servers[0].get("/v1/catalog/nodes").json().as_array().unwrap().len(), CLIENTS as usize + 3);
         assert_eq!(swarm.change().await.unwrap().failures, 0);
         assert_eq!(swarm.flap("critical").await.unwrap().failures, 0);

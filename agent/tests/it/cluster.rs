@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use rustix::process::Signal;
 
 use crate::support::lan::{Host, Lan};
-use crate::support::{Agent, Stream, eventually, own_address, scratch};
+use crate::support::{Agent, Stream, eventually, own_address, run_alone, scratch};
 
 /// Servers with the same arguments except for their names.
 pub(crate) struct Cluster {
@@ -316,6 +316,7 @@ fn newest_snapshot(data: &Path) -> u64 {
 #[test]
 fn the_longest_value_is_written_through_a_follower_and_survives_a_restart_of_all() {
     const BYTES: usize = 63 << 20;
+    run_alone();
     let config = scratch();
     let file = config.path().join("config.json");
     // As compat.md advises: on a busy machine, copies of such a value delay heartbeats.

@@ -470,6 +470,8 @@ impl Drop for Reference {
 impl Reference {
     pub(crate) fn start(more: &[String]) -> Self {
         static ALONE: Mutex<()> = Mutex::new(());
+        // Locks are taken in this order everywhere.
+        crate::support::share_machine();
         let alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
         // These ports were free a moment ago, and the address belongs to this test.
         let port = || TcpListener::bind((ADDRESS, 0)).unwrap().local_addr().unwrap().port();

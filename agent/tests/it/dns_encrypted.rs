@@ -13,7 +13,7 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use shared_x509::verifier::{Verifier, crypto_provider};
 
 use crate::dns::{lines, over, questions, serve};
-use crate::support::eventually;
+use crate::support::{eventually, run_alone};
 
 const LONGEST: Duration = Duration::from_secs(30);
 /// Names with one answer each, which needs no order.
@@ -141,6 +141,7 @@ fn flood(mut stream: StreamOwned<ClientConnection, TcpStream>, question: &[u8]) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_never_reads_is_closed_and_counted() {
+    run_alone();
     let certificates = certificates();
     let served = serve(agent_config::Dns::default()).await;
     let (server, handle): (_, Handle) = served.encrypted(Encrypted::Tls, &certificates).await;

@@ -48,6 +48,7 @@ pub(crate) fn own_address() -> String {
 
 /// Creates a temporary directory that is removed with the test.
 pub(crate) fn scratch() -> tempfile::TempDir {
+    super::share_machine();
     tempfile::tempdir().expect("a temporary directory")
 }
 

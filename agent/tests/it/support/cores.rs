@@ -2,10 +2,34 @@
 //! which then hold elections that no test expects.
 
 use std::cell::OnceCell;
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::{Condvar, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+static MACHINE: RwLock<()> = RwLock::new(());
 static RESERVED: Mutex<usize> = Mutex::new(0);
 static RELEASED: Condvar = Condvar::new();
+
+thread_local! {
+    static SHARED: OnceCell<RwLockReadGuard<'static, ()>> = const { OnceCell::new() };
+    static EXCLUSIVE: OnceCell<RwLockWriteGuard<'static, ()>> = const { OnceCell::new() };
+}
+
+/// Waits until no other test runs agents. For the first line of a test that needs all of a busy machine.
+pub(crate) fn run_alone() {
+    EXCLUSIVE.with(|guard| {
+        guard.get_or_init(|| MACHINE.write().unwrap_or_else(PoisonError::into_inner));
+    });
+}
+
+/// Waits for a test that runs alone, and keeps the next one waiting until the thread of this test ends.
+pub(crate) fn share_machine() {
+    // The threads that a test starts are covered by its own, which is named after it.
+    let is_test_thread = std::thread::current().name().is_some_and(|name| name.contains("::"));
+    if is_test_thread && EXCLUSIVE.with(|guard| guard.get().is_none()) {
+        SHARED.with(|guard| {
+            guard.get_or_init(|| MACHINE.read().unwrap_or_else(PoisonError::into_inner));
+        });
+    }
+}
 
 /// Waits for a free core and keeps it until the thread of this test ends. Further calls return at once.
 pub(crate) fn reserve_core() {
@@ -15,6 +39,7 @@ pub(crate) fn reserve_core() {
 /// The same for this many cores, or for all of a smaller machine.
 pub(crate) fn reserve_cores(count: usize) {
     thread_local!(static CORES: OnceCell<Cores> = const { OnceCell::new() });
+    share_machine();
     CORES.with(|cores| {
         cores.get_or_init(|| Cores::reserve(count));
     });

@@ -12,7 +12,7 @@ pub(crate) mod real_consul;
 pub(crate) mod real_serf;
 
 pub(crate) use agent::{Agent, Ended, own_address, scratch};
-pub(crate) use cores::{reserve_core, reserve_cores};
+pub(crate) use cores::{reserve_core, reserve_cores, run_alone, share_machine};
 pub(crate) use disk::SmallDisk;
 pub(crate) use eventually::{eventually, throughout, within};
 pub(crate) use http::{Answer, Stream, request as http_request, request_with as http_request_with};
