@@ -21,6 +21,9 @@ use super::ssh::{Prompts, Tunnel};
 use super::{Error, Failure, FileError, Settings};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Together, the time that `ssh` gets to listen on a busy machine.
+const LISTEN_ATTEMPTS_MAX: usize = 20;
+const LISTEN_PERIOD: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
 pub(super) struct Transport {
@@ -98,6 +101,26 @@ impl Transport {
     }
 
     pub(super) async fn send(
+        &self,
+        mut request: reqwest::RequestBuilder,
+        limit: Option<Duration>,
+    ) -> Result<reqwest::Response, Failure> {
+        let local_end = self.tunnel.as_ref().map(|tunnel| tunnel.socket().display().to_string());
+        for _ in 0..LISTEN_ATTEMPTS_MAX {
+            let copy = local_end.as_ref().and_then(|_| request.try_clone());
+            match self.send_once(request, limit).await {
+                // This says nothing about the agent: `ssh` creates its socket before it listens, and leaves it behind.
+                Err(Failure::Refused { address }) if Some(&address) == local_end.as_ref() => {}
+                result => return result,
+            }
+            let Some(copy) = copy else { break };
+            request = copy;
+            tokio::time::sleep(LISTEN_PERIOD).await;
+        }
+        Err(Failure::Ssh("the tunnel accepts no connection".to_owned()))
+    }
+
+    async fn send_once(
         &self,
         request: reqwest::RequestBuilder,
         limit: Option<Duration>,
