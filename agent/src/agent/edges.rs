@@ -120,6 +120,7 @@ pub(super) fn start(
         datacenter: config.datacenter.clone(),
         server: config.server,
         bootstrap: config.bootstrap,
+        bootstrap_snapshot_index: start.snapshot_index,
         coordinates: !config.disable_coordinates,
         encrypted: lan.keyring().is_on(),
         version: agent_config::API_VERSION,

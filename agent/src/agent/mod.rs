@@ -108,6 +108,7 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
         descriptors: descriptors::raise(),
         raft_dir: data.as_ref().map(DataDir::raft),
         snapshot: snapshot.as_ref().map(|snapshot| snapshot.fingerprint.clone()),
+        snapshot_index: snapshot.as_ref().map(|snapshot| snapshot.index),
         serf_dir: data.as_ref().map(DataDir::serf),
         certificates,
         http_connections: ConnectionLimit::new(config.limits.http_max_conns_per_client),

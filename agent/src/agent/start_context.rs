@@ -29,6 +29,8 @@ pub(super) struct StartContext {
     pub raft_dir: Option<PathBuf>,
     /// The fingerprint of `bootstrap_snapshot`, if this server starts from it.
     pub snapshot: Option<String>,
+    /// The last index in that file.
+    pub snapshot_index: Option<u64>,
     /// `serf/` in the data directory. None with `-dev`.
     pub serf_dir: Option<PathBuf>,
     /// The limit of open file descriptors before it was raised.

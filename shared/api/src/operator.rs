@@ -27,6 +27,14 @@ pub struct RaftServer {
     pub last_index: u64,
 }
 
+/// The response of `/v1/status/bootstrap`, which Consul lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct BootstrapStatus {
+    /// The index of the file of `-bootstrap-snapshot`, if this process has started from it.
+    pub snapshot_index: Option<u64>,
+}
+
 /// The size of a datacenter's catalog.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

@@ -229,6 +229,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/session/node/"                        GET                 : ByRequest     => session::node [FastPath RejectsNs],
     "/v1/session/renew/"                       PUT                 : ByRequest     => session::renew [FastPath RejectsNs],
     "/v1/snapshot"                             GET PUT             : ByRequest     => snapshot::snapshot,
+    "/v1/status/bootstrap"                     GET                 : Nothing       => status::bootstrap [OwnDc],
     "/v1/status/leader"                        GET                 : Nothing       => status::leader [FastPath Relayed],
     "/v1/status/peers"                         GET                 : Nothing       => status::peers [FastPath Relayed],
     "/v1/txn"                                  PUT                 : ByRequest     => txn::txn [FastPath],

@@ -113,6 +113,8 @@ pub struct Context {
     pub datacenter: String,
     pub server: bool,
     pub bootstrap: bool,
+    /// Set if this process has started from `bootstrap_snapshot`.
+    pub bootstrap_snapshot_index: Option<u64>,
     /// Whether network coordinates are enabled.
     pub coordinates: bool,
     /// Whether gossip is encrypted.

@@ -122,6 +122,7 @@ fn start_context(settings: &Value) -> Result<StartContext, Error> {
         snapshot: None,
         serf_dir: None,
         descriptors: None,
+        snapshot_index: None,
         tokens: AgentTokens::new(&config.acl.tokens),
         session_timers: SessionTimers::default(),
         replies: Arc::default(),

@@ -201,6 +201,7 @@ const CASES: &[(&str, &str, &str, Without)] = &[
     ("PUT /v1/session/destroy/00000000-0000-0000-0000-0000000000aa", "", WRITE_SESSIONS, Refused),
     ("GET /v1/snapshot", "", r#"acl = "write""#, Refused),
     ("PUT /v1/snapshot", "no archive", r#"acl = "write""#, Refused),
+    ("GET /v1/status/bootstrap", "", "", Public),
     ("GET /v1/status/leader", "", "", Public),
     ("GET /v1/status/peers", "", "", Public),
     ("PUT /v1/txn", r#"[{"KV":{"Verb":"set","Key":"a","Value":""}}]"#, r#"key "a" { policy = "write" }"#, Refused),

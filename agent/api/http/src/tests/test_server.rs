@@ -247,6 +247,7 @@ impl TestServer {
             datacenter: "dc1".to_owned(),
             server: true,
             bootstrap: true,
+            bootstrap_snapshot_index: None,
             coordinates: true,
             encrypted: false,
             version: "1.8.7",
