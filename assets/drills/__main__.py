@@ -14,10 +14,11 @@ from typing import Any
 
 from lab import programs
 
-from . import actions, by_hand, manual, rehearsal, statements, trials, wan
+from . import actions, by_hand, manual, migration, migration_faults, rehearsal, statements, trials, wan
 from .cluster import CLIENT, VANTAGES, Cluster, Maker, until
 from .faults import FAULTS, Fault
 from .installation import Installation
+from .reader import ProcedureError
 from .supervisor import Supervisor
 from .troubles import TROUBLES
 
@@ -154,26 +155,59 @@ def procedures(agents: dict[str, str], console: str, args: argparse.Namespace) -
     return manual.run_all(make, chosen, args.earlier or agents["Quorate"], args.jobs, args.verbose)
 
 
+def migrations(agents: dict[str, str], console: str, args: argparse.Namespace) -> bool:
+    counts = {"three": 3, "five": 5}
+    cases = {f"{name}-to-{to}": (case, to) for name, case in migration_faults.CASES.items() for to in migration.OTHER}
+
+    def run(name: str) -> bool:
+        site = migration.Site(name, agents["Quorate"], console, agents["Consul"], counts.get(name, 3))
+        try:
+            if name in counts:
+                migration.round_trips(site, args.times, args.verbose)
+            else:
+                migration_faults.run(site, *cases[name])
+        except (ProcedureError, TimeoutError) as error:
+            print(f"{name} FAILED: {error}", *getattr(error, "__notes__", []), sep="\n", file=sys.stderr, flush=True)
+            return False
+        return True
+
+    if args.kind:
+        sys.exit("migrate takes no --kind: it uses both programs")
+    known = [*counts, *cases]
+    if unknown := set(args.names) - set(known):
+        sys.exit(f"no such drill: {', '.join(unknown)}; there are: {', '.join(known)}")
+    with ThreadPoolExecutor(args.jobs) as pool:
+        return all(list(pool.map(run, args.names or known)))
+
+
 def main() -> bool:
     parser = argparse.ArgumentParser(prog="run", description=__doc__)
-    parser.add_argument("drill", choices=["console", "faults", "healthy", "manual", "rehearsal", "restart", "up", "wan"])
-    parser.add_argument("names", nargs="*", help="console, faults, manual, rehearsal: only those of these names")
+    parser.add_argument(
+        "drill", choices=["console", "faults", "healthy", "manual", "migrate", "rehearsal", "restart", "up", "wan"]
+    )
+    parser.add_argument(
+        "names", nargs="*", help="console, faults, manual, migrate, rehearsal: only those of these names"
+    )
     parser.add_argument("--agent", type=programs.executable, help="default: the release build")
     parser.add_argument("--console", type=programs.executable, help="default: the release build")
     parser.add_argument("--earlier", type=programs.executable, help="manual: the agent before an upgrade")
     parser.add_argument("--minutes", type=float, default=60, help="healthy, up: the duration")
-    parser.add_argument("--jobs", type=int, default=6, help="console, faults, manual: labs at a time")
-    parser.add_argument("--verbose", action="store_true", help="faults: print all findings; manual: all commands")
+    parser.add_argument("--jobs", type=int, default=6, help="console, faults, manual, migrate: labs at a time")
+    parser.add_argument("--verbose", action="store_true", help="faults: print all findings; manual, migrate: all steps")
     parser.add_argument("--kind", choices=["Quorate", "Consul"], help="only the agents of this program")
     parser.add_argument("--federated", action="store_true", help="up: add a second datacenter")
-    parser.add_argument("--times", type=int, default=4, help="console, rehearsal: runs of each drill")
+    parser.add_argument("--times", type=int, default=4, help="console, migrate, rehearsal: runs of each drill")
     parser.add_argument("--at", choices=list(VANTAGES), help="console: only this vantage point")
     parser.add_argument("--quick", action="store_true", help="console, manual: only the drills of .ci/run")
     args = parser.parse_intermixed_args()
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     programs.require("ip", "ss", "openssl", "haproxy", "ssh", "sshd")
-    programs.require(*{"faults": ["curl", "strace", "prlimit"], "console": ["tmux"]}.get(args.drill, []))
+    programs.require(
+        *{"faults": ["curl", "strace", "prlimit"], "console": ["tmux"], "migrate": ["tmux", "setpriv"]}.get(
+            args.drill, []
+        )
+    )
     agents = {"Quorate": args.agent or programs.built("agent"), "Consul": programs.real_consul()}
     console = args.console or programs.built("console")
 
@@ -192,6 +226,8 @@ def main() -> bool:
         return console_drills(makers, args)
     if args.drill == "manual":
         return procedures(agents, console, args)
+    if args.drill == "migrate":
+        return migrations(agents, console, args)
     if args.drill == "faults":
         return faults(makers, args)
     if args.drill == "rehearsal":

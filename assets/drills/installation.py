@@ -112,6 +112,9 @@ class Installation(Cluster):
     def start(self, host: str, wrapper: Sequence[str] = (), agent: str | None = None) -> None:
         unit = self.path(host, "/etc/unit").read_text()
         program = Path(agent or self.units[unit])
+        drop_ins = self.path(host, f"/etc/systemd/system/{unit}.service.d").glob("*.conf")
+        service = {"User": unit, "ExecStart": "agent -config-dir=/etc/quorate"}
+        service |= dict(line.split("=", 1) for it in drop_ins for line in it.read_text().splitlines() if "=" in line)
         # The user may be unable to enter the directories above the program.
-        command = ["env", "-u", "CONSUL_HTTP_TOKEN", "-C", str(program.parent), *as_user(unit), f"./{program.name}"]
-        self.spawn(host, host, ["enter", *wrapper, *command, "agent", "-config-dir=/etc/quorate"])
+        command = ["env", "-u", "CONSUL_HTTP_TOKEN", "-C", str(program.parent), *as_user(service["User"])]
+        self.spawn(host, host, ["enter", *wrapper, *command, f"./{program.name}", *service["ExecStart"].split()])

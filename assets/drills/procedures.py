@@ -23,6 +23,10 @@ AGENTS = (*SERVERS, CLIENT)
 ROTATED_KEY = base64.b64encode(bytes(range(224, 256))).decode()
 NO_MANAGEMENT_TOKEN = {"acl": {"tokens": {"master": None}}}
 
+BY_HAND = "migrate#by-hand"
+GO_BACK = "migrate#go-back"
+MIGRATE = "migrate#migrate"
+REHEARSE = "migrate#rehearse"
 ADD = "operations#add-remove-and-replace-servers"
 BACKUP = "operations#back-up-and-restore"
 EARLIER_VERSION = "operations#restore-with-an-earlier-version"
@@ -32,8 +36,6 @@ MOVE_PRIMARY = "operations#move-the-primary"
 NEW_SERVERS = "operations#restore-on-new-servers"
 RECOVER = "operations#recover-a-lost-quorum"
 REMOVE_DATACENTER = "operations#remove-a-datacenter"
-REPLACE = "operations#replace-consuls-servers"
-REPLACE_DATACENTER = "operations#replace-one-datacenter"
 START = "operations#start-a-cluster"
 UPGRADE = "operations#upgrade"
 ACLS = "security#acls"
@@ -89,7 +91,7 @@ def form(reader: Reader, common: Settings | None = None, **of_hosts: Settings) -
 
 
 def form_federation(reader: Reader) -> None:
-    reader.cluster.federate()
+    reader.cluster.federate(far={"addresses": {"https": "0.0.0.0"}})
     reader.cluster.settle(FAR_SERVERS[0])
     rotate_keyring(reader)
 
@@ -158,28 +160,29 @@ def expect_secured(reader: Reader) -> None:
         reader.shell(host, "CONSUL_HTTP_TOKEN= agent kv put anonymous 1 2>&1 | grep 403")
 
 
-def replace_datacenter(reader: Reader, name: str) -> None:
-    reader.words["DATACENTER"] = name
-    reader.find_leader()
-    reader.follow(REPLACE_DATACENTER, before="-status=failed")
-    reader.follow(REPLACE)
-    reader.follow(REPLACE_DATACENTER, "-status=failed", before="join -wan")
-    reader.follow(NEW_SERVERS, before="join CLIENT")
-    reader.follow(REPLACE_DATACENTER, "join -wan")
-    restore(reader, "join CLIENT")
-    expect_replication(reader)
+def move_in(reader: Reader) -> None:
+    """The lab's `ssh` has no tunnels, so the console uses HTTPS."""
+    files = reader.cluster.directory
+    tls = f"--ca-file {files}/ca.pem --client-cert {files}/operator.pem --client-key {files}/operator.pem.key"
+    https = f"https://{address(reader.places['a server'][0])}:8501 {tls} --send-token --yes"
+    reader.words |= {"ssh://root@10.0.0.11 --ssh-servers": https, "/opt/consul": DATA_DIR, "consul.d": "quorate"}
+    reader.places["your machine"] = [OPERATOR]
+    reader.follow(REHEARSE)
+    reader.follow(MIGRATE)
+    expect(all(reader.cluster.ask("status/bootstrap", it) for it in reader.places["each server"]), "Consul still runs")
 
 
-@procedure(REPLACE_DATACENTER, is_quick=False)
-def replace_primary(reader: Reader) -> None:
+@procedure(MIGRATE, is_quick=False)
+def migrate_primary(reader: Reader) -> None:
     reader.cluster.enable("consul", [*AGENTS, *FAR_SERVERS])
     form_federation(reader)
     reader.workload.start()
-    replace_datacenter(reader, reader.cluster.datacenter)
+    move_in(reader)
+    expect_replication(reader)
 
 
-@procedure(REPLACE_DATACENTER, is_quick=False)
-def replace_secondary(reader: Reader) -> None:
+@procedure(MIGRATE, is_quick=False)
+def migrate_secondary(reader: Reader) -> None:
     cluster = reader.cluster
     cluster.enable("consul", [*AGENTS, OPERATOR, *FAR_SERVERS])
     form_federation(reader)
@@ -188,37 +191,39 @@ def replace_secondary(reader: Reader) -> None:
     cluster.start(OPERATOR)
     reader.turn_to(FAR_SERVERS, [OPERATOR])
     reader.workload.start(OPERATOR, FAR_SERVERS[0])
-    replace_datacenter(reader, cluster.far_datacenter)
+    move_in(reader)
+    expect_replication(reader)
 
 
-@procedure(REPLACE, NEW_SERVERS)
-def replace_consul(reader: Reader) -> None:
+@procedure(BY_HAND, NEW_SERVERS)
+def migrate_by_hand(reader: Reader) -> None:
     cluster = reader.cluster
     cluster.enable("consul", AGENTS)
     form(reader, n2={"acl": {"enable_token_persistence": True, "tokens": {"agent": None}}})
     reader.shell("n2", f"consul acl set-agent-token agent {secret('n2')}; consul services register -name=web")
     reader.find_leader()
-    reader.follow(REPLACE)
+    reader.follow(BY_HAND)
     restore(reader)
     expect_registration(reader, "n2")
     expect(cluster.ask("agent/service/web", "n2"), "the service of a server is gone")
 
 
 def stop_and_save(reader: Reader) -> None:
-    """Takes the first steps of the way back."""
+    """Takes the steps of a migration by hand on our servers."""
     words = reader.words
     reader.words = words | {"--now consul": "--now quorate", "consul": "agent"}
     reader.find_leader()
-    reader.follow(REPLACE, before="-status=failed")
+    reader.follow(BY_HAND)
     reader.words = words
 
 
-@procedure(EARLIER_VERSION)
-def back_to_consul(reader: Reader) -> None:
+@procedure(REHEARSE, MIGRATE, GO_BACK)
+def migrate(reader: Reader) -> None:
+    reader.cluster.enable("consul", AGENTS)
     form(reader)
-    stop_and_save(reader)
-    reader.words |= {"agent": "consul", "quorate": "consul"}
-    restore_behind_fence(reader)
+    move_in(reader)
+    reader.workload.await_progress()
+    reader.follow(GO_BACK)
     expect(reader.cluster.path("n1", f"{DATA_DIR}/raft/raft.db").exists(), "the servers are not Consul's")
 
 

@@ -10,7 +10,7 @@ SIGNALS = {"kill": signal.SIGKILL, "stop": signal.SIGTERM, "restart": signal.SIG
 SCRIPT = """#!/bin/sh
 case $1.$2 in kill.n[1-8] | stop.n[1-8] | start.n[1-8] | restart.n[1-8]) ;; *) exit 2 ;; esac
 touch "{orders}/$1.$2"
-while [ -e "{orders}/$1.$2" ]; do sleep 0.1; done
+while [ -e "{orders}/$1.$2" ]; do sleep 0.02; done
 """
 
 
@@ -37,7 +37,7 @@ class Supervisor:
         self.thread.join()
 
     def obey(self) -> None:
-        while not self.ended.wait(0.1):
+        while not self.ended.wait(0.02):
             for order in self.orders.iterdir():
                 verb, host = order.name.split(".")
                 self.before(host)

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from lab.launcher import Settings
 
-from .cluster import CLIENT, until
-from .installation import Installation, as_user
+from .cluster import CLIENT, Cluster, until
+from .installation import as_user
 
 
 @dataclass(frozen=True)
@@ -27,7 +27,7 @@ class Outcome:
 class Workload:
     """The client holds a lock that it never releases. Callers at the client and at a server write, and contend."""
 
-    def __init__(self, cluster: Installation) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.token_file = cluster.directory / "token"
         self.hosts: list[str] = []

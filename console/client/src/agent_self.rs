@@ -33,7 +33,7 @@ pub(crate) fn parse_retry_join(response: &Value) -> RetryJoin {
 }
 
 /// `Stats.raft`, which only servers report, with the address of the leader that this server follows.
-pub(crate) fn parse_raft_stats(response: &Value) -> Option<BTreeMap<String, String>> {
+pub fn parse_raft_stats(response: &Value) -> Option<BTreeMap<String, String>> {
     let stats = response.get("Stats")?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let raft = stats.get("raft")?.as_object()?.iter().map(|(name, value)| (name.clone(), text(value)));

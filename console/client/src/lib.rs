@@ -30,7 +30,7 @@ pub mod member_status;
 pub mod metrics;
 mod monitor;
 mod observer;
-mod own_agent;
+pub mod own_agent;
 pub mod past_events;
 mod permissions;
 mod poll;

@@ -15,14 +15,14 @@ use crate::route;
 
 /// Why a request might not arrive at the wanted agent.
 #[derive(Debug)]
-pub(crate) enum Uncertain {
+pub enum Uncertain {
     OtherAgent(Box<Identity>),
     Proxy,
     Unreachable(ConnectionError),
 }
 
 impl Uncertain {
-    pub(crate) fn text(&self, address: &str, node: &str) -> String {
+    pub fn text(&self, address: &str, node: &str) -> String {
         match self {
             Self::OtherAgent(_) => t!("{address} is not the agent of {node}", address, node),
             Self::Proxy => format!("{address}: {}", proxy_refusal(node)),
@@ -54,6 +54,19 @@ pub(crate) fn reach<'a>(settings: &'a Settings, node: &'a str) -> BoxFuture<'a, 
         }
         // The next lookup of a name may give another host.
         Ok((Client::pinned(settings, first.peer).map_err(unusable)?.gateway(), first.identity))
+    }
+    .boxed()
+}
+
+/// Fails unless the address is the listener of the agent of `node`, with no proxy before it.
+pub fn check_direct<'a>(settings: &'a Settings, node: &'a str) -> BoxFuture<'a, Result<(), Uncertain>> {
+    async move {
+        let client = Client::new(settings).map_err(|error| Uncertain::Unreachable(classify(&error)))?;
+        let (route, first) = route::find(&client.gateway()).await.map_err(Uncertain::Unreachable)?;
+        if route != Route::Direct {
+            return Err(Uncertain::Proxy);
+        }
+        if first.identity.node == node { Ok(()) } else { Err(Uncertain::OtherAgent(Box::new(first.identity))) }
     }
     .boxed()
 }

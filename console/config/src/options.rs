@@ -1,12 +1,12 @@
 //! Parses the command line's flags, in the notation of Consul's programs: `-x v`, `-x=v`, `--x`.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use color_eyre::eyre::{Report, Result, bail, eyre};
 use console_client::secret::Secret;
+use console_migration::{Command, Program};
 use console_ui::model::Colors;
 use console_ui::model::discovery::Discover;
 use console_ui::model::rollout::RestartOptions;
@@ -60,9 +60,9 @@ pub struct Options {
     pub trust_command: bool,
     /// Only rehearse the migration.
     pub check: bool,
-    /// Configuration files and directories of the servers, for the rehearsal.
-    pub server_configs: Vec<String>,
-    pub dns_address: Option<SocketAddr>,
+    pub migration: console_migration::Options,
+    /// The plan of a migration needs no confirmation.
+    pub yes: bool,
     /// How far a report reaches back.
     pub since: Option<Duration>,
     /// The given flags that only some verbs obey, each with these verbs.
@@ -111,13 +111,16 @@ impl Flag {
 
 /// Stores the value of a switch.
 macro_rules! sets {
-    ($field:ident) => {
+    ($($field:ident).+) => {
         |options, value| {
-            options.$field = shared_go::strconv::to_bool(value) == Some(true);
+            options.$($field).+ = shared_go::strconv::to_bool(value) == Some(true);
             Ok(())
         }
     };
 }
+
+/// The verb, and the screen with its `:migrate`.
+const MIGRATING: &[&str] = &["migrate", ""];
 
 /// All flags, in the order of the help. Help, completions and the parser use this table.
 pub const FLAGS: &[Flag] = &[
@@ -258,13 +261,14 @@ pub const FLAGS: &[Flag] = &[
     flag(
         "timeout",
         "AGE",
-        "wait: give up after this time, such as 90s or 10m  [5m]\nrestart: stop when one step takes this long  [5m]",
+        "wait: give up after this time, such as 90s or 10m  [5m]\nrestart: stop when one step takes this long  [5m]\n\
+         migrate: give up when a command or a wait lasts this long  [1m]",
         |options, value| {
             options.timeout = Some(parse_duration(value)?);
             Ok(())
         },
     )
-    .only(&["wait", "restart", ""]),
+    .only(&["wait", "restart", "migrate", ""]),
     flag(
         "exec",
         "COMMAND",
@@ -290,11 +294,11 @@ pub const FLAGS: &[Flag] = &[
         "PATH",
         "migrate: configuration directory or file of a server; repeat it for more",
         |options, value| {
-            options.server_configs.push(value.to_owned());
+            options.migration.server_configs.push(value.to_owned());
             Ok(())
         },
     )
-    .only(&["migrate"]),
+    .only(MIGRATING),
     flag(
         "dns-addr",
         "IP:PORT",
@@ -302,11 +306,53 @@ pub const FLAGS: &[Flag] = &[
         |options, value| {
             let address =
                 value.parse().map_err(|_| eyre!("must be an address such as 10.0.0.1:8600, not {value:?}"))?;
-            options.dns_address = Some(address);
+            options.migration.dns_address = Some(address);
             Ok(())
         },
     )
-    .only(&["migrate"]),
+    .only(MIGRATING),
+    switch("skip-check", "migrate: begin without a rehearsal", sets!(migration.skips_rehearsal)).only(MIGRATING),
+    flag("to", "PROGRAM", "migrate: quorate, or consul for the way back  [quorate]", |options, value| {
+        options.migration.to = match value {
+            "quorate" => Program::Quorate,
+            "consul" => Program::Consul,
+            _ => bail!("must be quorate or consul, not {value:?}"),
+        };
+        Ok(())
+    })
+    .only(MIGRATING),
+    flag("stop", "COMMAND", "migrate: stops the old server {node} at {address}, without a leave", |options, value| {
+        options.set_command(Command::Stop, value)
+    })
+    .only(MIGRATING),
+    flag("copy", "COMMAND", "migrate: copies the snapshot {file} to {node}", |options, value| {
+        options.set_command(Command::Copy, value)
+    })
+    .only(MIGRATING),
+    flag("start", "COMMAND", "migrate: starts the new server from that copy", |options, value| {
+        options.set_command(Command::Start, value)
+    })
+    .only(MIGRATING),
+    flag("undo-start", "COMMAND", "migrate: stops the new server after a failure", |options, value| {
+        options.set_command(Command::UndoStart, value)
+    })
+    .only(MIGRATING),
+    flag("undo-stop", "COMMAND", "migrate: starts the old server after a failure", |options, value| {
+        options.set_command(Command::UndoStop, value)
+    })
+    .only(MIGRATING),
+    switch("yes", "migrate: carry out the plan without asking", sets!(yes)).only(&["migrate"]),
+    switch("undo", "migrate: undo an unfinished run instead of resuming it", sets!(migration.undoes)).only(MIGRATING),
+    flag(
+        "journal",
+        "DIR",
+        "migrate: keeps progress and snapshot  [~/.local/state/quorate/migration]",
+        |options, value| {
+            options.migration.journal = Some(value.into());
+            Ok(())
+        },
+    )
+    .only(MIGRATING),
     flag("since", "AGE", "report: begin this long ago, such as 30m or 2d  [1h]", |options, value| {
         options.since = Some(parse_duration(value)?);
         Ok(())
@@ -360,7 +406,36 @@ impl Options {
             let flag = if options.send_token { "--send-token" } else { "--ssh-servers" };
             bail!("{flag} is for the servers that --no-discover leaves out; remove one of the two");
         }
+        options.check_rehearsal()?;
         Ok(options)
+    }
+
+    /// Fails if a rehearsal, or a migration without one, would ignore a flag.
+    fn check_rehearsal(&self) -> Result<()> {
+        for (flag, _) in self.restricted.iter().filter(|(flag, _)| *flag != "check") {
+            let is_for_rehearsal = matches!(*flag, "server-config" | "dns-addr");
+            if self.check && !is_for_rehearsal {
+                bail!("--check only rehearses, and has no use for --{flag}; remove one of the two");
+            }
+            if is_for_rehearsal && !self.migration.rehearses() {
+                bail!("--{flag} is for the rehearsal, which --skip-check and --to consul leave out");
+            }
+        }
+        Ok(())
+    }
+
+    fn set_command(&mut self, command: Command, template: &str) -> Result<()> {
+        if template.trim().is_empty() {
+            bail!("needs a shell command; see console migrate --help");
+        }
+        self.migration.commands.insert(command, template.to_owned());
+        Ok(())
+    }
+
+    pub fn migration(&self) -> console_migration::Options {
+        let beside_recording = || Some(console_recording::own_directory()?.with_file_name("migration"));
+        let journal = self.migration.journal.clone().or_else(beside_recording);
+        console_migration::Options { journal, step_limit: self.timeout, ..self.migration.clone() }
     }
 
     /// Fails if the verb would ignore a flag.
@@ -495,6 +570,10 @@ mod tests {
         check("--addr=http://", Err("not \"http://\""));
         check("--timeout 30", Err("--timeout must be a time with its unit"));
         check("--can-lose -1", Err("--can-lose must be a number"));
+        check("--to etcd", Err("--to must be quorate or consul"));
+        check("--stop=", Err("--stop needs a shell command"));
+        check("--check --stop x", Err("has no use for --stop"));
+        check("--skip-check --server-config x", Err("--server-config is for the rehearsal"));
         check("--colour x", Err("unknown flag --colour"));
         check(
             "srv-1 --json srv-2",

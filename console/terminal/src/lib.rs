@@ -2,5 +2,6 @@
 
 mod editor;
 pub mod main_loop;
+mod migration;
 pub mod terminal;
 mod token_prompt;

@@ -32,6 +32,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
+use crate::migration::{self, Migrator};
 use crate::terminal::{self, Guard};
 use crate::{editor, token_prompt};
 
@@ -62,6 +63,7 @@ pub struct Launch {
     /// Why the configuration file was not used, or a datacenter was not opened.
     pub fault: Option<String>,
     pub recording: RecordingSource,
+    pub migration: console_migration::Options,
 }
 
 impl Launch {
@@ -85,6 +87,7 @@ impl Launch {
             periods: configuration.periods.clone(),
             fault: configuration.fault.clone(),
             recording: RecordingSource::None,
+            migration: options.migration(),
         }
     }
 
@@ -176,6 +179,8 @@ struct Console<'s> {
     seeks: JoinSet<(Seek, std::result::Result<Box<Chapter>, console_recording::ReadError>)>,
     /// The doctor, and lookups in the recording.
     blocking_tasks: JoinSet<Msg>,
+    migration: console_migration::Options,
+    migrator: Option<Migrator>,
     messages: mpsc::Receiver<Msg>,
     /// `None` while an editor runs, and until the terminal has reported.
     keys: Option<EventStream>,
@@ -235,6 +240,8 @@ async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> R
         recordings,
         seeks: JoinSet::new(),
         blocking_tasks: JoinSet::new(),
+        migration: launch.migration,
+        migrator: None,
         messages,
         keys: star.is_none().then(EventStream::new),
         star,
@@ -248,7 +255,13 @@ async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> R
         is_closed: false,
         next: None,
     };
-    console.run().await?;
+    let result = console.run().await;
+    drop(console.keys);
+    drop(console.guard);
+    if let Some(migrator) = console.migrator {
+        migrator.finish().await;
+    }
+    result?;
     let agent = console.model.agent();
     Ok(Closed {
         address: agent.map(|agent| agent.address.clone()).unwrap_or_default(),
@@ -288,6 +301,7 @@ impl Console<'_> {
                     self.perform(effects)?;
                 }
                 Some(msg) = self.blocking_tasks.join_next() => self.handle(msg.wrap_err("an internal task failed")?)?,
+                Some(msg) = migration::next_event(&mut self.migrator) => self.handle(msg)?,
                 Some(msg) = self.messages.recv() => self.handle_batch(msg)?,
                 () = sleep_until(tick) => {
                     self.handle(Msg::Tick { now: clock::now() })?;
@@ -456,6 +470,12 @@ impl Console<'_> {
                 Some(Effect::Edit { name, text }) => self.edit(&name, &text)?,
                 Some(Effect::Seek(seek)) => self.seek(seek),
                 Some(Effect::Examine { agent, discover }) => self.examine(agent, discover),
+                Some(Effect::PlanMigration { discover }) => {
+                    let target = Target { agents: self.client.agents_starting_with(AgentId(0)), discover };
+                    self.migrator = Some(Migrator::start(target, self.migration.clone()));
+                }
+                Some(Effect::ConfirmMigration) => self.migrator.iter().for_each(Migrator::confirm),
+                Some(Effect::InterruptMigration) => self.migrator.iter().for_each(Migrator::interrupt),
                 Some(Effect::Lookup { lookup: Lookup::CheckHistory { node, checks }, .. }) => {
                     self.read_check_history(node, checks);
                 }

@@ -21,6 +21,7 @@ mod history;
 mod key_values;
 mod legibility;
 mod lists;
+mod migration;
 mod network;
 mod operations;
 mod palette;

@@ -55,6 +55,17 @@ pub enum Job {
 /// The lines about a finished job. It has failed if one has [`Mark::Failed`].
 pub type Outcome = Vec<(Mark, String)>;
 
+/// The news of a migration, which decides its steps itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MigrationEvent {
+    Step(Mark, String),
+    /// It waits for the operator to confirm the steps so far.
+    Planned,
+    Ended {
+        has_failed: bool,
+    },
+}
+
 /// The new key is in no message: only the client has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyringStep {

@@ -13,7 +13,7 @@ use shared_time::WallTime;
 
 use crate::change_request::{AddressProbe, ProbeResult, Response};
 use crate::connection::{AgentId, ConnectionError, ConnectionState, Destination, Route};
-use crate::job::{Details, Job, Lookup, Outcome};
+use crate::job::{Details, Job, Lookup, MigrationEvent, Outcome};
 use crate::model::discovery::Discover;
 use crate::model::doctor::Diagnosis;
 use crate::polled::Polled;
@@ -80,6 +80,8 @@ pub enum Msg {
     Examined { at: WallTime, diagnosis: Diagnosis },
     /// Result of [`Effect::Run`].
     JobDone { at: WallTime, outcome: Outcome },
+    /// Results of [`Effect::PlanMigration`].
+    Migration { at: WallTime, event: MigrationEvent },
     /// Result of [`Effect::Lookup`].
     LookedUp { lookup: Lookup, details: Details },
     /// Path of the written file, or the error.
@@ -488,6 +490,12 @@ pub enum Effect {
     WatchProcesses(Vec<AgentId>),
     /// Run the doctor on this agent and those given at the start.
     Examine { agent: AgentId, discover: Discover },
+    /// Plan a migration through the agents given at the start. It changes nothing before it is confirmed.
+    PlanMigration { discover: Discover },
+    /// Carry out the plan.
+    ConfirmMigration,
+    /// Drop the plan, or undo the steps so far.
+    InterruptMigration,
     /// Run a job through this agent. The result is a [`Msg::JobDone`].
     Run { agent: AgentId, job: Job },
     /// The result is a [`Msg::LookedUp`]. A newer lookup cancels the previous one.

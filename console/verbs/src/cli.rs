@@ -14,7 +14,8 @@ use shared_client::{Client, Settings};
 
 use crate::tables::{self, Table};
 use crate::{
-    completion, datacenters, discover, doctor, help, impact, rehearsal, replay, report, restart, status, wait, why,
+    completion, datacenters, discover, doctor, help, impact, migrate, rehearsal, replay, report, restart, status, wait,
+    why,
 };
 
 /// A row of [`VERBS`].
@@ -92,25 +93,20 @@ pub const VERBS: &[Verb] = &[
                The next one goes when the last has a new process and the cluster can lose a server.\n\
                Exit code: 0 when all are done, 2 if it has stopped, 1 if it could not begin.",
         flags: &["addr", "send-token", "ssh-servers", "json"],
-        run: |options| {
-            let (target, is_read_only) = target_with_mode(options)?;
-            if is_read_only {
-                bail!("restart changes the cluster, and this console is read-only");
-            }
-            restart::run(&target, options)
-        },
+        run: |options| restart::run(&target_to_change(options, "restart")?, options),
     },
     Verb {
         name: "migrate",
         arguments: "[flags]",
-        help: "rehearse a move to Quorate on a snapshot of the cluster\n\
-               Exit code: 0 for go, 2 for no go, 1 if it could not rehearse.",
-        flags: &["addr", "send-token", "ssh-servers", "json"],
+        help: "replace the servers of Consul by those of Quorate, or go back\n\
+               Exit code: 0 when done, 2 if undone or no go, 3 if unfinished or different, 1 if it could not begin.\n\
+               It needs a management token. console --help has the flags for address, token and TLS.",
+        flags: &["send-token", "ssh-servers", "json"],
         run: |options| {
-            if !options.check {
-                bail!("migrate needs --check");
+            if options.check {
+                return Ok(print_report(rehearsal::report(&target(options)?, options)?));
             }
-            Ok(print_report(rehearsal::report(&target(options)?, options)?))
+            migrate::run(target_to_change(options, "migrate")?, options)
         },
     },
     Verb {
@@ -325,6 +321,15 @@ fn run(arguments: Vec<String>, demo: Option<Demo>) -> Result<ExitCode> {
 /// The agents of a verb without a screen.
 fn target(options: &Options) -> Result<Target> {
     Ok(target_with_mode(options)?.0)
+}
+
+/// The same for a verb that changes the cluster.
+fn target_to_change(options: &Options, verb: &str) -> Result<Target> {
+    let (target, is_read_only) = target_with_mode(options)?;
+    if is_read_only {
+        bail!("{verb} changes the cluster, and this console is read-only");
+    }
+    Ok(target)
 }
 
 /// The same, and whether nothing may be changed.

@@ -7,6 +7,7 @@ pub mod discover;
 pub mod doctor;
 mod help;
 pub mod impact;
+pub mod migrate;
 pub mod rehearsal;
 pub mod replay;
 pub mod report;

@@ -8,7 +8,8 @@ use crate::status::Report;
 
 /// Only reads the cluster. Exit codes: 0 for go, 2 for no go. Fails if it could not rehearse.
 pub fn report(target: &Target, options: &Options) -> Result<Report> {
-    let outcome = console_rehearsal::rehearse(target, &options.server_configs, options.dns_address)?;
+    let outcome =
+        console_rehearsal::rehearse(target, &options.migration.server_configs, options.migration.dns_address)?;
     let text = if options.json { format!("{:#}\n", outcome.to_json()) } else { outcome.to_string() };
     Ok(Report { text, code: if outcome.is_go() { 0 } else { 2 } })
 }

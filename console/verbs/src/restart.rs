@@ -72,7 +72,7 @@ pub fn run(target: &Target, options: &Options) -> Result<ExitCode> {
         }
         match answer.take_if(|answer| answer.is_finished()).map(|answer| answer.join().unwrap_or(false)) {
             Some(true) => drop(task::proceed(&mut observer.model)),
-            Some(false) => task::stop(&mut observer.model),
+            Some(false) => drop(task::stop(&mut observer.model)),
             None => {}
         }
         if observer.block_on(async { termination.requested().now_or_never().is_some() }) {
@@ -83,7 +83,7 @@ pub fn run(target: &Target, options: &Options) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn print(Step { at, mark, text }: &Step, is_json: bool) {
+pub(crate) fn print(Step { at, mark, text }: &Step, is_json: bool) {
     let line = if is_json {
         json!({ "time": at, "failed": *mark == Mark::Failed, "text": text }).to_string()
     } else {

@@ -31,6 +31,8 @@ pub enum OperationKind {
 pub enum Task {
     /// Restarts the servers one by one.
     Restart,
+    /// Replaces the servers of one program by those of the other.
+    Migrate,
     /// Saves a snapshot and verifies it.
     Snapshot,
     /// Replaces the gossip key.

@@ -12,27 +12,44 @@ use tokio::time::timeout;
 
 use super::JobError;
 
-const VARIABLES: [(&str, &str); 2] = [("{node}", "QUORATE_NODE"), ("{address}", "QUORATE_ADDRESS")];
 /// The end of the error output that is kept.
 const OUTPUT_BYTES_MAX: usize = 400;
 /// A process that the command has left behind may keep the output open.
 const OUTPUT_TIMEOUT: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(
-    template: &str,
-    node: &str,
-    address: &str,
-    limit: Duration,
-    is_attached: bool,
-) -> Result<String, JobError> {
-    let mut command = Command::from(console_platform::shell(&script(template, cfg!(windows)), is_attached));
-    command.envs(VARIABLES.iter().map(|(_, name)| name).zip([node, address])).kill_on_drop(true);
-    if is_attached {
-        // Standard output has the steps.
-        command.stdout(std::io::stderr());
-    } else {
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+/// The values of a command's placeholders.
+#[derive(Clone, Copy, Debug)]
+pub struct Values<'a> {
+    pub node: &'a str,
+    pub address: &'a str,
+    pub file: Option<&'a str>,
+}
+
+impl Values<'_> {
+    /// Each placeholder that has a value, with its environment variable.
+    fn variables(&self) -> impl Iterator<Item = (&str, &str, &str)> {
+        let file = self.file.map(|file| ("{file}", "QUORATE_FILE", file));
+        [("{node}", "QUORATE_NODE", self.node), ("{address}", "QUORATE_ADDRESS", self.address)].into_iter().chain(file)
     }
+}
+
+#[derive(Debug)]
+pub enum Input {
+    Terminal,
+    /// The command has no terminal, and the end of its error output becomes part of a failure.
+    Detached(Stdio),
+}
+
+pub async fn run(template: &str, values: Values<'_>, limit: Duration, input: Input) -> Result<String, JobError> {
+    let node = values.node;
+    let script = script(template, values, cfg!(windows));
+    let mut command = Command::from(console_platform::shell(&script, matches!(input, Input::Terminal)));
+    command.envs(values.variables().map(|(_, name, value)| (name, value))).kill_on_drop(true);
+    match input {
+        // Standard output has the steps.
+        Input::Terminal => command.stdout(std::io::stderr()),
+        Input::Detached(input) => command.stdin(input).stdout(Stdio::null()).stderr(Stdio::piped()),
+    };
     let mut child = command.spawn().map_err(JobError::Start)?;
     let mut tail = Vec::new();
     let output = child.stderr.take();
@@ -70,14 +87,14 @@ async fn keep_tail(output: Option<impl AsyncRead + Unpin>, tail: &mut Vec<u8>) {
 }
 
 /// Replaces each placeholder by a reference that expands to one word, within the quotes that are open there.
-fn script(template: &str, is_cmd: bool) -> String {
+fn script(template: &str, values: Values<'_>, is_cmd: bool) -> String {
     let mut script = String::new();
     let mut rest = template;
     let mut quote = None;
     while let Some(c) = rest.chars().next() {
         let placeholder =
-            VARIABLES.iter().find(|(placeholder, _)| rest.starts_with(placeholder) && !script.ends_with('$'));
-        if let Some((placeholder, name)) = placeholder {
+            values.variables().find(|(placeholder, ..)| rest.starts_with(placeholder) && !script.ends_with('$'));
+        if let Some((placeholder, name, _)) = placeholder {
             script += &match quote {
                 _ if is_cmd => format!("%{name}%"),
                 None => format!("\"${{{name}}}\""),
@@ -106,7 +123,10 @@ mod tests {
 
     fn outcome(template: &str, node: &str, limit: Duration) -> String {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        runtime.block_on(run(template, node, "10.0.0.1", limit, false)).unwrap_or_else(|error| error.to_string())
+        let values = Values { node, address: "10.0.0.1", file: None };
+        runtime
+            .block_on(run(template, values, limit, Input::Detached(Stdio::null())))
+            .unwrap_or_else(|error| error.to_string())
     }
 
     #[test]

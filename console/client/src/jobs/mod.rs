@@ -1,12 +1,13 @@
 //! Runs the jobs of tasks. Each ends with lines for the operator.
 
-mod exec;
+pub mod exec;
 mod explain;
 mod keyring;
 mod keys;
 
 use std::fs::File;
 use std::io::{self, BufReader, Write};
+use std::process::Stdio;
 use std::time::Duration;
 
 use console_platform::secret_file;
@@ -15,10 +16,12 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 pub use keyring::NewKey;
 use serde_json::{Value, json};
-use shared_client::{Client, Settings};
+use shared_client::{Client, Request, Settings};
 use shared_cluster::mark::Mark;
+use shared_snapshot::Metadata;
 use shared_text::{format, t};
 
+use self::exec::Input;
 use super::request_error::{classify, summary};
 use super::{datacenters, own_agent, permissions};
 use crate::roll_call::{self, Wanted};
@@ -28,7 +31,7 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 40;
 
 #[derive(Debug, thiserror::Error)]
-enum JobError {
+pub enum JobError {
     #[error("{}", describe(.0))]
     Request(#[from] shared_client::Error),
     #[error("{path}: {cause}")]
@@ -77,9 +80,11 @@ async fn try_run(settings: &Settings, job: Job, new_key: &NewKey) -> Result<Outc
             good(t!("the leadership is transferred").to_owned())
         }
         Job::Exec { command, node, address, limit_us, is_attached } => {
-            good(exec::run(&command, &node, &address, Duration::from_micros(limit_us), is_attached).await?)
+            let values = exec::Values { node: &node, address: &address, file: None };
+            let input = if is_attached { Input::Terminal } else { Input::Detached(Stdio::null()) };
+            good(exec::run(&command, values, Duration::from_micros(limit_us), input).await?)
         }
-        Job::Snapshot { file } => good(snapshot(&client, file).await?),
+        Job::Snapshot { file } => good(snapshot(&client, &file).await?),
         Job::Keyring(step) => good(keyring::run(&client, step, new_key).await?),
         Job::Deregister(instances) => {
             let mut outcome = Vec::new();
@@ -114,28 +119,33 @@ fn of_file(path: &str) -> impl Fn(io::Error) -> JobError {
     move |cause| JobError::File { path: path.to_owned(), cause }
 }
 
-/// Leaves no file behind that is not a verified snapshot.
-async fn snapshot(client: &Client, path: String) -> Result<String, JobError> {
-    let mut file = create(&path)?;
+async fn snapshot(client: &Client, path: &str) -> Result<String, JobError> {
+    let (metadata, bytes) = save_snapshot(client.get("/v1/snapshot").within(SNAPSHOT_TIMEOUT), path).await?;
+    let bytes = format::count(bytes);
+    Ok(t!("saved and verified {path}: {bytes} bytes, up to index {index}", path, bytes, index = metadata.index))
+}
+
+/// Returns the metadata and the size of the file. Leaves no file behind that is not a verified snapshot.
+pub async fn save_snapshot(request: Request<'_>, path: &str) -> Result<(Metadata, u64), JobError> {
+    let mut file = create(path)?;
     let verified = async {
-        let mut answer = client.get("/v1/snapshot").within(SNAPSHOT_TIMEOUT).send().await?;
+        let mut answer = request.send().await?;
         while let Some(chunk) = answer.chunk().await? {
-            file.write_all(&chunk).map_err(of_file(&path))?;
+            file.write_all(&chunk).map_err(of_file(path))?;
         }
-        let saved = File::open(&path).map_err(of_file(&path))?;
+        let saved = File::open(path).map_err(of_file(path))?;
         let verify = move || {
             let bytes = file.sync_all().and_then(|()| file.metadata())?.len();
             let state = |state: &mut dyn io::Read| io::copy(state, &mut io::sink());
             io::Result::Ok((bytes, shared_snapshot::read(BufReader::new(saved), SNAPSHOT_BYTES_MAX, state)))
         };
         let (bytes, read) =
-            tokio::task::spawn_blocking(verify).await.map_err(io::Error::from).flatten().map_err(of_file(&path))?;
+            tokio::task::spawn_blocking(verify).await.map_err(io::Error::from).flatten().map_err(of_file(path))?;
         let (metadata, state_bytes) = read?;
         metadata.check_restorable(state_bytes)?;
-        Ok((format::count(bytes), metadata.index))
+        Ok((metadata, bytes))
     };
-    let (bytes, index) = verified.await.inspect_err(|_: &JobError| drop(std::fs::remove_file(&path)))?;
-    Ok(t!("saved and verified {path}: {bytes} bytes, up to index {index}", path, bytes, index))
+    verified.await.inspect_err(|_: &JobError| drop(std::fs::remove_file(path)))
 }
 
 /// An agent that has the instance would register it again, so the catalog is changed only if none has it.

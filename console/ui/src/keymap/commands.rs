@@ -253,6 +253,7 @@ pub fn all(model: &Model) -> Vec<Command> {
 fn without_keys(model: &Model) -> impl Iterator<Item = Command> {
     let tasks = [
         (Task::Restart, t!("restart or upgrade the servers one by one")),
+        (Task::Migrate, t!("replace the servers of Consul by those of Quorate, or go back")),
         (Task::Snapshot, t!("save a snapshot and verify it")),
         (Task::RotateKey, t!("rotate the gossip key, step by step")),
         (Task::Datacenters, t!("show all datacenters, and find a service in them")),

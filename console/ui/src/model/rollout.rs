@@ -107,7 +107,7 @@ pub enum PlanError {
 }
 
 /// Names come from gossip, and a command may hand them to another shell, as `ssh` does.
-fn is_plain(name: &str) -> bool {
+pub fn is_plain(name: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     name.len() <= 253 && name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(is_allowed)
 }

@@ -21,6 +21,10 @@ pub enum TaskState {
         question: String,
         job: Option<Job>,
     },
+    /// Waits for the next event of a migration.
+    Migrating,
+    /// Waits for the operator to confirm the plan of a migration.
+    Planned,
     /// Waits for the cluster.
     Waiting,
     Ended {

@@ -172,6 +172,7 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::Discovered { at, with_token, servers } => discovery::found(model, at, with_token, servers),
         Msg::RaftPorts { at, open, closed } => discovery::probed(model, at, open, closed),
         Msg::Examined { at, diagnosis } => doctor::examined(model, at, diagnosis),
+        Msg::Migration { at, event } => task::migration_event(model, at, event),
         Msg::JobDone { at, outcome } => task::job_done(model, at, outcome),
         Msg::LookedUp { lookup, details } => lookup::found(model, &lookup, details),
         Msg::Saved { at, result } => recovery::saved(model, at, result),

@@ -8,7 +8,7 @@ use shared_time::WallTime;
 
 use super::{dialog, discovery};
 use crate::connection::{AgentId, Route};
-use crate::job::{Job, KeyringStep, Outcome};
+use crate::job::{Job, KeyringStep, MigrationEvent, Outcome};
 use crate::model::dialog::{Dialog, tasks};
 use crate::model::event_log::{Kind, NewEntry};
 use crate::model::rollout::{Move, RestartOptions, RollCall, Rollout};
@@ -37,6 +37,10 @@ pub(super) fn begin(model: &mut Model, dialog: &Dialog, task: Task) -> Vec<Effec
     model.task = Some(TaskRun::new(task, rollout));
     if task == Task::Deregister {
         model.instances.marked.clear();
+    }
+    if task == Task::Migrate {
+        set_state(model, TaskState::Migrating);
+        return vec![Effect::PlanMigration { discover: model.setup.discover }];
     }
     job.map_or_else(Vec::new, |job| run(model, job))
 }
@@ -107,6 +111,16 @@ pub(super) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> boo
     true
 }
 
+pub(super) fn migration_event(model: &mut Model, at: WallTime, event: MigrationEvent) -> bool {
+    model.now = model.now.max(at);
+    match event {
+        MigrationEvent::Step(mark, text) => step(model, mark, text),
+        MigrationEvent::Planned => set_state(model, TaskState::Planned),
+        MigrationEvent::Ended { has_failed } => end(model, has_failed),
+    }
+    true
+}
+
 /// Gives the result of a step to the rolling restart, which then decides the next one.
 fn resume(model: &mut Model, apply: impl FnOnce(&mut Rollout)) {
     if let Some(rollout) = model.task.as_mut().and_then(|run| run.rollout.as_mut()) {
@@ -120,19 +134,28 @@ pub fn proceed(model: &mut Model) -> Vec<Effect> {
     match model.task.as_ref().map(|run| run.state.clone()) {
         Some(TaskState::Asking { job: Some(job), .. }) => return run(model, job),
         Some(TaskState::Asking { job: None, .. }) => resume(model, Rollout::restarted),
+        Some(TaskState::Planned) => {
+            set_state(model, TaskState::Migrating);
+            return vec![Effect::ConfirmMigration];
+        }
         _ => {}
     }
     Vec::new()
 }
 
 /// Ends the task, at once or after the running job: that may be in the middle of an upgrade.
-pub fn stop(model: &mut Model) {
-    let Some(run) = &mut model.task else { return };
+pub fn stop(model: &mut Model) -> Vec<Effect> {
+    let Some(run) = &mut model.task else { return Vec::new() };
     run.is_stopping = true;
-    if matches!(run.state, TaskState::Waiting | TaskState::Asking { .. }) {
-        step(model, Mark::Warning, t!("stopped by you").to_owned());
-        end(model, true);
+    match run.state {
+        TaskState::Waiting | TaskState::Asking { .. } => {
+            step(model, Mark::Warning, t!("stopped by you").to_owned());
+            end(model, true);
+        }
+        TaskState::Migrating | TaskState::Planned => return vec![Effect::InterruptMigration],
+        TaskState::Running(_) | TaskState::Ended { .. } => {}
     }
+    Vec::new()
 }
 
 /// Polls the processes of HashiCorp's servers during a rolling restart, and no longer.

@@ -30,6 +30,10 @@ impl DialogView<'_> {
         let note = |mark, text: &str| vec![(mark, text.to_owned())];
         match task {
             Task::Restart => self.restart_notes(),
+            Task::Migrate => note(
+                Mark::Good,
+                t!("Rehearses the migration, and shows its plan. Nothing changes before you confirm that."),
+            ),
             Task::Snapshot => note(
                 Mark::Good,
                 t!("The file is read again and verified. It holds all keys and tokens, so only you may read it."),
@@ -80,9 +84,14 @@ impl DialogView<'_> {
         let mut footer = vec![Vec::new()];
         let keys = match &run.state {
             TaskState::Running(_) if run.rollout.is_none() || run.is_stopping => t!("running   esc hides this"),
-            TaskState::Running(_) | TaskState::Waiting => t!("s stops   esc hides this"),
+            TaskState::Migrating if run.is_stopping => t!("running   esc hides this"),
+            TaskState::Running(_) | TaskState::Waiting | TaskState::Migrating => t!("s stops   esc hides this"),
             TaskState::Asking { question, .. } => {
                 footer.extend(self.marked(Mark::Candidate, question));
+                t!("y goes on   s stops   esc hides this")
+            }
+            TaskState::Planned => {
+                footer.extend(self.marked(Mark::Candidate, t!("Carry out this plan?")));
                 t!("y goes on   s stops   esc hides this")
             }
             TaskState::Ended { .. } => return (self.steps(&run.steps), vec![self.close()]),

@@ -18,6 +18,7 @@ use crate::model::rollout::{PlanError, RestartOptions, Rollout};
 pub fn words(task: Task) -> (&'static str, Option<&'static str>, &'static str) {
     match task {
         Task::Restart => (t!("Rolling restart"), Some(t!("Command")), t!("Begin")),
+        Task::Migrate => (t!("Migrate the servers"), None, t!("Begin")),
         Task::Snapshot => (t!("Save a snapshot"), Some(t!("File")), t!("Save")),
         Task::RotateKey => (t!("Rotate the gossip key"), None, t!("Begin")),
         Task::Deregister => (t!("Deregister"), None, t!("Deregister")),
@@ -39,7 +40,7 @@ pub fn subject(model: &Model, task: Task) -> Result<(String, String), &'static s
     Ok(match task {
         Task::Restart => (String::new(), model.setup.preferences.restart.command.clone().unwrap_or_default()),
         Task::Snapshot => (String::new(), format!("snapshot-{time}Z.snap")),
-        Task::RotateKey | Task::Datacenters => Default::default(),
+        Task::Migrate | Task::RotateKey | Task::Datacenters => Default::default(),
         Task::Deregister if instances(model).is_empty() => {
             return Err(t!("no instance is selected: press tab for the instances"));
         }
@@ -101,12 +102,12 @@ pub fn blocked_reason(model: &Model, dialog: &Dialog, task: Task) -> Option<Stri
     Some(reason.to_owned())
 }
 
-/// The job that a confirmed dialog begins with. A restart has none: it waits for the cluster first.
+/// The job that a confirmed dialog begins with. A restart and a migration have none: they look at the cluster first.
 pub fn first_job(model: &Model, dialog: &Dialog, task: Task) -> Option<Job> {
     let from = dialog.subject.clone();
     let text = dialog.address.trim().to_owned();
     Some(match task {
-        Task::Restart => return None,
+        Task::Restart | Task::Migrate => return None,
         Task::Snapshot => Job::Snapshot { file: text },
         Task::RotateKey => Job::Keyring(KeyringStep::Install),
         Task::Deregister => Job::Deregister(dialog.instances.clone()),
@@ -129,6 +130,7 @@ pub fn shell(task: Task, program: &str, subject: &str, text: &str) -> Option<Str
     Some(match task {
         Task::Restart if text == "''" => "console restart".to_owned(),
         Task::Restart => format!("console restart --exec {text}"),
+        Task::Migrate => "console migrate".to_owned(),
         Task::Snapshot => format!("{program} snapshot save {text}"),
         Task::RotateKey => format!("{program} keyring -install NEW, -use NEW, -remove OLD"),
         Task::Deregister => format!("{program} services deregister -id=ID"),

@@ -171,8 +171,8 @@ pub(super) fn key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
 /// Handles a key in a dialog that shows the steps of a task.
 fn task_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
     match (key, model.task.as_ref().map(|run| &run.state)) {
-        (DialogKey::Char('y'), Some(TaskState::Asking { .. })) => return task::proceed(model),
-        (DialogKey::Char('s'), _) => task::stop(model),
+        (DialogKey::Char('y'), Some(TaskState::Asking { .. } | TaskState::Planned)) => return task::proceed(model),
+        (DialogKey::Char('s'), _) => return task::stop(model),
         (DialogKey::Confirm, Some(TaskState::Ended { .. })) => close(model),
         _ => {}
     }

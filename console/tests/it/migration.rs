@@ -1,0 +1,37 @@
+//! The dialog of a migration, played as messages.
+
+use console_ui::job::MigrationEvent;
+use console_ui::msg::{Effect, Msg};
+use shared_cluster::mark::Mark;
+
+use crate::fixture::{self, Scenario, t};
+use crate::scenarios::assert_shows;
+
+fn planned() -> Scenario {
+    let mut scenario = fixture::healthy();
+    scenario.type_text(":migrate");
+    let effects = scenario.press("enter tab y");
+    assert!(effects.iter().any(|effect| matches!(effect, Effect::PlanMigration { .. })), "{effects:?}");
+    assert!(!scenario.press("y").contains(&Effect::ConfirmMigration), "there is no plan yet");
+    for event in [MigrationEvent::Step(Mark::Good, "1. Stop srv-2".into()), MigrationEvent::Planned] {
+        scenario.send(Msg::Migration { at: t(61_000), event });
+    }
+    scenario
+}
+
+#[test]
+fn a_migration_begins_only_when_its_plan_is_confirmed() {
+    let mut scenario = planned();
+    assert_shows(&mut scenario, &["1. Stop srv-2", "Carry out this plan?"]);
+    assert!(scenario.press("y").contains(&Effect::ConfirmMigration));
+}
+
+#[test]
+fn a_stopped_migration_runs_until_it_is_undone() {
+    let mut scenario = planned();
+    assert!(scenario.press("y s").contains(&Effect::InterruptMigration));
+    scenario.tick(62_000);
+    assert!(!scenario.model.task.as_ref().unwrap().has_ended());
+    scenario.send(Msg::Migration { at: t(63_000), event: MigrationEvent::Ended { has_failed: true } });
+    assert!(scenario.model.task.as_ref().unwrap().has_ended());
+}
