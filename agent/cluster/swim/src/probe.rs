@@ -12,11 +12,12 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use shared_events::Cause;
+use shared_events::consul_server::ServerTags;
 use shared_time::Moment;
 
 use super::codec::{Accusation, IndirectPing, Message, Ping, PingSource, State};
 use super::deadlines::Timer;
-use super::member::Member;
+use super::member::{Member, to_tags};
 use super::name::Name;
 use super::push_pull::DialPurpose;
 use super::{LogEvent, Notice, Output, Swim};
@@ -83,6 +84,11 @@ impl Probe {
             ProbePhase::Direct(cycle) | ProbePhase::Indirect(IndirectCycle { cycle, .. }) => Some(cycle),
         }
     }
+}
+
+/// Its leader would release the node's locks at once, while a migration is still stopping the other followers.
+fn is_hashicorp_server(meta: &[u8]) -> bool {
+    ServerTags::parse(&to_tags(meta)).is_some_and(|server| !server.is_quorate)
 }
 
 impl Swim {
@@ -243,7 +249,7 @@ impl Swim {
         let incarnation = member.incarnation;
         let me = Name::clone(&self.me);
         out.notices.push(Notice::Log(LogEvent::ProbeFailed { name: Name::clone(&name) }));
-        if indirect.refusals >= 2 {
+        if indirect.refusals >= 2 && !is_hashicorp_server(&member.meta) {
             out.notices.push(Notice::Log(LogEvent::ConnectionRefused { name: Name::clone(&name) }));
             self.mark_dead(now, &Accusation { incarnation, node: &name, from: &me }, Cause::Refused, out);
             return;

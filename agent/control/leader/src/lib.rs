@@ -9,6 +9,7 @@ pub mod catalog;
 pub mod health;
 mod reconcile;
 mod reconnect;
+mod server_grace;
 mod session_expiry;
 #[cfg(test)]
 mod tests;
@@ -29,6 +30,7 @@ use tokio::time::timeout;
 use tracing::{error, info};
 
 use self::catalog::PlanContext;
+use self::server_grace::ServerGrace;
 
 pub use self::acl::AccessControl;
 pub use self::autopilot::Autopilot;
@@ -174,11 +176,14 @@ impl Duties {
             knows_all_members: false,
         };
         let mut join_period = reconcile::JoinPeriod::new(clock::now());
+        let mut grace = ServerGrace::default();
         let mut members = self.members.clone();
         loop {
             let present = Arc::clone(&members.borrow_and_update());
             let pass = clock::now();
-            let reconciled = reconcile::reconcile(&self.backend, &mut context, &mut join_period, &present).await;
+            grace.update(pass, &present);
+            let reconciled =
+                reconcile::reconcile(&self.backend, &mut context, &mut join_period, &grace, &present).await;
             let took = clock::now().since(pass);
             metrics::histogram!("consul.leader.reconcile").record(took.as_secs_f64() * 1_000.0);
             let pause = match reconciled {
@@ -194,6 +199,7 @@ impl Duties {
                 context.seen_members.clear();
             }
             context.seen_members.extend(present.iter().map(|member| member.name.to_lowercase()));
+            let pause = grace.time_to_next_end(pass).map_or(pause, |time| time.min(pause));
             if matches!(timeout(pause, members.changed()).await, Ok(Err(_))) {
                 return;
             }

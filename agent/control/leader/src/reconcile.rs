@@ -10,6 +10,7 @@ use shared_time::Moment;
 use tracing::{error, info};
 
 use super::catalog::{PlanContext, Reason, Step, plan};
+use super::server_grace::ServerGrace;
 
 /// The time that agents have to join the pool before their nodes are removed, with their services and locks.
 const JOIN_TIME: Duration = Duration::from_secs(60);
@@ -40,6 +41,7 @@ pub(super) async fn reconcile(
     backend: &Backend,
     context: &mut PlanContext,
     join_period: &mut JoinPeriod,
+    grace: &ServerGrace,
     members: &[MemberState],
 ) -> Result<(), Error> {
     let catalog = backend.call(NodeDump, ReadOptions::default()).await?.answer;
@@ -50,6 +52,7 @@ pub(super) async fn reconcile(
             Reason::Joined => {
                 info!(target: "agent.server", member = %member, "member joined, marking health alive");
             }
+            Reason::Failed if grace.covers(clock::now(), &member) => continue,
             Reason::Failed => {
                 info!(target: "agent.server", member = %member, "member failed, marking health critical");
             }

@@ -17,7 +17,7 @@ use shared_events::{MemberStatus, Pool};
 
 use super::*;
 
-fn member(name: &str, role: &str, status: MemberStatus) -> MemberState {
+pub(crate) fn member(name: &str, role: &str, status: MemberStatus) -> MemberState {
     let tags = [("role", role), ("dc", "dc1"), ("port", "8300"), ("vsn", "2"), ("build", "1.8.7:")];
     MemberState {
         pool: Pool::Lan,
