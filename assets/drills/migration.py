@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from lab.hosts import address
 from lab.launcher import Settings, merged
 
 from .cluster import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Cluster, until
@@ -109,10 +108,12 @@ class Site(Cluster):
 
     def whole_program(self) -> str:
         """Returns the one program that all servers run, once they all vote."""
-        voters = sorted(f"{address(host)}:8300" for host in self.servers)
-        until(
-            "all servers vote", lambda: all(sorted(self.ask("status/peers", it) or []) == voters for it in self.servers)
-        )
+
+        def voters(host: str) -> set[str]:
+            raft = self.ask("operator/raft/configuration", host)
+            return {it["Node"] for it in raft["Servers"] if it["Voter"]} if raft else set()
+
+        until("all servers vote", lambda: all(voters(host) == set(self.servers) for host in self.servers))
         units = {self.unit(host) for host in self.servers}
         expect(len(units) == 1, "the servers run both programs")
         return units.pop()

@@ -101,7 +101,7 @@ def defeated_fence(site: Site, to: str) -> None:
         site.stop(follower)
         site.configure(follower, {"leave_on_terminate": leaves})
         site.start(follower)
-        site.settle(follower)
+        site.whole_program()
         if leaves:
             done = site.migrate(to, SKIP)
             expect(done.returncode == 1 and "has leave_on_terminate" in done.stderr, done.stdout + done.stderr)

@@ -65,7 +65,7 @@ impl fmt::Display for Status {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&match self {
             Self::Running(Running { program, has_leader: true, peers, .. }) => {
-                t!("runs {program} with a leader and {peers} voters", program, peers)
+                t!("runs {program} with a leader and {peers} peers", program, peers)
             }
             Self::Running(Running { program, .. }) => t!("runs {program} without a leader", program),
             Self::Stopped => t!("is stopped").to_owned(),

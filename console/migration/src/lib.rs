@@ -181,6 +181,15 @@ impl Migration {
         self.journal.clear()?;
         hosts.save_snapshot(leader).await?;
         self.journal.remove_snapshot()?;
+        if self.options.to == Program::Quorate {
+            // Consul: a server keeps this snapshot. After an undo it answers from its newest one while it replays its log.
+            for follower in 0..leader {
+                if let Err(error) = hosts.save_snapshot(follower).await {
+                    operator.report(Mark::Warning, format!("{}: {error}", self.record.names(&[follower])));
+                }
+                self.journal.remove_snapshot()?;
+            }
+        }
         let (inventory, warnings) = Inventory::take(hosts.client(leader)).await;
         warnings.into_iter().for_each(|(mark, text)| operator.report(mark, text));
         self.journal.save_inventory(&inventory)?;

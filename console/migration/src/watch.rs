@@ -79,7 +79,7 @@ impl<'a, H: Hosts> Watch<'a, H> {
         self.statuses[server] == Status::Stopped
     }
 
-    /// Whether this process has a leader, and all servers as voters.
+    /// Whether this process has a leader, and all servers as peers.
     pub(crate) fn is_complete(&self, process: Option<Running>) -> bool {
         process.is_some_and(|running| running.has_leader && running.peers >= self.record.servers.len())
     }
