@@ -159,7 +159,7 @@ impl Datacenter {
 }
 
 fn move_there_and_back(servers: usize, rounds: usize) {
-    let _core = reserve_core();
+    reserve_core();
     let datacenter = Datacenter::new(servers);
     // Consul's bootstrap can split with more servers than it expects.
     let mut theirs: Vec<_> = datacenter.servers().take(3).map(|host| datacenter.consul(host)).collect();
@@ -198,7 +198,7 @@ fn five_servers_that_expect_three_move_there_and_back() {
 #[test]
 #[ignore = "needs a real Consul"]
 fn consul_keeps_its_data_until_the_cluster_forms() {
-    let _core = reserve_core();
+    reserve_core();
     let datacenter = Datacenter::new(3);
     let mut theirs = datacenter.start_all(Datacenter::consul);
     datacenter.answer(SERVER, "PUT /v1/kv/written", "1");
