@@ -14,7 +14,7 @@ from typing import Any
 
 from lab import programs
 
-from . import actions, by_hand, manual, migration, migration_faults, rehearsal, statements, trials, wan
+from . import actions, by_hand, dependents, manual, migration, migration_faults, rehearsal, statements, trials, wan
 from .cluster import CLIENT, VANTAGES, Cluster, Maker, until
 from .faults import FAULTS, Fault
 from .installation import Installation
@@ -162,6 +162,8 @@ def migrations(agents: dict[str, str], console: str, args: argparse.Namespace) -
     def run(name: str) -> bool:
         site = migration.Site(name, agents["Quorate"], console, agents["Consul"], counts.get(name, 3))
         try:
+            if name == "dependents":
+                return dependents.round_trip(site, args.verbose)
             if name in counts:
                 migration.round_trips(site, args.times, args.verbose)
             else:
@@ -174,8 +176,8 @@ def migrations(agents: dict[str, str], console: str, args: argparse.Namespace) -
     if args.kind:
         sys.exit("migrate takes no --kind: it uses both programs")
     known = [*counts, *cases]
-    if unknown := set(args.names) - set(known):
-        sys.exit(f"no such drill: {', '.join(unknown)}; there are: {', '.join(known)}")
+    if unknown := set(args.names) - {*known, "dependents"}:
+        sys.exit(f"no such drill: {', '.join(unknown)}; there are: {', '.join(known)}, dependents")
     with ThreadPoolExecutor(args.jobs) as pool:
         return all(list(pool.map(run, args.names or known)))
 
