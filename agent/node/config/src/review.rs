@@ -44,6 +44,9 @@ fn review(documents: &[Document]) -> Review {
     }
     let host = Host { hostname: "server".to_owned(), interfaces: Vec::new() };
     let (config, problems, notices) = builder::build(&settings, false, &host);
+    let addresses = settings.keys().filter(|(key, _)| key.kind.depends_on_interfaces());
+    let templates = addresses.filter(|(_, setting)| setting.value.to_string().contains("{{"));
+    review.host_keys.extend(templates.map(|(key, _)| key.path.to_owned()));
     // The detail of a problem quotes the value, which may be a secret.
     for Problem { key, text, .. } in problems {
         let depends_on_host = key == "data_dir" || lookup::key(&key).is_some_and(|it| it.kind.depends_on_interfaces());
