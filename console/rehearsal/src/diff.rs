@@ -10,8 +10,9 @@ use shared_go::json::is_blank;
 
 use crate::query::{Response, items, text};
 
-/// Fields that clients do not act on: each release hashes other fields, and a namespace is a finding of its own.
-const IGNORED: [&str; 3] = ["Hash", "Namespace", "Partition"];
+/// Fields that clients do not act on: each release hashes other fields, a namespace is a finding of its own, and
+/// the ID of a template follows from its name.
+const IGNORED: [&str; 4] = ["Hash", "Namespace", "Partition", "TemplateID"];
 /// Fields of lists that earlier releases of Consul lack.
 const ADDED_LATER: [&str; 3] = ["SecretID", "MaxTokenTTL", "TokenLocality"];
 /// Maps whose keys are the user's.

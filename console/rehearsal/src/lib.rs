@@ -90,11 +90,11 @@ async fn load(cluster: &Cluster, sandbox: &Sandbox, outcome: &mut Outcome) -> Re
         outcome.snapshot_bytes += chunk.len() as u64;
         sandbox.call::<()>(Request::Append, &chunk).await?;
     }
-    let saved = Instant::now();
+    let save = began.elapsed();
     let settings = cluster.agent.sandbox_settings(cluster.server_or_agent(), cluster.denies_by_default);
     let inventory: Inventory = sandbox.ask(Request::Start { settings, token: cluster.token.secret.clone() }).await?;
     outcome.snapshot_index = inventory.index;
     let step_down = cluster.server_or_agent().leader_lease();
-    outcome.pause = Some(Pause { step_down, save: saved - began, load: saved.elapsed() });
+    outcome.pause = Some(Pause { step_down, save, load: inventory.restore_time });
     Ok(inventory)
 }

@@ -21,15 +21,14 @@ const OF_RESPONSES: [(&str, &str); 8] = [
     ("/HTTPBlockEndpoints", "http_config.block_endpoints"),
 ];
 
-/// Settings for the agent to judge. Peering and gRPC with TLS are missing: Consul turns them on by default.
-const REVIEWED: [(&str, &str); 15] = [
+/// Settings for the agent to judge. Peering is missing: Consul turns it on by default.
+const REVIEWED: [(&str, &str); 14] = [
     ("/AutoConfig/Authorizer/Enabled", "auto_config.authorization.enabled"),
     ("/Cloud/ResourceID", "cloud.resource_id"),
     ("/ConfigEntryBootstrap", "config_entries.bootstrap"),
     ("/ConnectCAProvider", "connect.ca_provider"),
     ("/ConnectMeshGatewayWANFederationEnabled", "connect.enable_mesh_gateway_wan_federation"),
     ("/Experiments", "experiments"),
-    ("/GRPCPort", "ports.grpc"),
     ("/NonVotingServer", "non_voting_server"),
     ("/PrimaryGateways", "primary_gateways"),
     ("/ReadReplica", "read_replica"),
@@ -127,8 +126,7 @@ impl AgentSelf {
     fn settings(&self, table: &[(&str, &str)]) -> Value {
         let mut settings = json!({});
         for (pointer, key) in table {
-            // A port of -1 is off.
-            if let Some(value) = self.0["DebugConfig"].pointer(pointer).filter(|it| !is_blank(it) && **it != -1) {
+            if let Some(value) = self.0["DebugConfig"].pointer(pointer).filter(|it| !is_blank(it)) {
                 *key.split('.').fold(&mut settings, |block, name| &mut block[name]) = value.clone();
             }
         }

@@ -5,6 +5,7 @@
 //! `Debug`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -62,6 +63,8 @@ pub struct Review {
 pub struct Inventory {
     /// The Raft index of the snapshot.
     pub index: u64,
+    /// Without the time for this inventory, which no server takes.
+    pub restore_time: Duration,
     pub nodes: Vec<String>,
     /// The number of instances of each service, by its name in lower case.
     pub services: BTreeMap<String, usize>,
@@ -87,6 +90,8 @@ pub enum Feature {
     BinaryKeys,
     AuthMethod,
     CaProvider,
+    /// The CA of a secondary datacenter, whose root has its key in the primary.
+    IntermediateCa,
     SessionChecks,
     UnknownRecords,
 }

@@ -16,7 +16,12 @@ const PEERING: u8 = 35;
 /// The last number of Consul 1.21. Those of Consul Enterprise begin at 64.
 const KNOWN_KIND_MAX: u8 = 43;
 
-pub(super) fn read(archive: &[u8], contents: &Contents, token: &str) -> Result<Inventory, shared_snapshot::Error> {
+pub(super) fn read(
+    archive: &[u8],
+    contents: &Contents,
+    token: &str,
+    has_ca_key: bool,
+) -> Result<Inventory, shared_snapshot::Error> {
     let mut inventory = Inventory { has_token: token.is_empty(), ..Inventory::default() };
     let (metadata, ()) = shared_snapshot::read(archive, SNAPSHOT_BYTES_MAX, |state| {
         let mut reader = StateReader::new(state)?;
@@ -28,6 +33,10 @@ pub(super) fn read(archive: &[u8], contents: &Contents, token: &str) -> Result<I
     })?;
     inventory.index = metadata.index.max(contents.last_index);
     inventory.has_acls = contents.access_control > 0;
+    if inventory.has_built_in_ca && !has_ca_key {
+        inventory.has_built_in_ca = false;
+        count(&mut inventory, Feature::IntermediateCa, "a root whose key is in another datacenter", 1);
+    }
     let unused = contents.unused;
     count(&mut inventory, Feature::LegacyAcl, "tokens and policies", unused.access_control);
     count(&mut inventory, Feature::BinaryKeys, "keys", unused.keys);

@@ -10,9 +10,10 @@ use std::io::{self, BufRead, Write};
 use std::process::ExitCode;
 use std::sync::mpsc;
 
+use agent_runtime::clock;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use serde_json::{Value, json};
-use shared_sandbox::{Failure, Head, Request, SNAPSHOT_BYTES_MAX};
+use shared_sandbox::{Failure, Head, Inventory, Request, SNAPSHOT_BYTES_MAX};
 use tokio::runtime::Runtime;
 
 use self::server::Server;
@@ -122,8 +123,11 @@ impl Sandbox {
             Request::Start { settings, token } => {
                 let archive = std::mem::take(&mut self.archive);
                 let server = self.server.insert(Server::start(&settings).await?);
+                let began = clock::now();
                 let contents = server.restore(&archive).await?;
-                let inventory = inventory::read(&archive, &contents, &token)?;
+                let restore_time = clock::now().since(began);
+                let inventory =
+                    Inventory { restore_time, ..inventory::read(&archive, &contents, &token, server.has_ca_key())? };
                 if !inventory.has_token {
                     server.add_management_token(&token).await?;
                 }

@@ -56,7 +56,7 @@ impl Server {
         })?;
         metadata.check_restorable(contents.size)?;
         let id = Uuid::new_v4();
-        let mut steps = vec![RestoreCommand::Begin { id }];
+        let mut steps = vec![RestoreCommand::BeginFormat { id, format: agent_snapshots::PIECE_FORMAT }];
         let mut pieces = 0;
         let mut checksum = crc32fast::Hasher::new();
         shared_snapshot::read(archive, SNAPSHOT_BYTES_MAX, |state| {
@@ -77,6 +77,11 @@ impl Server {
             self.api.backend.write(Command::Restore(step)).await?;
         }
         Ok(contents)
+    }
+
+    pub(super) fn has_ca_key(&self) -> bool {
+        let ca = self.api.backend.local_server().and_then(|server| agent_archive::restored_authority(&server.store()));
+        ca.is_some_and(|ca| !ca.key.0.is_empty())
     }
 
     pub(super) async fn add_management_token(&self, secret: &str) -> Result<(), Error> {
