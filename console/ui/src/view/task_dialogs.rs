@@ -79,6 +79,15 @@ impl DialogView<'_> {
         notes
     }
 
+    /// The last step of a migration has its result, and stays in view while the others scroll.
+    fn task_result(&self, run: &TaskRun) -> (Vec<Line>, Vec<Line>) {
+        let pinned = usize::from(matches!(run.task, Task::Migrate));
+        let (earlier, last) = run.steps.split_at(run.steps.len().saturating_sub(pinned));
+        let mut footer = self.steps(last);
+        footer.push(self.close());
+        (self.steps(earlier), footer)
+    }
+
     /// The steps, and the keys that work now.
     pub(super) fn task_progress(&self, run: &TaskRun) -> (Vec<Line>, Vec<Line>) {
         let mut footer = vec![Vec::new()];
@@ -94,7 +103,7 @@ impl DialogView<'_> {
                 footer.extend(self.marked(Mark::Candidate, t!("Carry out this plan?")));
                 t!("y goes on   s stops   esc hides this")
             }
-            TaskState::Ended { .. } => return (self.steps(&run.steps), vec![self.close()]),
+            TaskState::Ended { .. } => return self.task_result(run),
         };
         footer.push(vec![self.faint(keys)]);
         // The newest steps matter while it runs.
