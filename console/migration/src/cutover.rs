@@ -24,11 +24,8 @@ impl<H: Hosts> Watch<'_, H> {
             self.operator.report(Mark::Warning, t!("no server was stopped").to_owned());
             return Ending::Undone;
         }
-        if let Err(fault) = self.cut_over().await {
-            self.report(&fault);
-            self.await_late_leader().await;
-        }
-        if self.has_formed() { self.complete().await } else { self.undo().await }
+        let result = self.cut_over().await;
+        self.conclude(result).await
     }
 
     /// Continues after a time in which nobody watched the servers.
@@ -41,12 +38,21 @@ impl<H: Hosts> Watch<'_, H> {
         if undoes || self.record.stage == Stage::Reversible {
             return self.undo().await;
         }
-        if let Err(fault) = self.start_all().await {
+        self.has_gap = true;
+        let result = self.start_all().await;
+        self.conclude(result).await
+    }
+
+    async fn conclude(&mut self, result: Result<(), Fault>) -> Ending {
+        if let Err(fault) = result {
             self.report(&fault);
             self.await_late_leader().await;
         }
         if self.has_formed() {
             return self.complete().await;
+        }
+        if !self.has_gap {
+            return self.undo().await;
         }
         let advice = t!("if the logs of the new servers show that they never had a leader, --undo starts the old ones");
         self.operator.report(Mark::Warning, advice.to_owned());

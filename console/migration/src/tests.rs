@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use console_client::jobs::JobError;
+use console_ui::connection::ConnectionError;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_cluster::mark::Mark;
@@ -35,6 +36,8 @@ enum Trouble {
     Leaves,
     RestartsAfter(Duration),
     SnapshotLags,
+    /// No server answers the console while the new ones have a leader.
+    HidesNewLeader,
 }
 
 #[derive(Debug)]
@@ -179,6 +182,9 @@ impl Operator for Simulation {
 impl Hosts for Simulation {
     async fn status(&self, server: usize) -> Status {
         let world = self.world();
+        if world.troubles.contains(&Trouble::HidesNewLeader) && world.has_new_leader() {
+            return Status::Unknown(ConnectionError::TimedOut);
+        }
         Status::Running(match world.processes[server] {
             Process::Stopped => return Status::Stopped,
             Process::Old => Running {
@@ -355,4 +361,15 @@ async fn servers_that_nobody_watched_are_undone_only_on_the_operators_word() {
     assert!(!simulation.world().has_old_leader());
     assert_eq!(simulation.resume(true).await, Ending::Undone);
     simulation.check(Ending::Undone);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_servers_out_of_sight_are_not_undone() {
+    for (to, count) in clusters() {
+        let simulation = Simulation::new(to, count, &[Trouble::HidesNewLeader]);
+        assert_eq!(simulation.migrate().await, Ending::Unfinished);
+        simulation.world().troubles.clear();
+        assert_eq!(simulation.resume(false).await, Ending::Migrated);
+        simulation.check(Ending::Migrated);
+    }
 }

@@ -29,6 +29,8 @@ pub(crate) struct Watch<'a, H> {
     pub(crate) step_limit: Duration,
     /// The servers whose command has failed.
     pub(crate) failed: BTreeSet<usize>,
+    /// A quorum of the new servers was out of sight at some time, and may have had a leader.
+    pub(crate) has_gap: bool,
     statuses: Vec<Status>,
     /// The servers whose old process is known to have ended.
     stopped: BTreeSet<usize>,
@@ -51,6 +53,7 @@ impl<'a, H: Hosts> Watch<'a, H> {
             record,
             step_limit,
             failed: BTreeSet::new(),
+            has_gap: false,
             statuses: Vec::new(),
             commands: JoinSet::new(),
         };
@@ -177,6 +180,8 @@ impl<'a, H: Hosts> Watch<'a, H> {
         }
         self.statuses = join_all(self.all().into_iter().map(|server| self.hosts.status(server))).await;
         self.stopped.extend(self.servers(|server| self.is_stopped(server)));
+        let unseen = self.statuses.iter().filter(|status| matches!(status, Status::Unknown(_))).count();
+        self.has_gap |= self.record.stage == Stage::Starting && unseen >= self.record.quorum();
         if !self.has_formed() && self.all().into_iter().any(|server| self.follows_new_leader(server)) {
             self.record.stage = Stage::Formed;
             if let Err(error) = self.journal.save(&self.record) {
