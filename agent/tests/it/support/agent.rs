@@ -42,8 +42,8 @@ pub(crate) fn own_address() -> String {
     let pid = std::process::id();
     let next = NEXT.fetch_add(1, Ordering::Relaxed);
     let block = u32::from(next / PER_BLOCK);
-    assert!(block < 2, "this process has used up its addresses");
-    format!("127.{}.{}.{}", 1 + (pid >> 8) % 125 + 125 * block, pid % 256, 1 + next % PER_BLOCK)
+    assert!(block < 5, "this process has used up its addresses");
+    format!("127.{}.{}.{}", 1 + (pid >> 8) % 50 + 50 * block, pid % 256, 1 + next % PER_BLOCK)
 }
 
 /// Creates a temporary directory that is removed with the test.
