@@ -114,12 +114,12 @@ def restart_in_turn(reader: Reader) -> None:
     reader.follow(UPGRADE, before="agent leave")
 
 
-def restore(reader: Reader, first: str = "") -> None:
-    reader.follow(NEW_SERVERS, first)
+def restore(reader: Reader) -> None:
+    reader.follow(NEW_SERVERS)
 
 
-def restore_behind_fence(reader: Reader) -> None:
-    reader.follow(EARLIER_VERSION, before="snapshot restore")
+def restore_behind_fence(reader: Reader, first: str = "") -> None:
+    reader.follow(EARLIER_VERSION, first, before="snapshot restore")
     # A person is slower than a script: the callers get time to find the empty cluster.
     time.sleep(3)
     reader.follow(EARLIER_VERSION, "snapshot restore")
@@ -382,16 +382,16 @@ def replace_server(reader: Reader) -> None:
     until("the dead server is removed before autopilot does it", lambda: voters(reader) == {stays, OPERATOR}, 25)
 
 
-@procedure(NEW_SERVERS)
+@procedure(EARLIER_VERSION)
 def lose_cluster(reader: Reader) -> None:
     form(reader)
     lose_servers(reader)
     reader.cluster.reconfigure(SERVERS, NO_MANAGEMENT_TOKEN)
-    reader.follow(NEW_SERVERS, before="join CLIENT")
+    reader.follow(EARLIER_VERSION, before="join CLIENT")
     reader.cluster.leader()
-    reader.quote(NEW_SERVERS, "agent acl bootstrap")
+    reader.quote(EARLIER_VERSION, "agent acl bootstrap")
     reader.use_token(reader.words["SECRETID"])
-    restore(reader, "join CLIENT")
+    restore_behind_fence(reader, "join CLIENT")
     reader.use_token(TOKEN)
 
 
