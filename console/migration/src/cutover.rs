@@ -54,7 +54,8 @@ impl<H: Hosts> Watch<'_, H> {
         if !self.has_gap {
             return self.undo().await;
         }
-        let advice = t!("if the logs of the new servers show that they never had a leader, --undo starts the old ones");
+        let advice =
+            t!("if the logs of the new servers show that they never formed a cluster, --undo starts the old ones");
         self.operator.report(Mark::Warning, advice.to_owned());
         Ending::Unfinished
     }
@@ -152,7 +153,9 @@ impl<H: Hosts> Watch<'_, H> {
         }
         self.journal.save(&self.record)?;
         self.run(Command::Start, &self.servers(|server| self.new_process(server).is_none()));
-        self.until(t!("the new servers elect a leader"), Self::has_formed).await
+        let has_leader = |watch: &Self, server| watch.new_process(server).is_some_and(|running| running.has_leader);
+        let is_elected = |watch: &Self| watch.has_formed() && watch.all().into_iter().any(|at| has_leader(watch, at));
+        self.until(t!("the new servers elect a leader"), is_elected).await
     }
 
     /// Lets the servers that did start finish an election, which an undo must not cut through.

@@ -19,7 +19,7 @@ pub enum Error {
     Journal(#[from] JournalError),
     #[error("{}", t!("{path} has an unfinished migration to {to} through {address}: finish it with the same --to and --addr, or give another cluster its own --journal", path = .path.display(), to = .to, address = .address))]
     OtherMigration { path: PathBuf, to: Program, address: String },
-    #[error("{}", t!("--undo needs an unfinished migration whose new servers never had a leader; otherwise go back with --to"))]
+    #[error("{}", t!("--undo needs an unfinished migration whose new servers never formed a cluster; otherwise go back with --to"))]
     NothingToUndo,
     #[error("{}", t!("the servers run {to} already; --to names the other direction", to = .0))]
     AlreadyThere(Program),
@@ -76,7 +76,7 @@ pub(crate) enum Fault {
     SnapshotBehind { index: u64, committed: u64 },
     #[error("{}", t!("{node} has not started from this snapshot: Quorate needs -bootstrap-snapshot, and Consul needs agent snapshot unpack, with the file that --copy writes", node = .0))]
     WithoutSnapshot(String),
-    #[error("{}", t!("the new servers had a leader, and may have acknowledged writes"))]
+    #[error("{}", t!("the new servers have formed a cluster, and may have acknowledged writes"))]
     Formed,
     #[error("{}", t!("not within {time}: {goal}; {servers}", time = .time, goal = .goal, servers = .servers))]
     TimedOut { goal: &'static str, time: String, servers: String },

@@ -47,7 +47,7 @@ pub(crate) enum Stage {
     Reversible,
     /// All new servers were told to start. Only a console that has watched them since knows whether they had a leader.
     Starting,
-    /// The new servers had a leader.
+    /// The new servers have formed a cluster.
     Formed,
 }
 

@@ -127,7 +127,7 @@ impl Migration {
                     leader
                 ),
                 t!(
-                    "3. Stop {leader}, and start {to} on each server. Until that has a leader, a failure is undone.",
+                    "3. Stop {leader}, and start {to} on each server. Until that forms a cluster, a failure is undone.",
                     leader,
                     to
                 ),

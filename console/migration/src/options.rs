@@ -19,7 +19,7 @@ pub struct Options {
     pub commands: BTreeMap<Command, String>,
     pub journal: Option<PathBuf>,
     pub step_limit: Option<Duration>,
-    /// The operator states that the new servers of an unfinished migration never had a leader.
+    /// The operator states that the new servers of an unfinished migration never formed a cluster.
     pub undoes: bool,
     pub skips_rehearsal: bool,
     /// Configuration files and directories of the servers, for the rehearsal.

@@ -38,6 +38,8 @@ enum Trouble {
     SnapshotLags,
     /// No server answers the console while the new ones have a leader.
     HidesNewLeader,
+    /// The new servers form a cluster, and report no leader.
+    NoElection,
 }
 
 #[derive(Debug)]
@@ -194,9 +196,11 @@ impl Hosts for Simulation {
                 snapshot_index: None,
             },
             Process::New(snapshot_index) => {
-                let knows_peers = world.new_index.is_some() || snapshot_index.is_some();
+                let is_unpacked = world.to == Program::Consul && snapshot_index.is_some();
+                let knows_peers = world.new_index.is_some() || is_unpacked;
+                let has_leader = world.has_new_leader() && !world.troubles.contains(&Trouble::NoElection);
                 let peers = if knows_peers { world.processes.len() } else { 0 };
-                Running { program: world.to, has_leader: world.has_new_leader(), peers, snapshot_index }
+                Running { program: world.to, has_leader, peers, snapshot_index }
             }
         })
     }
@@ -372,4 +376,14 @@ async fn new_servers_out_of_sight_are_not_undone() {
         assert_eq!(simulation.resume(false).await, Ending::Migrated);
         simulation.check(Ending::Migrated);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn servers_that_have_set_consuls_data_aside_are_not_undone() {
+    let simulation = Simulation::new(Program::Quorate, 3, &[Trouble::NoElection]);
+    assert_eq!(simulation.migrate().await, Ending::Unfinished);
+    assert_eq!(simulation.resume(true).await, Ending::Unfinished);
+    simulation.world().troubles.clear();
+    assert_eq!(simulation.resume(false).await, Ending::Migrated);
+    simulation.check(Ending::Migrated);
 }

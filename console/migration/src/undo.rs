@@ -1,4 +1,4 @@
-//! The steps back to the old servers, which is possible until the new ones have had a leader.
+//! The steps back to the old servers, which is possible until the new ones have formed a cluster.
 
 use std::time::Duration;
 

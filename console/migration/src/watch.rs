@@ -182,7 +182,7 @@ impl<'a, H: Hosts> Watch<'a, H> {
         self.stopped.extend(self.servers(|server| self.is_stopped(server)));
         let unseen = self.statuses.iter().filter(|status| matches!(status, Status::Unknown(_))).count();
         self.has_gap |= self.record.stage == Stage::Starting && unseen >= self.record.quorum();
-        if !self.has_formed() && self.all().into_iter().any(|server| self.follows_new_leader(server)) {
+        if !self.has_formed() && self.all().into_iter().any(|server| self.is_in_new_cluster(server)) {
             self.record.stage = Stage::Formed;
             if let Err(error) = self.journal.save(&self.record) {
                 self.operator.report(Mark::Warning, error.to_string());
@@ -191,8 +191,12 @@ impl<'a, H: Hosts> Watch<'a, H> {
     }
 
     /// A lone server that has bootstrapped an empty cluster does not count.
-    fn follows_new_leader(&self, server: usize) -> bool {
-        let with_leader = self.new_process(server).filter(|running| running.has_leader);
-        with_leader.is_some_and(|running| running.peers > 1 || self.has_snapshot(running))
+    fn is_in_new_cluster(&self, server: usize) -> bool {
+        let Some(running) = self.new_process(server) else { return false };
+        let has_snapshot = self.has_snapshot(running);
+        // Quorate sets Consul's data aside when it gets its peers, before the election.
+        let has_taken_over = running.program == Program::Quorate && has_snapshot && running.peers > 0;
+        let follows_leader = running.has_leader && (running.peers > 1 || has_snapshot);
+        has_taken_over || follows_leader
     }
 }
