@@ -42,9 +42,6 @@ const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
 /// leadership, so a short gap must not end them. With Raft's lease this is about Consul's 2.5 seconds.
 const UNCONFIRMED_TIME_MAX: Duration = Duration::from_millis(1_500);
 
-/// The time that the servers of a cluster from `bootstrap_snapshot` have to refute the deaths of their predecessors.
-const REFUTATION_TIME: Duration = Duration::from_secs(2);
-
 /// The pause after a failed comparison.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -164,11 +161,6 @@ impl Duties {
 
     /// Returns only when gossip ends.
     async fn reconcile_catalog(&self) {
-        let is_formed_from_snapshot = self.raft.borrow().term == 1 && self.backend.restore_index() > 0;
-        if is_formed_from_snapshot {
-            // A node that is marked as failed loses its sessions.
-            tokio::time::sleep(REFUTATION_TIME).await;
-        }
         let mut context = PlanContext {
             datacenter: self.datacenter.clone(),
             node_name: self.node_name.clone(),

@@ -1,7 +1,7 @@
 //! PURE: delays the failure of a server's node in the catalog, which would release its locks.
 //!
 //! Gossip fails a stopped process within a second. A migration stops its first followers while the leader still writes,
-//! and their nodes must stay healthy until the quorum is gone.
+//! and their nodes must stay healthy until the quorum is gone. Their successors need time to refute those deaths.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
