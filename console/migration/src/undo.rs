@@ -11,7 +11,7 @@ use crate::journal::Stage;
 use crate::watch::Watch;
 use crate::{Command, Ending};
 
-/// The old servers count as back after this time: a stop may take effect after its command has ended.
+/// The old servers count as back after this time: a stop may take effect after its command has exited.
 const STABLE_TIME: Duration = Duration::from_secs(3);
 
 impl<H: Hosts> Watch<'_, H> {

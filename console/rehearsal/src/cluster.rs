@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use console_client::discovery::settings_at_host;
 use console_client::headless::Target;
+use console_client::member_status::LEFT;
 use console_ui::model::discovery::Discover;
 use futures_util::future::join_all;
 use serde_json::Value;
@@ -24,8 +25,6 @@ const SNAPSHOT_LIMIT: Duration = Duration::from_secs(900);
 const CONTACT_LIMIT: Duration = Duration::from_secs(10);
 /// The pauses before a read is repeated. With the agent's own wait for a leader, they outlast an election.
 const RETRY_PAUSES: [Duration; 3] = [Duration::from_millis(200), Duration::from_secs(1), Duration::from_secs(3)];
-/// Serf's status of a member that has left.
-const LEFT: u8 = 3;
 
 pub(crate) struct Cluster {
     pub client: Client,

@@ -15,7 +15,7 @@ pub enum Error {
     NoAgent,
     #[error("no agent was given: use --addr")]
     NoAddress,
-    #[error("the isolated agent has ended or does not answer: check that this machine has memory for the whole state")]
+    #[error("the isolated agent has exited or does not answer: check that this machine has memory for the whole state")]
     Pipe(#[from] io::Error),
     /// In the words of the isolated agent.
     #[error("{0}")]

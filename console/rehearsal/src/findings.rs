@@ -69,7 +69,7 @@ pub(crate) fn of_members(members: &[AgentMember]) -> Vec<Finding> {
     findings
 }
 
-/// Those of the servers, and those of the clients.
+/// Counts the versions of the servers, and of the clients.
 pub(crate) fn versions(members: &[AgentMember]) -> (Versions, Versions) {
     let mut servers = Versions::new();
     let mut clients = Versions::new();

@@ -148,7 +148,8 @@ pub(super) async fn serve(
 
 /// Returns once a client of the public API has missed a ping.
 async fn until_silent(api: Api, pings: Option<PingPong>) {
-    let (Api::Public(keepalive), Some(mut pings)) = (api, pings) else { return pending().await };
+    let Api::Public(keepalive) = api else { return pending().await };
+    let Some(mut pings) = pings else { return pending().await };
     loop {
         sleep(keepalive.interval).await;
         if !matches!(timeout(keepalive.timeout, pings.ping(Ping::opaque())).await, Ok(Ok(_))) {
