@@ -48,7 +48,7 @@ fn differences(files: &[(String, String)], table: &BTreeMap<String, String>) -> 
     let mut code = String::new();
     let mut missing = Vec::new();
     for (path, text) in files {
-        let text = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
+        let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         let is_missing = |text: &String| !table.contains_key(text) && text.chars().any(char::is_alphabetic);
         missing.extend(translated(text).filter(is_missing).map(|text| format!("{path}: {text:?}")));
         code.push_str(&unescaped(text));
