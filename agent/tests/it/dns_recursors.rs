@@ -137,7 +137,7 @@ async fn other_names_are_asked_of_the_recursor_and_ours_are_not() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recursors_are_asked_in_turn_until_one_knows() {
-    let closed = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let closed = SocketAddr::from(([127, 0, 0, 1], 1));
     let useless = [
         recursor(Manner::Fails(ResponseCode::ServFail)),
         recursor(Manner::Fails(ResponseCode::Refused)),

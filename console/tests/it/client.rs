@@ -1,6 +1,5 @@
 //! The client, with agents that hang, break connections, refuse requests or are no agents.
 
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -174,8 +173,7 @@ async fn hanging_agent_is_detected_before_the_stream_times_out() {
 
 #[tokio::test]
 async fn connection_errors_are_classified() {
-    let port = TcpListener::bind("127.0.0.1:0").expect("bind a port").local_addr().expect("the bound address");
-    assert_eq!(TestClient::new(&[&port.to_string()]).wait_for_lost().await.1, ConnectionError::Refused);
+    assert_eq!(TestClient::new(&["127.0.0.1:1"]).wait_for_lost().await.1, ConnectionError::Refused);
     assert_eq!(failure_for(Reply::Silence).await, ConnectionError::TimedOut);
     assert_eq!(failure_for(status(403, "Permission denied")).await, ConnectionError::Forbidden);
     // A TLS alert: fatal, unexpected message.
@@ -309,9 +307,8 @@ async fn failure_of_one_endpoint_does_not_end_the_connection() {
 
 #[tokio::test]
 async fn another_agent_is_used_until_the_operator_switches_back() {
-    let port = TcpListener::bind("127.0.0.1:0").expect("bind a port").local_addr().expect("the bound address");
     let fake = FakeAgent::new(hashicorp);
-    let mut client = TestClient::new(&[&port.to_string(), &fake.address]);
+    let mut client = TestClient::new(&["127.0.0.1:1", &fake.address]);
     assert_eq!(client.wait_for_lost().await, (AGENT, ConnectionError::Refused));
     let is_live = |link: &ConnectionState| matches!(link, ConnectionState::Live { .. });
     assert_eq!(client.wait_for_link("the second agent", is_live).await, AgentId(1));

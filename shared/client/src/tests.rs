@@ -111,7 +111,7 @@ fn check_failure(address: &str, expected: &Failure) {
 
 #[test]
 fn a_refused_connection_has_gos_text() {
-    let closed = TcpListener::bind("127.0.0.1:0").expect("a free port").local_addr().expect("bound").to_string();
+    let closed = "127.0.0.1:1".to_owned();
     check_failure(&closed, &Failure::Refused { address: closed.clone() });
     let error = run(client(&closed).get("/x").send()).expect_err("refused").to_string();
     assert_eq!(error, format!("Get \"http://{closed}/x\": dial tcp {closed}: connect: connection refused"));

@@ -84,7 +84,7 @@ async fn pool_of_one_can_join_itself() {
 async fn failed_join_has_gos_error_text() {
     let tasks = Tasks::new();
     let (gossip, _notices) = open("one", &tasks).await;
-    let port = std::net::TcpListener::bind("127.0.0.1:0").and_then(|l| l.local_addr()).expect("a port").port();
+    let port = 1;
     let joined = gossip.join(vec![format!("127.0.0.1:{port}")]).await;
     let expected = format!(
         "1 error occurred:\n\t* Failed to join 127.0.0.1: dial tcp 127.0.0.1:{port}: connect: connection refused\n\n"

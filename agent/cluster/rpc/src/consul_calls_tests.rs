@@ -99,9 +99,7 @@ async fn an_error_says_whether_the_call_may_have_arrived() {
         };
         assert_eq!(found, expected, "{method}");
     }
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let nobody = listener.local_addr().expect("an address");
-    drop(listener);
+    let nobody = ([127, 0, 0, 1], 1).into();
     let refused = pool.call_consul(nobody, "Test.Answer", vec![0x80], PATIENCE).await;
     assert!(matches!(refused, Err(Error::NeverSent { reason: Unsent::Dial(_), .. })), "{refused:?}");
     assert!(tasks.end(PATIENCE).await, "a task did not end");

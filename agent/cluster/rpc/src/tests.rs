@@ -193,9 +193,7 @@ fn clock_now() -> Moment {
 
 #[tokio::test]
 async fn a_closed_port_fails_calls_at_once() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("an address");
-    drop(listener);
+    let address = ([127, 0, 0, 1], 1).into();
     let tasks = Tasks::new();
     let pool = Pool::new(None, &tasks);
     for _ in 0..2 {

@@ -235,7 +235,6 @@ fn resolve(address: &str, attempts: usize) -> io::Result<SocketAddr> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
 
     use agent_config::Config;
 
@@ -298,7 +297,7 @@ mod tests {
 
     #[test]
     fn lines_for_a_closed_port_are_counted() {
-        let closed = TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("an address").to_string();
+        let closed = "127.0.0.1:1".to_owned();
         let telemetry = open(|settings| settings.statsite_address = closed).expect("valid settings");
         metrics::with_local_recorder(&telemetry, || metrics::counter!("c").increment(1));
         let lost = || {

@@ -37,9 +37,8 @@ async fn target(answer: &'static [u8], keeps_open: bool, tasks: &Tasks) -> Socke
 }
 
 /// An address without a listener.
-async fn closed_port() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    listener.local_addr().expect("an address")
+fn closed_port() -> SocketAddr {
+    ([127, 0, 0, 1], 1).into()
 }
 
 #[track_caller]
@@ -67,7 +66,7 @@ async fn the_status_code_determines_the_status_of_an_http_check() {
     check(&probe(garbage, LONG).await, Critical, &format!("Get \"http://{garbage}/x\": "));
     let silent = target(b"", true, &tasks).await;
     check(&probe(silent, SHORT).await, Critical, "context deadline exceeded");
-    let dead = closed_port().await;
+    let dead = closed_port();
     let refused = format!("Get \"http://{dead}/x\": dial tcp {dead}: connect: connection refused");
     assert_eq!(probe(dead, LONG).await, (Critical, refused));
     assert!(tasks.end(LONG).await);
@@ -92,7 +91,7 @@ async fn a_tcp_check_passes_if_the_port_accepts() {
     let fine = target(b"", true, &tasks).await;
     let result = connect::tcp(&fine.to_string(), LONG).await;
     assert_eq!(result, (Passing, format!("TCP connect {fine}: Success")));
-    let dead = closed_port().await;
+    let dead = closed_port();
     let result = connect::tcp(&dead.to_string(), LONG).await;
     assert_eq!(result, (Critical, format!("dial tcp {dead}: connect: connection refused")));
     let result = connect::tcp("bad", LONG).await;
@@ -109,8 +108,7 @@ async fn a_udp_check_passes_unless_the_port_is_closed() {
     let silent = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
     let address = silent.local_addr().expect("an address");
     check(&connect::udp(&address.to_string(), SHORT).await, Passing, "Success");
-    drop(silent);
-    check(&connect::udp(&address.to_string(), LONG).await, Critical, "connection refused");
+    check(&connect::udp(&closed_port().to_string(), LONG).await, Critical, "connection refused");
 }
 
 #[tokio::test]
@@ -118,7 +116,7 @@ async fn a_failed_grpc_call_has_gos_error() {
     let tasks = Tasks::new();
     let clients = Clients::default();
     let probe = async |target: &str, limit| grpc::run(&clients, target, None, limit).await;
-    let dead = closed_port().await;
+    let dead = closed_port();
     check(&probe(&format!("{dead}/web"), LONG).await, Critical, "rpc error: code = Unavailable");
     check(&probe(&format!("{dead}/web"), LONG).await, Critical, "connection refused");
     let garbage = target(b"HTTP/1.1 400 Bad Request\r\n\r\n", false, &tasks).await;
@@ -156,7 +154,7 @@ async fn a_ping_passes_only_if_http2_answers_it() {
     let old = target(b"HTTP/1.1 400 Bad Request\r\n\r\n", false, &tasks).await;
     check(&probe(old, LONG).await, Critical, "HTTP2 ping failed: ");
     check(&probe(target(b"", true, &tasks).await, SHORT).await, Critical, "context deadline exceeded");
-    check(&probe(closed_port().await, LONG).await, Critical, "Failed to dial to 127.0.0.1:");
+    check(&probe(closed_port(), LONG).await, Critical, "Failed to dial to 127.0.0.1:");
     assert!(tasks.end(LONG).await);
 }
 
