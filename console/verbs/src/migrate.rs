@@ -27,7 +27,8 @@ pub fn run(target: Target, options: &Options) -> Result<ExitCode> {
     let code = match console_migration::migrate(target, migration, &shell) {
         Ok(Ending::Migrated) => 0,
         Ok(Ending::Undone) => 2,
-        Ok(Ending::Unfinished | Ending::Different) => 3,
+        Ok(Ending::Unfinished) => 3,
+        Ok(Ending::Different) => 4,
         // A script may run the command again until it succeeds.
         Err(done @ Error::AlreadyThere(_)) => {
             shell.report(Mark::Good, done.to_string());
