@@ -14,8 +14,6 @@ use serde_json::Value;
 pub const ARGUMENT: &str = "rehearsal-sandbox";
 /// The exit code for that argument in a console without the agent.
 pub const NO_AGENT: u8 = 127;
-/// The limit of an archive and of its state, as in a restore.
-pub const SNAPSHOT_BYTES_MAX: u64 = 4 << 30;
 
 #[derive(Serialize, Deserialize)]
 pub struct Head<T> {

@@ -5,5 +5,5 @@ mod restore;
 mod save;
 
 pub use self::export::install;
-pub use self::restore::{PIECE_FORMAT, RestoreError, STATE_BYTES_MAX, restore};
+pub use self::restore::{RestoreError, STATE_BYTES_MAX, restore, restore_steps};
 pub use self::save::{SnapshotReader, save};

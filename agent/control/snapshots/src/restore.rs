@@ -21,7 +21,7 @@ use uuid::Uuid;
 /// Protects the memory of the servers: a small archive can unpack to a huge state.
 pub const STATE_BYTES_MAX: u64 = 4 << 30;
 /// The format of the state that servers must read for the records of a restore.
-pub const PIECE_FORMAT: u32 = 4;
+const PIECE_FORMAT: u32 = 4;
 /// How long a step of a restore is repeated while there is no leader or its outcome is unknown.
 const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 
@@ -64,6 +64,27 @@ pub fn restore(backend: &Backend, archive: File) -> BoxFuture<'_, Result<Unused,
         let switched_off = if backend.has_access_control() { 0 } else { contents.access_control };
         restored.map(|()| Unused { switched_off, ..contents.unused })
     })
+}
+
+/// Passes the steps that restore a verified `state` to `apply`, for a server that has no cluster yet.
+pub fn restore_steps(
+    state: &mut dyn Read,
+    contents: &Contents,
+    last_index: u64,
+    apply: &mut dyn FnMut(RestoreCommand),
+) -> Result<(), StateError> {
+    let id = Uuid::new_v4();
+    apply(RestoreCommand::BeginFormat { id, format: PIECE_FORMAT });
+    let mut pieces = 0;
+    let mut checksum = crc32fast::Hasher::new();
+    agent_archive::convert(state, contents, |records| {
+        checksum.update(&records);
+        apply(RestoreCommand::Piece { id, number: pieces, records });
+        pieces += 1;
+        Ok(())
+    })?;
+    apply(RestoreCommand::Commit { id, pieces, checksum: checksum.finalize(), last_index });
+    Ok(())
 }
 
 async fn restore_pieces(

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use agent_archive::{Contents, StateError, convert};
 use agent_runtime::clock;
-use agent_snapshots::{PIECE_FORMAT, STATE_BYTES_MAX};
+use agent_snapshots::{STATE_BYTES_MAX, restore_steps};
 use agent_store::Store;
-use agent_store::command::{Command, Outcome, RestoreCommand};
+use agent_store::command::{Command, Outcome};
 use sha2::{Digest, Sha256};
 use shared_snapshot::Metadata;
 use uuid::Uuid;
@@ -76,7 +76,6 @@ impl Archive {
 
     /// The state after a restore at the entry that follows the archive, so that the log continues its indexes.
     pub(crate) fn to_store(&self) -> Result<Store, Error> {
-        let id = Uuid::new_v4();
         let last_index = self.index();
         let now = clock::wall();
         let mut store = Store::default();
@@ -86,19 +85,8 @@ impl Archive {
                 refusal.get_or_insert(reason);
             }
         };
-        apply(RestoreCommand::BeginFormat { id, format: PIECE_FORMAT });
-        let mut pieces = 0;
-        let mut checksum = crc32fast::Hasher::new();
-        let restored = read(&self.file, |state| {
-            convert(state, &self.contents, |records| {
-                checksum.update(&records);
-                apply(RestoreCommand::Piece { id, number: pieces, records });
-                pieces += 1;
-                Ok(())
-            })
-        });
+        let restored = read(&self.file, |state| restore_steps(state, &self.contents, last_index, &mut apply));
         restored.map_err(|source| Error::InvalidArchive { file: self.path.clone(), source })?;
-        apply(RestoreCommand::Commit { id, pieces, checksum: checksum.finalize(), last_index });
         refusal.map_or(Ok(store), |reason| Err(Error::Unrestorable { file: self.path.clone(), reason }))
     }
 }

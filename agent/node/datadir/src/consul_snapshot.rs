@@ -7,6 +7,7 @@ use std::path::Path;
 use agent_runtime::{atomic_file, clock};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use crc::{CRC_64_XZ, Crc, Digest};
 use shared_snapshot::Metadata;
 
 use crate::archive::Archive;
@@ -14,8 +15,8 @@ use crate::archive::Archive;
 /// A server without a stable store begins at term 0. With the archive's term, a server that has only this snapshot would
 /// win elections against those with later entries.
 const TERM: u64 = 1;
-/// ECMA-182, reversed.
-const POLYNOMIAL: u64 = 0xc96c_5795_d787_0f42;
+/// Go's `crc64.ECMA`.
+static CRC_64: Crc<u64> = Crc::<u64>::new(&CRC_64_XZ);
 
 /// Fills `folder`, and returns the name that it must have in `raft/snapshots`.
 pub(crate) fn write(archive: &Archive, folder: &Path) -> io::Result<String> {
@@ -25,7 +26,7 @@ pub(crate) fn write(archive: &Archive, folder: &Path) -> io::Result<String> {
     atomic_file::replace_with(&folder.join("state.bin"), options, |file| {
         let mut out = Crc64Writer::new(file);
         archive.copy_state(&mut out)?;
-        crc = out.crc;
+        crc = out.digest.finalize();
         Ok(())
     })?;
     let servers = archive.metadata.configuration.servers.clone();
@@ -37,25 +38,21 @@ pub(crate) fn write(archive: &Archive, folder: &Path) -> io::Result<String> {
     Ok(metadata.id)
 }
 
-/// Computes the checksum of Go's `crc64.ECMA`.
 struct Crc64Writer<W> {
     out: W,
-    table: [u64; 256],
-    crc: u64,
+    digest: Digest<'static, u64>,
 }
 
 impl<W> Crc64Writer<W> {
     fn new(out: W) -> Self {
-        let shift = |crc: u64, _| (crc >> 1) ^ ((crc & 1) * POLYNOMIAL);
-        Self { out, table: std::array::from_fn(|byte| (0..8).fold(byte as u64, shift)), crc: 0 }
+        Self { out, digest: CRC_64.digest() }
     }
 }
 
 impl<W: Write> Write for Crc64Writer<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.out.write_all(bytes)?;
-        let add = |crc: u64, byte: &u8| self.table[usize::from(crc.to_le_bytes()[0] ^ byte)] ^ (crc >> 8);
-        self.crc = !bytes.iter().fold(!self.crc, add);
+        self.digest.update(bytes);
         Ok(bytes.len())
     }
 
@@ -72,6 +69,6 @@ mod tests {
     fn the_checksum_has_the_check_value_of_crc_64_xz() {
         let mut out = Crc64Writer::new(io::sink());
         out.write_all(b"1234").and_then(|()| out.write_all(b"56789")).expect("written");
-        assert_eq!(out.crc, 0x995d_c9bb_df19_39fa);
+        assert_eq!(out.digest.finalize(), 0x995d_c9bb_df19_39fa);
     }
 }

@@ -3,11 +3,12 @@
 //! A CA, system metadata, federation states, virtual IPs and resources are no sign of use: Consul writes them itself.
 
 use agent_archive::{Contents, Record, StateError, StateReader};
+use agent_snapshots::STATE_BYTES_MAX;
 use serde_json::json;
 use shared_api::ca::BUILT_IN;
 use shared_api::catalog::Registration;
 use shared_api::encoding::ByteString;
-use shared_sandbox::{Feature, Inventory, SNAPSHOT_BYTES_MAX};
+use shared_sandbox::{Feature, Inventory};
 
 /// Consul's numbers of records.
 const INTENTION: u8 = 12;
@@ -23,7 +24,7 @@ pub(super) fn read(
     has_ca_key: bool,
 ) -> Result<Inventory, shared_snapshot::Error> {
     let mut inventory = Inventory { has_token: token.is_empty(), ..Inventory::default() };
-    let (metadata, ()) = shared_snapshot::read(archive, SNAPSHOT_BYTES_MAX, |state| {
+    let (metadata, ()) = shared_snapshot::read(archive, STATE_BYTES_MAX, |state| {
         let mut reader = StateReader::new(state)?;
         while let Some(record) = reader.next_record()? {
             inventory.has_token |= matches!(&record, Record::AclToken(it) if it.secret_id.as_deref() == Some(token));

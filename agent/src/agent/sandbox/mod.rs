@@ -11,9 +11,10 @@ use std::process::ExitCode;
 use std::sync::mpsc;
 
 use agent_runtime::clock;
+use agent_snapshots::STATE_BYTES_MAX;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use serde_json::{Value, json};
-use shared_sandbox::{Failure, Head, Inventory, Request, SNAPSHOT_BYTES_MAX};
+use shared_sandbox::{Failure, Head, Inventory, Request};
 use tokio::runtime::Runtime;
 
 use self::server::Server;
@@ -28,7 +29,7 @@ enum Error {
     Archive(#[from] shared_snapshot::Error),
     #[error(transparent)]
     Restore(#[from] agent_backend::Error),
-    #[error("the snapshot has more than {SNAPSHOT_BYTES_MAX} bytes")]
+    #[error("the snapshot has more than {STATE_BYTES_MAX} bytes")]
     TooLarge,
     #[error("a query came before the snapshot")]
     NotStarted,
@@ -114,7 +115,7 @@ impl Sandbox {
             Request::ReviewFiles(paths) => json!(agent_config::review_files(&paths).map_err(Error::Config)?),
             Request::ReviewSettings(settings) => json!(agent_config::review_settings(&settings)),
             Request::Append => {
-                if (self.archive.len() + body.len()) as u64 > SNAPSHOT_BYTES_MAX {
+                if (self.archive.len() + body.len()) as u64 > STATE_BYTES_MAX {
                     return Err(Error::TooLarge);
                 }
                 self.archive.extend(body);

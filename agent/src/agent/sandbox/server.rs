@@ -12,7 +12,8 @@ use agent_prepared_query::PreparedQueries;
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
 use agent_sessions::SessionTimers;
-use agent_store::command::{AclBuiltin, AclCommand, Command, RestoreCommand};
+use agent_snapshots::STATE_BYTES_MAX;
+use agent_store::command::{AclBuiltin, AclCommand, Command};
 use agent_stream::Bus;
 use agent_telemetry::Telemetry;
 use agent_telemetry::logs::Logs;
@@ -21,7 +22,6 @@ use agent_user_events::UserEvents;
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request};
 use serde_json::Value;
-use shared_sandbox::SNAPSHOT_BYTES_MAX;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
@@ -49,30 +49,16 @@ impl Server {
         Ok(Self { api: start_api(&start, &tasks).await?, dns: start.config.dns, tasks })
     }
 
-    /// Writes the commands of a restore. `agent/control/snapshots` needs a file, and this archive must stay in memory.
+    /// Writes the commands of a restore. `agent_snapshots::restore` needs a file, and this archive must stay in memory.
     pub(super) async fn restore(&self, archive: &[u8]) -> Result<Contents, Error> {
-        let (metadata, contents) = shared_snapshot::read(archive, SNAPSHOT_BYTES_MAX, |state| {
+        let (metadata, contents) = shared_snapshot::read(archive, STATE_BYTES_MAX, |state| {
             agent_archive::convert(state, &Contents::default(), |_| Ok(()))
         })?;
         metadata.check_restorable(contents.size)?;
-        let id = Uuid::new_v4();
-        let mut steps = vec![RestoreCommand::BeginFormat { id, format: agent_snapshots::PIECE_FORMAT }];
-        let mut pieces = 0;
-        let mut checksum = crc32fast::Hasher::new();
-        shared_snapshot::read(archive, SNAPSHOT_BYTES_MAX, |state| {
-            agent_archive::convert(state, &contents, |records| {
-                checksum.update(&records);
-                steps.push(RestoreCommand::Piece { id, number: pieces, records });
-                pieces += 1;
-                Ok(())
-            })
+        let mut steps = Vec::new();
+        shared_snapshot::read(archive, STATE_BYTES_MAX, |state| {
+            agent_snapshots::restore_steps(state, &contents, contents.last_index, &mut |step| steps.push(step))
         })?;
-        steps.push(RestoreCommand::Commit {
-            id,
-            pieces,
-            checksum: checksum.finalize(),
-            last_index: contents.last_index,
-        });
         for step in steps {
             self.api.backend.write(Command::Restore(step)).await?;
         }
