@@ -182,7 +182,10 @@ impl Contender {
     fn start(program: &Path, address: &str, dir: &Path, name: &str, arguments: &[&str]) -> Self {
         let output = dir.join(name);
         let file = std::fs::File::create(&output).expect("a file");
-        let process = Command::new(program)
+        // `lock` keeps ignoring the signals that the tests inherit as ignored, as under `nohup`.
+        let process = Command::new("env")
+            .arg("--default-signal")
+            .arg(program)
             .arg("lock")
             .args(arguments)
             .env("CONSUL_HTTP_ADDR", address)
