@@ -22,13 +22,13 @@ const NAME_SERVERS_MAX: usize = 3;
 const PLAIN_UDP_ANSWERS_MAX: usize = 8;
 /// Consul: the most records of a resolved alias for such a client.
 const PLAIN_ALIAS_RECORDS_MAX: usize = 5;
-/// A TCP message cannot hold more.
-const TCP_ANSWERS_MAX: usize = 2048;
-const TCP_SRV_MAX: usize = 640;
+/// Consul: the most answers over TCP, of which those are sent that fit.
+const TCP_ANSWERS_MAX: usize = 4096;
+const TCP_SRV_MAX: usize = 1024;
 /// The smallest answer: a name pointer, ten fixed bytes and an IPv4 address.
 const ANSWER_SIZE_MIN: usize = 16;
 /// Consul: bytes of the 512 that stay free when the number of answers was limited.
-const NUMBER_LIMIT_SPARE: usize = 7;
+const NUMBER_LIMIT_SPARE: usize = 8;
 
 /// Settings of the answers. TTLs are in seconds.
 #[derive(Clone, Debug)]
@@ -126,7 +126,8 @@ impl AnswerBuilder<'_> {
 
     /// The answer of a prepared query, whose instances are selected and in order. `ttl` is the query's own.
     pub(super) fn prepared_query(&self, service: &str, ttl: Option<u32>, instances: &[InstanceHealth]) -> Response {
-        self.instances(instances.iter(), ttl.unwrap_or_else(|| self.config.service_ttl(service)))
+        let response = self.instances(instances.iter(), ttl.unwrap_or_else(|| self.config.service_ttl(service)));
+        Response { depends_on_subnet: response.code == ResponseCode::NoError, ..response }
     }
 
     fn instances<'i>(&self, instances: impl Iterator<Item = &'i InstanceHealth>, ttl: u32) -> Response {
@@ -178,12 +179,15 @@ impl AnswerBuilder<'_> {
         response
     }
 
-    /// Consul: the answer is an address record whatever type was asked for, with its name in lower case and under
-    /// the first domain. `subdomain` is the name up to the domain.
-    pub(super) fn address(&self, subdomain: &str, ip: Option<IpAddr>) -> Response {
-        let owner = Name::from_parts(&[subdomain, self.domain]).unwrap_or_else(|| self.request.name.to_lowercase());
-        let record = |ip| Record { owner, ttl: self.config.node_ttl, data: Data::address(ip) };
-        Response { answers: ip.map(record).into_iter().collect(), ..authoritative(ResponseCode::NoError) }
+    /// Consul: the record has its name in lower case, and is an additional one if the query is for another type.
+    pub(super) fn address(&self, ip: IpAddr) -> Response {
+        let record =
+            Record { owner: self.request.name.to_lowercase(), ttl: self.config.node_ttl, data: Data::address(ip) };
+        let is_answer = [RecordType::ANY, record.data.record_type()].contains(&self.request.record_type);
+        let mut response = authoritative(ResponseCode::NoError);
+        let section = if is_answer { &mut response.answers } else { &mut response.additionals };
+        section.push(record);
+        response
     }
 
     pub(super) fn no_such_name(&self) -> Response {
@@ -321,17 +325,20 @@ impl AnswerBuilder<'_> {
         }
         let mut is_over_size = false;
         if is_truncated || !self.fits(response) {
-            // Consul: in a truncated response each target keeps one additional record, its address.
+            // Consul: in a truncated response each target keeps one address.
             is_over_size = self.truncate_srv(&ends, is_truncated, response);
         }
         response.truncated = (is_truncated || is_over_size) && self.config.enable_truncate;
     }
 
-    /// Keeps the answers that fit, each with its first additional record. Returns whether any were dropped.
+    /// Keeps the answers that fit, each with the records up to its first address. Returns whether any were dropped.
     fn truncate_srv(&self, ends: &[usize], is_truncated: bool, response: &mut Response) -> bool {
         let begins = std::iter::once(&0).chain(ends);
-        let first = begins.zip(ends).map(|(begin, end)| *begin..*end.min(&(begin + 1)));
         let Response { answers, additionals, .. } = response;
+        let first = begins.zip(ends).map(|(&begin, &end)| {
+            let aliases = additionals[begin..end].iter().take_while(|record| matches!(record.data, Data::Cname(_)));
+            begin..end.min(begin + aliases.count() + 1)
+        });
         let units = answers.iter().zip(first.clone()).map(|(answer, one)| (answer, &additionals[one]));
         let count = self.fitting(units, is_truncated);
         let is_over_size = count < answers.len();
@@ -410,10 +417,9 @@ impl AnswerBuilder<'_> {
         additionals: &mut Vec<Record>,
     ) {
         let Some(target) = Name::from_parts(&[name]).filter(|target| !target.is_root()) else { return };
-        // Consul: the alias's records up to the first that is neither an address nor a CNAME.
         let is_address = |record: &&Record| matches!(record.data, Data::Cname(_) | Data::A(_) | Data::Aaaa(_));
         let records_max = if self.request.edns.is_some() { usize::MAX } else { PLAIN_ALIAS_RECORDS_MAX };
-        let found = self.alias_records(name).iter().take_while(is_address).take(records_max);
+        let found = self.alias_records(name).iter().filter(is_address).take(records_max);
         let found = found.map(|record| Record { ttl, ..record.clone() });
         if self.request.record_type == RecordType::SRV {
             answers.push(self.srv_record(instance, ttl, target));

@@ -3,7 +3,7 @@
 //! Names are Consul's (`web.service.consul`, `web1.node.dc1.consul`), RFC 2782's (`_web._tcp.service.consul`), or in
 //! the reverse trees `in-addr.arpa` and `ip6.arpa`.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv6Addr};
 
 use hickory_proto::rr::RecordType;
 
@@ -17,6 +17,7 @@ pub(super) struct Zone {
     alt_domain: Option<Vec<String>>,
     /// The domain as text: `consul.`
     text: String,
+    alt_text: String,
     datacenter: String,
 }
 
@@ -39,9 +40,8 @@ pub(super) enum Lookup {
         node: String,
         datacenter: String,
     },
-    /// `0a000001.addr.dc1.consul`, a name that contains its answer. None when its digits are neither four nor
-    /// sixteen bytes.
-    Address(Option<IpAddr>),
+    /// `0a000001.addr.dc1.consul`, a name that contains its answer.
+    Address(IpAddr),
     /// A prepared query, by its name or ID.
     PreparedQuery {
         name: String,
@@ -62,17 +62,24 @@ pub(super) enum Lookup {
 impl Zone {
     pub(super) fn new(domain: &str, alt_domain: Option<&str>, datacenter: &str) -> Self {
         let domain = labels(domain);
+        let alt_domain = alt_domain.map(labels).filter(|labels| !labels.is_empty());
+        let text = |labels: &[String]| labels.iter().map(|label| format!("{label}.")).collect();
         Self {
-            text: domain.iter().map(|label| format!("{label}.")).collect(),
+            text: text(&domain),
+            alt_text: text(alt_domain.as_deref().unwrap_or_default()),
             domain,
-            alt_domain: alt_domain.map(labels).filter(|labels| !labels.is_empty()),
+            alt_domain,
             datacenter: datacenter.to_owned(),
         }
     }
 
-    /// The domain with its final dot. Consul: answers use it for queries under the alternative domain too.
-    pub(super) fn domain(&self) -> &str {
-        &self.text
+    /// The domain of the answer to a query for `name`, with its final dot: the alternative one for names in that.
+    pub(super) fn domain_of(&self, name: &Name) -> &str {
+        let Some(alt_domain) = &self.alt_domain else { return &self.text };
+        let name = name.to_lowercase();
+        let labels = name.labels_as_text();
+        let is_alternative = self.strip_domain(&labels).is_some_and(|rest| labels[rest.len()..].iter().eq(alt_domain));
+        if is_alternative { &self.alt_text } else { &self.text }
     }
 
     /// The part of a name before the domain, with a final dot, as logs show it.
@@ -107,7 +114,7 @@ impl Zone {
     pub(super) fn has_names_below(&self, name: &Name) -> bool {
         let name = name.to_lowercase();
         let labels = name.labels_as_text();
-        let Some(rest) = self.strip_domain(&labels) else { return false };
+        let Some(rest) = self.strip_domain(&labels) else { return is_reverse_network(&labels) };
         let rest: Vec<&str> = rest.iter().map(|label| &**label).collect();
         let mut rest = rest.strip_suffix(&[&*self.datacenter]).unwrap_or(&rest);
         for pair in [[&*self.datacenter, "dc"], ["default", "ap"], ["default", "ns"]] {
@@ -225,9 +232,9 @@ fn labels(text: &str) -> Vec<String> {
 fn address(parts: &[Label<'_>]) -> Option<Lookup> {
     let [digits] = parts else { return None };
     let ip = match digits.len() / 2 {
-        4 => Some(IpAddr::V4(Ipv4Addr::from(u32::from_be_bytes(parse_hex(digits)?)))),
-        16 => Some(IpAddr::V6(Ipv6Addr::from(u128::from_be_bytes(parse_hex(digits)?)))),
-        _ => None,
+        4 => IpAddr::from(parse_hex::<4>(digits)?),
+        16 => IpAddr::from(parse_hex::<16>(digits)?),
+        _ => return None,
     };
     Some(Lookup::Address(ip))
 }
@@ -243,6 +250,16 @@ fn parse_hex<const N: usize>(digits: &str) -> Option<[u8; N]> {
         *byte = u8::try_from(high << 4 | low).ok()?;
     }
     Some(out)
+}
+
+/// Whether a name under `arpa` is the start of addresses in a reverse tree, as `0.10.in-addr.arpa` is.
+fn is_reverse_network(labels: &[Label<'_>]) -> bool {
+    let [digits @ .., tree, _] = labels else { return true };
+    match &**tree {
+        "in-addr" => digits.len() < 4 && digits.iter().all(|label| label.parse::<u8>().is_ok()),
+        "ip6" => digits.len() < 32 && digits.iter().all(|label| label.len() == 1),
+        _ => false,
+    }
 }
 
 /// The address that a reverse name stands for.

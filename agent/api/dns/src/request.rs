@@ -40,7 +40,7 @@ pub(super) struct Request {
 pub(super) struct Edns {
     /// The largest UDP payload that the client accepts, as it was sent.
     pub(super) size: u16,
-    /// The client subnet (RFC 7871) with scope 0, since the answer is the same for every network.
+    /// The client subnet (RFC 7871) with scope 0.
     pub(super) subnet: Option<Vec<u8>>,
     pub(super) version: u8,
     pub(super) flags: u16,

@@ -40,6 +40,8 @@ use super::wire::{self, Response, ResponseCode, Transport};
 
 /// Consul: the longest chain of aliases within the domain.
 const ALIAS_DEPTH_MAX: u8 = 3;
+/// Consul: older answers count as stale in the metrics.
+const STALE_AGE: Duration = Duration::from_secs(5);
 /// Aliases resolved for one response.
 const ALIASES_MAX: usize = 16;
 /// Shortest time between two log lines about answers that ACLs have emptied.
@@ -99,9 +101,14 @@ impl LiveSettings {
         }
     }
 
-    /// Whether a stale answer is allowed from a server that has had no leader for this long.
+    /// Whether a stale answer is allowed from a server that has had no leader for this long. Counts an old one.
     fn allows_age(&self, last_contact_ms: u64) -> bool {
-        Duration::from_millis(last_contact_ms) <= self.max_stale
+        let age = Duration::from_millis(last_contact_ms);
+        let is_allowed = age <= self.max_stale;
+        if is_allowed && age > STALE_AGE {
+            metrics::counter!("consul.dns.stale_queries").increment(1);
+        }
+        is_allowed
     }
 
     /// Whether the agent cache answers. A server has the state of its own datacenter.
@@ -235,9 +242,8 @@ impl Responder {
         client: SocketAddr,
         transport: Transport,
     ) -> Result<Vec<u8>, Response> {
-        let is_reverse = request.name.labels().last().is_some_and(|label| label.eq_ignore_ascii_case(b"arpa"));
         let refused = Response { code: ResponseCode::Refused, ..Response::default() };
-        if !live.has_recursors() && !is_reverse {
+        if !live.has_recursors() {
             return Err(refused);
         }
         if self.in_flight.is_own_socket(client) {
@@ -245,9 +251,7 @@ impl Responder {
             tracing::warn!(target: "agent.dns", name = %request.name, "a recursor sent the query back to this agent: remove it from recursors");
             return Err(refused);
         }
-        if live.has_recursors()
-            && let Some(packet) = self.recursor_client(live).forward(request, transport).await
-        {
+        if let Some(packet) = self.recursor_client(live).forward(request, transport).await {
             let limit = wire::size_limit(request, transport);
             return Ok(upstream::relay(request, packet, limit, live.answers.compress));
         }
@@ -256,7 +260,6 @@ impl Responder {
             question = question_text(request), %client, client_network = network(transport),
             "all resolvers failed for question from client"
         );
-        // Consul: an unknown reverse name is a server failure, with and without recursors.
         let code = ResponseCode::ServerFailure;
         Err(Response { code, recursion_available: true, with_edns: true, ..Response::default() })
     }
@@ -307,7 +310,7 @@ impl Responder {
             request,
             transport: origin.transport,
             config: &live.answers,
-            domain: self.zone.domain(),
+            domain: self.zone.domain_of(&request.name),
             datacenter: &datacenter,
             is_translated: self.backend.translates(&datacenter),
             now: u32::try_from(clock::wall().micros() / 1_000_000).unwrap_or(u32::MAX),
@@ -370,8 +373,13 @@ impl Responder {
                 read(backend, live, CatalogNode::default()).await?;
                 builder.no_such_name()
             }
-            Lookup::Address(ip) => builder.address(&self.zone.subdomain(&request.name), ip),
-            Lookup::Reverse(ip) => return Ok(self.reverse(live, &builder, ip).await),
+            Lookup::Address(ip) => builder.address(ip),
+            Lookup::Reverse(ip) => match self.reverse(live, &builder, ip).await {
+                Ok(Some(response)) => response,
+                _ if live.has_recursors() => return Ok(None),
+                Ok(None) => builder.no_such_name(),
+                Err(error) => return Err(error),
+            },
             Lookup::Invalid => self.invalid(&builder),
             Lookup::ZoneTransfer => authoritative(ResponseCode::NotImplemented),
             Lookup::OutsideZone => return Ok(None),
@@ -412,10 +420,15 @@ impl Responder {
         Ok(builder.prepared_query(&fields.service.service, ttl, &executed.instances))
     }
 
-    async fn reverse(&self, live: &LiveSettings, builder: &AnswerBuilder<'_>, ip: Option<IpAddr>) -> Option<Response> {
-        // Consul: a failed read counts as an unknown address.
-        let found = read(&self.backend, live, AtAddress { address: ip? }).await.ok()?.answer;
-        builder.pointer(found.as_ref())
+    async fn reverse(
+        &self,
+        live: &LiveSettings,
+        builder: &AnswerBuilder<'_>,
+        ip: Option<IpAddr>,
+    ) -> Result<Option<Response>, Error> {
+        let Some(address) = ip else { return Ok(None) };
+        let found = read(&self.backend, live, AtAddress { address }).await?.answer;
+        Ok(builder.pointer(found.as_ref()))
     }
 
     /// Resolves addresses that are names: those in the domain from the catalog, others by the recursors.

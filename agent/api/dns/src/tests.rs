@@ -84,9 +84,9 @@ fn names_are_parsed_as_consul_parses_them() {
     check_name("xconsul", SOA, Lookup::OutsideZone);
     check_name("www.example.com", A, Lookup::OutsideZone);
     check_name("", NS, Lookup::OutsideZone);
-    check_name("0A000001.addr.dc9.x.consul", SRV, Lookup::Address(Some("10.0.0.1".parse().unwrap())));
-    check_name("fd000000000000000000000000000006.addr.consul", A, Lookup::Address(Some("fd00::6".parse().unwrap())));
-    check_name("0a00000.addr.dc1.consul", A, Lookup::Address(None));
+    check_name("0A000001.addr.dc9.x.consul", SRV, Lookup::Address("10.0.0.1".parse().unwrap()));
+    check_name("fd000000000000000000000000000006.addr.consul", A, Lookup::Address("fd00::6".parse().unwrap()));
+    check_name("0a00000.addr.dc1.consul", A, Lookup::Invalid);
     check_name("0a0000010.addr.dc1.consul", A, Lookup::Invalid);
     check_name("zz000001.addr.dc1.consul", A, Lookup::Invalid);
     check_name("a.0a000001.addr.dc1.consul", A, Lookup::Invalid);
@@ -98,9 +98,19 @@ fn names_are_parsed_as_consul_parses_them() {
 }
 
 #[test]
-fn both_domains_are_accepted_and_answers_use_the_first() {
+fn both_domains_are_accepted_and_answers_use_that_of_the_query() {
     let zone = zone();
-    assert_eq!(zone.domain(), "consul.");
+    let nested = Zone::new("consul.", Some("test.consul."), "dc1");
+    for (zone, name, domain) in [
+        (&zone, "a.consul", "consul."),
+        (&zone, "a.ALT.example", "alt.example."),
+        (&zone, "alt.example", "alt.example."),
+        (&zone, "1.in-addr.arpa", "consul."),
+        (&nested, "a.test.consul", "test.consul."),
+        (&nested, "a.mytest.consul", "consul."),
+    ] {
+        assert_eq!(zone.domain_of(&Name::from_parts(&[name]).unwrap()), domain, "{name}");
+    }
     assert_eq!(zone.subdomain(&Name::from_parts(&["Web.x.ALT.example."]).unwrap()), "web.x.");
     assert!(zone.contains("web1.node.Consul.") && zone.contains("web1.node.consul"));
     assert!(!zone.contains("www.example.com") && !zone.contains("consul"));
@@ -237,6 +247,36 @@ fn check_service(name: &str, record_type: RecordType, instances: &[InstanceHealt
         builder.service("web", instances, &mut rng())
     });
     assert_eq!(lines(&message), expected, "{name} {record_type}");
+}
+
+#[test]
+fn only_the_answer_of_a_prepared_query_is_scoped_to_the_client_subnet() {
+    let mut request = request("web.query.consul.", RecordType::A, Some(1232));
+    request.edns.as_mut().unwrap().subnet = Some(vec![0, 1, 24, 0, 10, 1, 2]);
+    let check = |answer: fn(AnswerBuilder<'_>) -> Response, scope: u8| {
+        let bytes = exchange(&request, Transport::Udp, &config(), answer).to_vec().unwrap();
+        assert!(bytes.ends_with(&[24, scope, 10, 1, 2]), "{bytes:?}");
+    };
+    check(|builder| builder.prepared_query("web", None, &many(1)), 24);
+    check(|builder| builder.prepared_query("web", None, &[]), 0);
+    check(|builder| builder.service("web", &many(1), &mut SmallRng::seed_from_u64(1)), 0);
+}
+
+#[test]
+fn a_truncated_srv_response_keeps_the_aliases_up_to_an_address() {
+    let name = |text| Name::from_parts(&[text]).unwrap();
+    let chain = vec![
+        Record { owner: name("a.example"), ttl: 0, data: Data::Cname(name("b.example")) },
+        Record { owner: name("b.example"), ttl: 0, data: Data::A([10, 0, 0, 1].into()) },
+    ];
+    let aliases = [("a.example".to_owned(), chain)].into();
+    let instances = [1, 2].map(|port| instance("n", "10.0.0.9", "a.example", port, CheckStatus::Passing));
+    let config = AnswerConfig { udp_answer_limit: 1, ..config() };
+    let message = exchange(&request("web.query.consul.", RecordType::SRV, None), Transport::Udp, &config, |builder| {
+        AnswerBuilder { aliases: &aliases, ..builder }.prepared_query("web", None, &instances)
+    });
+    let types: Vec<_> = message.additionals.iter().map(|record| record.record_type()).collect();
+    assert_eq!(types, [RecordType::CNAME, RecordType::A]);
 }
 
 const SOA_LINE: &str = "authority consul. 0 IN SOA ns.consul. hostmaster.consul. 1700000000 3600 600 86400 0";
@@ -550,7 +590,7 @@ proptest! {
             exchange(&request, transport, &config(), |builder| match zone.parse(&request.name, request.record_type) {
                 Lookup::Service { service, .. } => builder.service(&service, &instances, &mut rng),
                 Lookup::Node { .. } => builder.node(Some(&found)),
-                Lookup::Address(ip) => builder.address("x.", ip),
+                Lookup::Address(ip) => builder.address(ip),
                 _ => builder.soa(&instances, &mut rng),
             });
         }

@@ -46,6 +46,8 @@ pub(super) struct Response {
     pub(super) truncated: bool,
     /// False where Consul omits the EDNS record although the client sent one.
     pub(super) with_edns: bool,
+    /// Resolvers may cache the answer only for the client subnet of the query (RFC 7871).
+    pub(super) depends_on_subnet: bool,
     pub(super) answers: Vec<Record>,
     pub(super) authorities: Vec<Record>,
     pub(super) additionals: Vec<Record>,
@@ -97,7 +99,7 @@ pub(super) fn fitting<'a>(
     let mut writer = Writer::new(compress);
     writer.header(request, &Response { with_edns: true, ..Response::default() });
     if let Some(edns) = &request.edns {
-        writer.edns(edns);
+        writer.edns(edns, false);
     }
     let mut count = 0;
     for (answer, additionals) in units {
@@ -145,7 +147,7 @@ fn write(request: &Request, response: &Response, compress: bool) -> Vec<u8> {
         section.iter().for_each(|record| writer.record(record));
     }
     if let Some(edns) = request.edns.as_ref().filter(|_| response.with_edns) {
-        writer.edns(edns);
+        writer.edns(edns, response.depends_on_subnet);
     }
     writer.bytes
 }
@@ -250,7 +252,7 @@ impl Writer {
         }
     }
 
-    fn edns(&mut self, edns: &Edns) {
+    fn edns(&mut self, edns: &Edns, depends_on_subnet: bool) {
         self.bytes.push(0);
         self.u16(TYPE_OPT);
         self.u16(edns.size);
@@ -260,7 +262,11 @@ impl Writer {
         self.u16(length + 4);
         self.u16(OPTION_SUBNET);
         self.u16(length);
+        let start = self.bytes.len();
         self.bytes.extend(subnet);
+        if depends_on_subnet && let [_, _, prefix, scope, ..] = &mut self.bytes[start..] {
+            *scope = *prefix;
+        }
     }
 
     fn name(&mut self, name: &Name, is_compressible: bool) {
