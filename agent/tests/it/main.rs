@@ -10,6 +10,7 @@ mod auto_encrypt;
 mod bad_input;
 mod bootstrap_snapshot;
 mod catalog;
+mod checks;
 mod client_swarm;
 mod cloud_join;
 mod cluster;

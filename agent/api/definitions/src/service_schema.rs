@@ -102,7 +102,7 @@ macro_rules! check_fields {
             aliased("DockerContainerID", &["docker_container_id"], TEXT),
             field("Shell", TEXT),
             field("GRPC", TEXT),
-            field("GRPCUseTLS", GoType::Bool),
+            aliased("GRPCUseTLS", &["grpc_use_tls"], GoType::Bool),
             aliased("TLSSkipVerify", &["tls_skip_verify"], GoType::Bool),
             field("AliasNode", TEXT),
             field("AliasService", TEXT),
@@ -127,7 +127,11 @@ static SERVICE_CHECK: Struct = Struct {
     name: "CheckType",
     go_type: "structs.CheckType",
     decoding: Decoding::Separate,
-    fields: check_fields!(field("CheckID", GoType::Text("types.CheckID"))),
+    fields: check_fields!(
+        field("CheckID", GoType::Text("types.CheckID")),
+        field("ProxyHTTP", MESH),
+        field("ProxyGRPC", MESH)
+    ),
 };
 
 /// A standalone check. Go decodes it, like a service, to an anonymous struct.

@@ -89,7 +89,7 @@ fn log_decision(id: &str, status: CheckStatus, decision: Decision) {
         }
         (Decision::NotYetCritical { count, threshold }, _) => {
             warn!(target: "agent", check = %id, status = name, failure_count = count, failure_threshold = threshold,
-                "Check failed but has not reached failure threshold");
+                "Check failed but has not reached warning/failure threshold");
         }
     }
 }
@@ -130,11 +130,13 @@ async fn follow_local_alias(service: &str, task: &CheckTask) {
 async fn follow_remote_alias(node: &str, service: &str, backend: &Backend, task: &CheckTask) {
     let mut rng = SmallRng::from_os_rng();
     let mut index = 0;
+    let mut has_failed = false;
     let mut last = None;
     loop {
         match alias::read_node(backend, node, index).await {
             Ok((new_index, checks)) => {
                 index = new_index;
+                has_failed = false;
                 let result = alias::status(&task.id, node, service, &checks);
                 if last.as_ref() != Some(&result) {
                     last = Some(result.clone());
@@ -144,6 +146,12 @@ async fn follow_remote_alias(node: &str, service: &str, backend: &Backend, task:
             }
             Err(problem) => {
                 debug!(target: "agent", check = %task.id, error = %problem, "failed to read the aliased service, trying again");
+                // Consul: one failure is forgiven.
+                if has_failed {
+                    last = None;
+                    task.report(CheckStatus::Critical, format!("Failure checking aliased node or service: {problem}"));
+                }
+                has_failed = true;
                 index = 0;
                 sleep(RETRY_INTERVAL + RETRY_INTERVAL.mul_f64(rng.random())).await;
             }

@@ -140,7 +140,7 @@ pub struct Tls {
 pub enum CheckError {
     #[error("Interval and TTL cannot both be specified")]
     IntervalAndTtl,
-    #[error("Interval must be > 0 for Script, HTTP, or TCP checks")]
+    #[error("Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP or OSService checks")]
     NoInterval,
     #[error("Interval cannot be set for Alias checks")]
     AliasWithInterval,
@@ -379,7 +379,7 @@ mod tests {
         let both = Check { ttl: SECOND, ..http() };
         check(&both, "ttl", Some("Interval and TTL cannot both be specified"));
         let never = Check { interval: Duration::ZERO, ..http() };
-        check(&never, "http", Some("Interval must be > 0 for Script, HTTP, or TCP checks"));
+        check(&never, "http", Some("Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP or OSService checks"));
         let strange = Check { ttl: SECOND, ..alias() };
         check(&strange, "ttl", Some("TTL must be not be set for Alias checks"));
         let strange = Check { alias_service: "w".to_owned(), ..http() };

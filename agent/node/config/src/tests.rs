@@ -254,6 +254,8 @@ fn the_configuration_of_the_third_guide_loads() {
        Client Addr: [51.6.196.201] (HTTP: 8500, HTTPS: -1, gRPC: -1, DNS: 8600)
       Cluster Addr: 51.6.196.201 (LAN: 8301, WAN: 8302)
            Encrypt: Gossip: false, TLS-Outgoing: false, TLS-Incoming: false, Auto-Encrypt-TLS: false
+       ACL Enabled: false
+ACL Default Policy: allow
 
 ==> Log data will now stream in as it occurs:
 
@@ -459,7 +461,7 @@ fn invalid_services_are_refused_with_the_text_of_consul() {
     listed(r#""name":"""#, "Failed to register service \"\": Service name missing");
     listed(
         r#""name":"web","check":{"args":["true"]}"#,
-        "Failed to validate checks for service \"web\": Interval must be > 0 for Script, HTTP, or TCP checks",
+        "Failed to validate checks for service \"web\": Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP or OSService checks",
     );
     listed(
         r#""name":"web","check":{"args":["true"],"interval":"1s"}"#,
@@ -488,7 +490,7 @@ fn checks_parse_with_all_their_keys() {
     listed(r#""ttl":"10s""#, "Failed to register check '': CheckID missing");
     listed(
         r#""name":"n","tcp":"x""#,
-        "Failed to register check 'n': Check is not valid: Interval must be > 0 for Script, HTTP, or TCP checks",
+        "Failed to register check 'n': Check is not valid: Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP or OSService checks",
     );
     listed(
         r#""name":"n","tcp":"x","interval":"bad""#,

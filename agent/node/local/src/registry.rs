@@ -227,16 +227,19 @@ impl Registry {
         };
         let checks = self.checks.values().map(|check| &check.definition).filter(|check| !check.service_id.is_empty());
         let overdue = checks.filter(|check| check.deregister_after().is_some_and(|limit| is_overdue(check, limit)));
-        let overdue: Vec<_> = overdue.map(|check| (check.service_id.clone(), check.id.clone())).collect();
-        for (service, check) in &overdue {
+        let overdue: Vec<_> =
+            overdue.map(|check| (check.service_id.clone(), check.id.clone(), check.deregister_after())).collect();
+        for (service, check, timeout) in &overdue {
             if self.has_service(service) {
                 let gone_services = vec![service.clone()];
                 let gone_checks = self.check_ids_of(service);
                 self.persist_removal(&RecordRef { gone_services, gone_checks, ..RecordRef::default() });
             }
             if self.remove_service(service) {
-                let text = "deregistered service with critical health due to health check";
-                info!(target: "agent", service = %service, check = %check, "{text}");
+                let text = "deregistered service with critical health due to exceeding health check's \
+                            'deregister_critical_service_after' timeout";
+                let timeout = shared_go::duration::format(timeout.unwrap_or_default());
+                info!(target: "agent", service = %service, check = %check, timeout, "{text}");
             }
         }
         !overdue.is_empty()

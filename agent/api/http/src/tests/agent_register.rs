@@ -71,7 +71,7 @@ async fn invalid_checks_get_consuls_error() {
     rejected(r#"{"Name":"x"}"#, 400, "Invalid check: TTL must be > 0 for TTL checks").await;
     rejected(r#"{"Name":"x","TTL":"soon"}"#, 400, r#"Request decode failed: time: invalid duration "soon""#).await;
     rejected(r#"{"Name":"x","TTL":"30s","Status":"great"}"#, 400, "Bad check status").await;
-    let interval = "Invalid check: Interval must be > 0 for Script, HTTP, or TCP checks";
+    let interval = "Invalid check: Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP or OSService checks";
     rejected(r#"{"Name":"x","HTTP":"http://127.0.0.1:1/"}"#, 400, interval).await;
     rejected(r#"{"Name":"x","HTTP":"http://127.0.0.1:1/","Interval":"0s"}"#, 400, interval).await;
     rejected(r#"{"Name":"x","ServiceID":"nope","TTL":"30s"}"#, 404, r#"ServiceID "nope" does not exist"#).await;

@@ -41,7 +41,7 @@ pub(crate) fn status(alias_id: &str, node: &str, service: &str, checks: &NodeChe
 
 /// Reads a node from the catalog with a blocking query. Returns the index for the next one.
 pub(crate) async fn read_node(backend: &Backend, node: &str, index: u64) -> Result<(u64, NodeChecks), Error> {
-    let options = ReadOptions { min_index: index, wait: WAIT, ..ReadOptions::default() };
+    let options = ReadOptions { min_index: index, wait: WAIT, ..ReadOptions::STALE };
     let reply = backend.call(NodeInfo { node: node.to_owned() }, options).await?;
     let Some(found) = reply.answer else { return Ok((reply.index, NodeChecks::default())) };
     let checks = NodeChecks {

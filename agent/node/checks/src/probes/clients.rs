@@ -1,5 +1,6 @@
 //! The TLS configurations of all checks, built when first needed. No connection is kept.
 
+use std::net::Ipv4Addr;
 use std::sync::{Arc, OnceLock};
 
 use agent_config::check_definition::Tls;
@@ -107,7 +108,14 @@ fn server_name(address: &str, tls: &Tls) -> Result<ServerName<'static>, TlsError
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     let host = if host.is_empty() { "localhost" } else { host.split('%').next().unwrap_or(host) };
     let name = if tls.server_name.is_empty() { host } else { &tls.server_name }.trim_end_matches('.');
-    ServerName::try_from(name.to_owned()).map_err(|_| TlsError::InvalidName(name.to_owned()))
+    // rustls sends only valid names. This one selects and matches the wildcard certificate, and is no host's.
+    let sent = name.strip_prefix("*.").map_or_else(|| name.to_owned(), |domain| format!("_.{domain}"));
+    match ServerName::try_from(sent) {
+        Ok(name) => Ok(name),
+        // For an address, no name is sent.
+        Err(_) if tls.skip_verify => Ok(Ipv4Addr::UNSPECIFIED.into()),
+        Err(_) => Err(TlsError::InvalidName(name.to_owned())),
+    }
 }
 
 /// Whether older versions of TLS may help. Old servers send an alert or close the connection if they do not know what

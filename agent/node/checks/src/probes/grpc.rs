@@ -19,6 +19,11 @@ const FRAME_HEADER: usize = 5;
 const RESPONSE_BYTES_MAX: usize = 4096;
 /// `ServingStatus.SERVING`
 const SERVING: u64 = 1;
+/// The names of the serving statuses and of the statuses of a call, by their numbers.
+const SERVING_STATUSES: &str = "UNKNOWN SERVING NOT_SERVING SERVICE_UNKNOWN";
+const CALL_STATUSES: &str = "OK Canceled Unknown InvalidArgument DeadlineExceeded NotFound AlreadyExists \
+    PermissionDenied ResourceExhausted FailedPrecondition Aborted OutOfRange Unimplemented Internal Unavailable \
+    DataLoss Unauthenticated";
 
 /// A gRPC status other than `OK`, from the server or made by this client, as Go's gRPC prints it.
 #[derive(Debug, thiserror::Error)]
@@ -33,9 +38,16 @@ pub(crate) async fn run(clients: &Clients, target: &str, tls: Option<&Tls>, limi
     let called = tokio::time::timeout(limit, call(clients, server, service, tls)).await;
     match called.unwrap_or_else(|_| Err(error_status("DeadlineExceeded", &deadline_exceeded(limit)))) {
         Ok(SERVING) => (Passing, format!("gRPC check {target}: success")),
-        Ok(_) => (Critical, format!("gRPC {target} serving status is not SERVING")),
+        Ok(status) => {
+            let name = name_of(status, SERVING_STATUSES).map_or_else(|| status.to_string(), str::to_owned);
+            (Critical, format!("gRPC {target} serving status: {name}"))
+        }
         Err(error) => (Critical, error.to_string()),
     }
+}
+
+fn name_of(number: u64, names: &str) -> Option<&str> {
+    names.split(' ').nth(number.try_into().ok()?)
 }
 
 fn error_status(code: &'static str, message: &str) -> GrpcError {
@@ -90,12 +102,7 @@ fn check_call_status(headers: &HeaderMap) -> Result<(), GrpcError> {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     let code = match text("grpc-status") {
         None | Some("0") => return Ok(()),
-        Some("4") => "DeadlineExceeded",
-        Some("5") => "NotFound",
-        Some("12") => "Unimplemented",
-        Some("14") => "Unavailable",
-        Some("16") => "Unauthenticated",
-        Some(_) => "Unknown",
+        Some(number) => number.parse().ok().and_then(|number| name_of(number, CALL_STATUSES)).unwrap_or("Unknown"),
     };
     Err(error_status(code, text("grpc-message").unwrap_or_default()))
 }

@@ -130,8 +130,8 @@ async fn a_failed_grpc_call_has_gos_error() {
 async fn a_redirect_that_may_not_be_followed_is_critical() {
     let tasks = Tasks::new();
     let clients = Clients::default();
-    let moved = target(b"HTTP/1.1 302 Found\r\nLocation: /\r\nContent-Length: 0\r\n\r\n", false, &tasks).await;
-    for (disable_redirects, output) in [(true, "/x: 302 Found"), (false, "stopped after 10 redirects")] {
+    let moved = target(b"HTTP/1.1 302 Found\r\nLocation: /\r\nContent-Length: 2\r\n\r\nhi", false, &tasks).await;
+    for (disable_redirects, output) in [(true, "/x: 302 Found Output: hi"), (false, "stopped after 10 redirects")] {
         let definition =
             Http { url: format!("http://{moved}/x"), method: "GET".to_owned(), disable_redirects, ..Http::default() };
         check(&http::run(&clients, &definition, LONG, 8).await, Critical, output);
@@ -213,7 +213,8 @@ async fn a_grpc_check_passes_if_the_service_is_serving() {
     let fine = health(1, "0", &tasks).await;
     assert_eq!(probe(format!("{fine}/web")).await, (Passing, format!("gRPC check {fine}/web: success")));
     let ill = health(2, "0", &tasks).await;
-    check(&probe(ill.to_string()).await, Critical, "serving status is not SERVING");
+    check(&probe(ill.to_string()).await, Critical, "serving status: NOT_SERVING");
+    check(&probe(health(1, "7", &tasks).await.to_string()).await, Critical, "code = PermissionDenied");
     let strange = health(1, "5", &tasks).await;
     check(&probe(strange.to_string()).await, Critical, "rpc error: code = NotFound");
     assert!(tasks.end(LONG).await);

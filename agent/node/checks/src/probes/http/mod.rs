@@ -69,8 +69,8 @@ enum HttpError {
     NoHost,
     #[error("net/http: invalid header field name {0:?}")]
     InvalidHeaderName(String),
-    #[error("net/http: invalid header field value {value:?} for key {name}")]
-    InvalidHeaderValue { name: String, value: String },
+    #[error("net/http: invalid header field value for {0:?}")]
+    InvalidHeaderValue(String),
     #[error(transparent)]
     Dial(#[from] DialError),
     #[error(transparent)]
@@ -79,8 +79,6 @@ enum HttpError {
     Response(#[from] ResponseError),
     #[error("context deadline exceeded (Client.Timeout exceeded while awaiting headers)")]
     Timeout,
-    #[error("{code} response missing Location header")]
-    MissingLocation { code: u16 },
     #[error("failed to parse Location header {location:?}: parse {location:?}: {cause}")]
     InvalidLocation { location: String, cause: UrlError },
     #[error("stopped after {REDIRECTS_MAX} redirects")]
@@ -117,15 +115,16 @@ impl<'a> Request<'a> {
     async fn follow(&mut self, clients: &Clients, output_max: usize, response: &mut Response) -> Result<(), HttpError> {
         for _ in 0..REDIRECTS_MAX {
             self.send(clients, output_max, response).await?;
-            let Some((head, _)) = response.take_if(|(head, _)| head.is_redirect() && !self.check.disable_redirects)
-            else {
+            let Some((head, _)) = response.take_if(|(head, _)| self.follows(head)) else {
                 return Ok(());
             };
-            let location = head.header("location").filter(|location| !location.is_empty());
-            let location = location.ok_or(HttpError::MissingLocation { code: head.code })?;
-            self.redirect(location, head.code >= 307)?;
+            self.redirect(head.header("location").unwrap_or_default(), head.code >= 307)?;
         }
         Err(HttpError::TooManyRedirects)
+    }
+
+    fn follows(&self, head: &Head) -> bool {
+        head.is_redirect() && !self.check.disable_redirects
     }
 
     fn redirect(&mut self, location: &str, keeps_method: bool) -> Result<(), HttpError> {
@@ -171,7 +170,7 @@ impl<'a> Request<'a> {
         } else {
             Box::new(connect::open(&address).await?)
         };
-        exchange(stream, &request, &self.method, output_max, response).await
+        exchange(stream, self, &request, output_max, response).await
     }
 
     /// Head and body, with the headers in Go's order. Consul: header names are case-sensitive here.
@@ -184,7 +183,7 @@ impl<'a> Request<'a> {
         let mut head = format!("{} {} HTTP/1.1\r\nHost: {host}\r\n", self.method, self.url.target());
         let mut add = |name: &str, value: &str| head.extend([name, ": ", value, "\r\n"]);
         add("User-Agent", own("User-Agent").unwrap_or("Consul Health Check"));
-        if !self.body.is_empty() || ["POST", "PUT"].contains(&self.method.as_str()) {
+        if !self.body.is_empty() || ["POST", "PUT", "PATCH"].contains(&self.method.as_str()) {
             add("Content-Length", &self.body.len().to_string());
         }
         let mut headers = self.headers.clone();
@@ -201,7 +200,7 @@ impl<'a> Request<'a> {
             }
             for value in values {
                 if value.bytes().any(|byte| byte.is_ascii_control() && byte != b'\t') {
-                    return Err(HttpError::InvalidHeaderValue { name: name.clone(), value: value.clone() });
+                    return Err(HttpError::InvalidHeaderValue(name.clone()));
                 }
                 if !OWN_HEADERS.contains(&name.as_str()) {
                     add(name, value.trim());
@@ -219,8 +218,8 @@ impl<'a> Request<'a> {
 /// Sends and reads concurrently, because some servers respond before they have read the request.
 async fn exchange(
     stream: Box<dyn Stream>,
-    request: &[u8],
-    method: &str,
+    request: &Request<'_>,
+    encoded: &[u8],
     output_max: usize,
     response: &mut Response,
 ) -> Result<(), HttpError> {
@@ -228,15 +227,15 @@ async fn exchange(
     let mut read = BufReader::new(read);
     let send = async {
         // After a failure, reading returns the error or a response that was sent early.
-        let _ = write.write_all(request).await;
+        let _ = write.write_all(encoded).await;
         let _ = write.flush().await;
         std::future::pending().await
     };
     let receive = async {
-        let head = read_head(method, &mut read).await?;
+        let head = read_head(&request.method, &mut read).await?;
         let output = Output::new(output_max, head.header("content-encoding"));
         let (head, output) = response.insert((head, output));
-        if !head.is_redirect() {
+        if !request.follows(head) {
             read_body(head, &mut read, output).await;
         }
         Ok(())

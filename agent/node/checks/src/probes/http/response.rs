@@ -83,7 +83,7 @@ enum Framing {
 impl Head {
     /// Go: a 307 or 308 without a location is the final response.
     pub(super) fn is_redirect(&self) -> bool {
-        matches!(self.code, 301..=303) || matches!(self.code, 307 | 308) && self.header("location").is_some()
+        matches!(self.code, 301..=303 | 307 | 308) && self.header("location").is_some_and(|to| !to.is_empty())
     }
 
     pub(super) fn header(&self, name: &str) -> Option<&str> {

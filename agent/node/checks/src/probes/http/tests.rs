@@ -58,7 +58,7 @@ fn headers_of_a_check_are_sent_unchanged() {
     let refused =
         |check: &Http| Request::new(check).and_then(|request| request.encode()).expect_err("no request").to_string();
     assert_eq!(refused(&with(&[("X A", &["b"])])), "net/http: invalid header field name \"X A\"");
-    let problem = "net/http: invalid header field value \"a\\nb\" for key X-A";
+    let problem = "net/http: invalid header field value for \"X-A\"";
     assert_eq!(refused(&with(&[("X-A", &["a\nb"])])), problem);
 }
 
@@ -118,10 +118,7 @@ async fn a_redirect_is_followed_with_the_headers_that_go_sends() {
     ];
     assert_eq!(second, expected.join("\r\n"));
     let nowhere = run_check(&get("http://HOST/"), &[b"HTTP/1.1 302 Found\r\n\r\n"], 4096).await;
-    assert_eq!(
-        (nowhere.0, nowhere.1.as_str()),
-        (CheckStatus::Critical, "Get \"http://HOST/\": 302 response missing Location header")
-    );
+    assert_eq!((nowhere.0, nowhere.1.as_str()), (CheckStatus::Critical, "HTTP GET http://HOST/: 302 Found Output: "));
     let kept = run_check(&get("http://HOST/"), &[b"HTTP/1.1 307 Odd\r\n\r\nok"], 4096).await;
     assert_eq!((kept.0, kept.1.as_str()), (CheckStatus::Critical, "HTTP GET http://HOST/: 307 Odd Output: ok"));
 }

@@ -1,0 +1,68 @@
+//! Checks that need other parts of an agent: its HTTPS port as their target, and its ACLs.
+
+use serde_json::{Value, json};
+
+use crate::support::{Agent, eventually, scratch};
+use crate::tls::{settings, succeeds};
+use crate::today::{ROOT, server, server_with_acls};
+
+/// Registers a service with this check.
+#[track_caller]
+fn register(agent: &Agent, name: &str, check: &Value, token: &str) {
+    let service = json!({"Name": name, "Check": check});
+    let answer = agent.put(&format!("/v1/agent/service/register?{token}"), &service.to_string());
+    assert_eq!(answer.status, 200, "{answer:?}");
+}
+
+#[track_caller]
+fn await_result(agent: &Agent, name: &str, status: &str, output: &str) {
+    let check = || agent.get(&format!("/v1/agent/checks?{ROOT}")).json()[format!("service:{name}")].clone();
+    eventually(name, check, |check| check["Status"] == status && check["Output"].to_string().contains(output));
+}
+
+#[test]
+fn tls_fields_count_in_snake_case_and_take_a_wildcard_name() {
+    let dir = scratch();
+    succeeds(dir.path(), "tls ca create", &[]);
+    succeeds(dir.path(), "tls cert create -server -additional-dnsname=*.example.com", &[]);
+    let hcl = settings(dir.path(), "server", "ports { https = 8501 } enable_agent_tls_for_checks = true");
+    let agent = server(dir.path(), &["-hcl", &hcl]);
+    let address = format!("{}:8501", agent.address);
+    let cases = [
+        ("*.example.com", false, "passing", "Success"),
+        ("*.example.org", true, "passing", "Success"),
+        ("*.example.net", false, "critical", "x509"),
+        ("a:1", true, "passing", "Success"),
+        ("b:1", false, "critical", "not a valid server name"),
+    ];
+    for (name, skips, ..) in cases {
+        let check = json!({
+            "tcp": address, "tcp_use_tls": true, "tls_server_name": name, "tls_skip_verify": skips, "interval": "1s",
+        });
+        register(&agent, name, &check, "");
+    }
+    register(
+        &agent,
+        "grpc",
+        &json!({"grpc": address, "grpc_use_tls": true, "tls_skip_verify": true, "interval": "1s"}),
+        "",
+    );
+    await_result(&agent, "grpc", "critical", "HTTP status 404");
+    for (name, _, status, output) in cases {
+        await_result(&agent, name, status, output);
+    }
+}
+
+#[test]
+fn an_alias_turns_critical_when_its_node_cannot_be_read() {
+    let dir = scratch();
+    let agent = server_with_acls(dir.path());
+    let token = agent.put(&format!("/v1/acl/token?{ROOT}"), r#"{"ServiceIdentities":[{"ServiceName":"web"}]}"#).json();
+    let text = |field: &str| token[field].as_str().expect("a text");
+    register(&agent, "web", &json!({"AliasNode": "one"}), &format!("token={}", text("SecretID")));
+    await_result(&agent, "web", "passing", "");
+    crate::today::run(&agent, &format!("acl token delete -id={}", text("AccessorID")));
+    // Wakes the blocking query.
+    register(&agent, "other", &json!({"TTL": "1m"}), ROOT);
+    await_result(&agent, "web", "critical", "Failure checking aliased node or service: ");
+}
