@@ -30,6 +30,7 @@ mod full_disk;
 mod grpc;
 mod hostile;
 mod identity;
+mod keyring;
 mod kill;
 mod lab;
 mod log_files;

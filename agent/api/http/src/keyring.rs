@@ -1,6 +1,6 @@
 //! `/v1/operator/keyring`: lists, installs, activates and removes the gossip encryption keys of all members.
 //!
-//! Only servers are in both pools, so client agents reject requests.
+//! Only servers are in both pools, so a client sends the request to one.
 
 use agent_backend::operations::keyring::KeyringOperation;
 use agent_swim::key_query::KeyAction;
@@ -78,17 +78,14 @@ async fn query_pools(
     local_only: bool,
 ) -> Result<Vec<KeyringResponse>, Error> {
     let context = &request.context;
-    if !context.server {
-        return Err(Error::Keyring("keyring operations must run against a server node".to_owned()));
+    let access = if action == KeyAction::List { Access::Read } else { Access::Write };
+    request.require_scope(Scope::Keyring, access).await?;
+    let operation = KeyringOperation { action, key, relay_factor };
+    if context.server {
+        Ok(operation.run(&request.backend, &context.lan, local_only).await)
+    } else {
+        Ok(operation.send(&request.backend, local_only).await?)
     }
-    let (access, denied) = match action {
-        KeyAction::List => (Access::Read, "Reading keyring denied by ACLs"),
-        _ => (Access::Write, "Modifying keyring denied due to ACLs"),
-    };
-    if !request.authorizer().await?.allows_scope(Scope::Keyring, access) {
-        return Err(Error::Keyring(denied.to_owned()));
-    }
-    Ok(KeyringOperation { action, key, relay_factor }.run(&request.backend, &context.lan, local_only).await)
 }
 
 /// The errors of both pools in Consul's format and order; none without errors.

@@ -92,7 +92,7 @@ impl AgentApi<'_> {
         if connection_limit::is_refusal(&error) || connection_limit::may_be_refusal(&error) {
             self.run.refused_by.borrow_mut().push(self.node.clone());
         }
-        // Consul: the keyring's refusal has status 500.
+        // Consul 1.8: the keyring's refusal has status 500.
         let is_denied = matches!(&error, Error::Status { body, .. } if body.contains("denied by ACLs"));
         let (why, fix) = match error.status().map(|code| if is_denied { 403 } else { code }) {
             _ if matches!(error, Error::NotForwarded { .. }) => {

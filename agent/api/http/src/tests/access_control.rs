@@ -212,7 +212,7 @@ const CASES: &[(&str, &str, &str, Without)] = &[
 const WITHOUT_CASE: [&str; 3] = ["/v1/acl/bootstrap", "/v1/acl/logout", "/v1/acl/token/self"];
 
 /// Texts of refusals, whatever their status.
-const REFUSALS: &[&str] = &["ermission denied", "ACL not found", "denied by ACLs", "denied due to ACLs"];
+const REFUSALS: &[&str] = &["ermission denied", "ACL not found"];
 
 fn access_control(tasks: &agent_runtime::tasks::Tasks) -> AccessControl {
     let settings = AccessSettings {

@@ -337,7 +337,7 @@ async fn client_agent_without_servers_returns_an_error() {
     }
     assert_eq!(server.put("/v1/kv/a", "x").await, "No known Consul servers");
     server.check("GET /v1/agent/members?wan=1", 200, "null").await;
-    server.check("GET /v1/operator/keyring", 500, "keyring operations must run against a server node").await;
+    server.check("GET /v1/operator/keyring", 500, "No known Consul servers").await;
     server.check("PUT /v1/agent/join/127.0.0.1:1?wan=1", 500, "Must be a server to join WAN cluster").await;
     let info: serde_json::Value = serde_json::from_str(&server.request("GET /v1/agent/self").await.body).expect("JSON");
     assert_eq!(info["Stats"]["consul"]["server"], "false");

@@ -31,13 +31,14 @@ impl KeyringOperation<'_> {
                 error: error.to_string(),
                 ..KeyringResponse::default()
             };
-            self.run_there(backend.clone().in_datacenter(&name)).await.unwrap_or_else(|error| vec![failed(error)])
+            self.send(&backend.clone().in_datacenter(&name), true).await.unwrap_or_else(|error| vec![failed(error)])
         };
         responses.extend(join_all(others.into_iter().skip(1).map(ask)).await.into_iter().flatten());
         responses
     }
 
-    async fn run_there(&self, backend: Backend) -> Result<Vec<KeyringResponse>, Error> {
+    /// Has a server of the backend's datacenter run it. `is_local`: only in the LAN pool.
+    pub async fn send(&self, backend: &Backend, is_local: bool) -> Result<Vec<KeyringResponse>, Error> {
         let operation = match self.action {
             KeyAction::List => "list",
             KeyAction::Install => "install",
@@ -48,7 +49,7 @@ impl KeyringOperation<'_> {
             .field("Operation", operation)
             .field("Key", self.key)
             .field("RelayFactor", &self.relay_factor)
-            .field("Forwarded", &true);
+            .field("Forwarded", &is_local);
         Ok(reply::field(&backend.ask_once(METHOD, arguments).await?, "Responses").map_err(garbage)?.answer)
     }
 
