@@ -461,7 +461,7 @@ pub(super) fn backend(
 ) -> Result<Backend, StartError> {
     let config = &start.config;
     let servers = ServerPool::start(pool, lan.members(), config.datacenter.clone(), start.node_id.to_string(), workers);
-    if !(config.join_lan.start.is_empty() && config.join_lan.retry.is_empty()) {
+    if !config.join_lan.retry.is_empty() {
         servers.expect_first(FIRST_SERVER_WAIT);
     }
     let access = AccessControl::new(

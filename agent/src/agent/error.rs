@@ -55,8 +55,6 @@ pub(super) enum StartError {
     #[error("http_config.response_headers: {name:?}: {value:?} is not a valid HTTP header")]
     ResponseHeader { name: String, value: String },
     #[error(transparent)]
-    Join(#[from] agent_discovery::JoinError),
-    #[error(transparent)]
     ForeignServer(#[from] agent_gossip::ForeignServerError),
 }
 

@@ -204,15 +204,6 @@ async fn try_serve(start: StartContext, seed: Option<Seed>, arguments: &[String]
     // Before anything is bound.
     let watches = watch_definitions(&start.config)?;
     let mut running = build(&start, seed, &tasks).await?;
-    let joined = tokio::select! {
-        joined = join(&start.config, &running, &start.logs) => Some(joined),
-        () = signals.any() => None,
-    };
-    match joined {
-        Some(joined) => joined?,
-        // A signal interrupts joining, which can take long if members do not answer.
-        None => return Ok(running.end_start().await),
-    }
     if start.snapshot.is_some() {
         bootstrap_snapshot::rejoin(&running).await?;
     }
@@ -255,18 +246,6 @@ async fn try_serve(start: StartContext, seed: Option<Seed>, arguments: &[String]
             }
         }
     }
-}
-
-/// Joins the members of `start_join` and `start_join_wan`. Like in Consul, the agent exits if none answers.
-async fn join(config: &Config, running: &Running, logs: &Logs) -> Result<(), StartError> {
-    for (gossip, start) in
-        [(Some(&running.lan), &config.join_lan.start), (running.wan.as_ref(), &config.join_wan.start)]
-    {
-        let Some(gossip) = gossip.filter(|_| !start.is_empty()) else { continue };
-        logs.print_line("==> Joining cluster...");
-        agent_discovery::start_join(gossip, start.clone()).await?;
-    }
-    Ok(())
 }
 
 /// Starts joining previously known members and those of `retry_join` and `retry_join_wan`.

@@ -130,6 +130,7 @@ fn described(member: &MemberState) -> String {
 
 /// The host of an entry of `retry_join`, without its port.
 pub(super) fn host_of(entry: &str) -> String {
+    let entry = entry.split_once('/').map_or(entry, |(_, address)| address);
     if let Ok(address) = entry.parse::<SocketAddr>() {
         return address.ip().to_string();
     }

@@ -204,13 +204,6 @@ impl Running {
         code
     }
 
-    /// Ends an agent that received a signal while it was joining, before it took part in the cluster.
-    pub(super) async fn end_start(self) -> u8 {
-        tracing::info!(target: "agent", "received a signal while joining, exiting");
-        self.systemd.stopping();
-        self.stop(STOPPED, "a signal while joining", false).await
-    }
-
     /// Shuts down. If a request to leave is refused, it is answered and the agent is returned to run on.
     pub(super) async fn end(self, config: &Config, cause: Cause) -> Result<u8, Box<Self>> {
         match cause {

@@ -48,6 +48,7 @@ mod rejoin;
 mod request_forwarding;
 mod server;
 mod services;
+mod settings;
 mod snapshots;
 mod sockets;
 mod support;

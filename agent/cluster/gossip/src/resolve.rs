@@ -18,7 +18,7 @@ pub(super) enum ResolveError {
     NoSuchHost { host: String, server: String },
 }
 
-/// `text` is `host`, `host:port`, `[v6]:port` or a bare IPv6 address.
+/// `text` is `host`, `host:port`, `[v6]:port` or a bare IPv6 address, with or without `node/` before it.
 pub(super) async fn resolve(text: &str, default_port: u16) -> Result<Vec<SocketAddr>, ResolveError> {
     let (host, port) = split(text, default_port)?;
     if let Ok(ip) = host.parse::<IpAddr>() {
@@ -43,6 +43,8 @@ pub(super) async fn resolve(text: &str, default_port: u16) -> Result<Vec<SocketA
 }
 
 fn split(text: &str, default_port: u16) -> Result<(&str, u16), ResolveError> {
+    // memberlist: the name of the node only routes through mesh gateways.
+    let text = text.split_once('/').map_or(text, |(_, address)| address);
     if let Some(rest) = text.strip_prefix('[') {
         let (host, port) = rest.split_once(']').ok_or(ResolveError::Bracket)?;
         return Ok((host, port.strip_prefix(':').map_or(Ok(default_port), to_port)?));
@@ -110,6 +112,7 @@ mod tests {
         check("172.20.20.10", Ok(("172.20.20.10", 8301)));
         check("node-b:9000", Ok(("node-b", 9000)));
         check("[::1]:9000", Ok(("::1", 9000)));
+        check("one.dc1/10.0.0.1:9000", Ok(("10.0.0.1", 9000)));
         check("[::1]", Ok(("::1", 8301)));
         check("fd00::7", Ok(("fd00::7", 8301)));
         check("a:foo", Err("strconv.ParseUint: parsing \"foo\": invalid syntax"));

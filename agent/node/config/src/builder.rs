@@ -324,17 +324,15 @@ fn tagged_addresses(v: &mut Values<'_>, addresses: &Addresses) -> BTreeMap<Strin
 fn join(v: &mut Values<'_>, suffix: &str) -> Join {
     let key = |name: &str| format!("{name}{suffix}");
     let mut retry = Vec::new();
-    for text in v.hosts(&key("retry_join")).iter().filter(|text| !text.is_empty()) {
-        match JoinTarget::parse(text) {
-            Ok(target) => retry.push(target),
-            Err(error) => {
-                let text = without_secrets(text);
-                v.refuse(&key("retry_join"), format!("{} cannot be {text:?}: {error}", key("retry_join")));
+    for key in ["retry_join", "start_join"].map(key) {
+        for text in v.hosts(&key).iter().filter(|text| !text.is_empty()) {
+            match JoinTarget::parse(text) {
+                Ok(target) => retry.push(target),
+                Err(error) => v.refuse(&key, format!("{key} cannot be {:?}: {error}", without_secrets(text))),
             }
         }
     }
     Join {
-        start: v.hosts(&key("start_join")),
         retry,
         retry_interval: v.duration(&key("retry_interval")),
         // Consul: a negative number means no limit too.

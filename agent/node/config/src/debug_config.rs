@@ -157,8 +157,6 @@ fn joining(c: &Config) -> Shown {
         ("RetryJoinMaxAttemptsLAN", json!(c.join_lan.retry_max)),
         ("RetryJoinMaxAttemptsWAN", json!(c.join_wan.retry_max)),
         ("RetryJoinWAN", targets(&c.join_wan)),
-        ("StartJoinAddrsLAN", json!(c.join_lan.start)),
-        ("StartJoinAddrsWAN", json!(c.join_wan.start)),
     ];
     let lan = [
         "GossipLANGossipInterval",

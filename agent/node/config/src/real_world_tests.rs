@@ -116,8 +116,10 @@ fn templates_are_expanded_in_every_address_key() {
     assert_eq!(config.listen.http[1].to_string(), "10.1.1.5:8500");
     assert_eq!(config.listen.dns[0].to_string(), "10.2.0.9:8600");
     assert_eq!(config.listen.serf_lan_bind.to_string(), "10.2.0.9:8301");
-    assert_eq!(config.join_lan.retry.iter().map(ToString::to_string).collect::<Vec<_>>(), ["10.2.0.9:8301", "a b"]);
-    assert_eq!(config.join_lan.start, ["10.2.0.9", "fd00:1::5"]);
+    assert_eq!(
+        config.join_lan.retry.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        ["10.2.0.9:8301", "a b", "10.2.0.9", "fd00:1::5"]
+    );
     assert_eq!(config.dns.recursors, ["10.2.0.9"]);
 }
 

@@ -28,8 +28,6 @@ pub struct Ports {
 /// How to join one gossip pool on start.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Join {
-    /// Joined once. The agent exits if none answers.
-    pub start: Vec<String>,
     /// Retried until one answers.
     pub retry: Vec<JoinTarget>,
     /// Longest pause between two attempts.

@@ -1,4 +1,4 @@
-//! Joins a gossip pool after the start: `start_join` once, `retry_join` until it succeeds, and the
+//! Joins a gossip pool after the start: `retry_join` until it succeeds, and the
 //! members from before a restart. The root starts it for each pool.
 
 mod backoff;
@@ -18,10 +18,7 @@ pub use self::rejoin::rejoin;
 
 /// Why this agent did not join its pool, in Consul's words. Each of them stops the agent.
 #[derive(Debug, thiserror::Error)]
-pub enum JoinError {
-    /// No address of `start_join` answered.
-    #[error("{}", .0.error_text().unwrap_or_default())]
-    NoContact(JoinOutcome),
+enum JoinError {
     /// The pool has a server that this one cannot run beside.
     #[error("{}", .0.foreign_server.as_deref().unwrap_or_default())]
     ForeignServer(JoinOutcome),
@@ -38,18 +35,6 @@ pub struct RetryJoin {
     pub interval_max: Duration,
     /// 0: no limit.
     pub attempts_max: u32,
-}
-
-/// Joins `addresses` once. Returns how many answered.
-pub async fn start_join(gossip: &Gossip, addresses: Vec<String>) -> Result<usize, JoinError> {
-    let joined = gossip.join(addresses).await;
-    match joined.contacted {
-        0 => Err(JoinError::NoContact(joined)),
-        contacted => {
-            tracing::info!(target: "agent", agent_count = contacted, "Join completed. Initial agents synced with");
-            Ok(contacted)
-        }
-    }
 }
 
 impl RetryJoin {
