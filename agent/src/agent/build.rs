@@ -188,15 +188,19 @@ async fn bind(start: &StartContext) -> Result<(Option<TcpListener>, edges::Socke
     for address in sockets::without_redundant(&config.listen.https) {
         https.push(listen(address)?);
     }
-    let http_unix = bind_unix(config)?;
+    let http_unix = bind_unix(config, &config.listen.http_sockets)?;
+    let https_unix = bind_unix(config, &config.listen.https_sockets)?;
     let recursors = agent_dns::recursors(&config.dns.recursors).await?;
-    Ok((rpc, edges::Sockets { dns, encrypted_dns, recursors, http, http_unix, https }))
+    Ok((
+        rpc,
+        edges::Sockets { dns, encrypted_dns, recursors, api: edges::ApiSockets { http, http_unix, https, https_unix } },
+    ))
 }
 
-fn bind_unix(config: &Config) -> Result<Vec<UnixSocket>, StartError> {
+fn bind_unix(config: &Config, paths: &[std::path::PathBuf]) -> Result<Vec<UnixSocket>, StartError> {
     let permissions = Permissions::resolve(&config.unix_sockets);
     let mut sockets = Vec::new();
-    for path in &config.listen.http_sockets {
+    for path in paths {
         let permissions = permissions.clone().map_err(StartError::SocketPermissions)?;
         let socket = UnixSocket::bind(path, permissions)
             .map_err(|cause| StartError::ListenUnix { path: path.clone(), cause })?;

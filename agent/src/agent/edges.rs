@@ -32,16 +32,23 @@ pub(super) struct Sockets {
     pub dns: Vec<agent_dns::Sockets>,
     pub encrypted_dns: Vec<(agent_dns::Encrypted, TcpListener)>,
     pub recursors: Vec<SocketAddr>,
+    pub api: ApiSockets,
+}
+
+#[derive(Default)]
+pub(super) struct ApiSockets {
     pub http: Vec<TcpListener>,
     pub http_unix: Vec<UnixSocket>,
     pub https: Vec<TcpListener>,
+    pub https_unix: Vec<UnixSocket>,
 }
 
 /// The bound addresses of the DNS and HTTP servers.
 pub(super) struct Addresses {
     pub dns: Vec<SocketAddr>,
     pub http: Vec<SocketAddr>,
-    pub http_unix: Vec<PathBuf>,
+    /// With the name of the protocol.
+    pub unix: Vec<(&'static str, PathBuf)>,
     pub https: Vec<SocketAddr>,
 }
 
@@ -87,7 +94,7 @@ fn prepared_queries(config: &Config, backend: &Backend, lan: &Gossip) -> Prepare
 pub(super) fn start(
     start: &StartContext,
     edges: &Tasks,
-    Sockets { dns, encrypted_dns, recursors, http, http_unix, https }: Sockets,
+    Sockets { dns, encrypted_dns, recursors, api }: Sockets,
     lan: &Gossip,
     wan: Option<&Gossip>,
     backend: &Backend,
@@ -130,6 +137,7 @@ pub(super) fn start(
         unprintable_paths: config.http.disable_unprintable_char_filter,
         kv_max_value_size: config.limits.kv_max_value_size,
         txn_max_request_len: config.limits.txn_max_req_len,
+        limits: config.http.limits,
         max_conns_per_client: start.http_connections.clone(),
         response_headers: response_headers(config)?,
         block_endpoints: config.http.block_endpoints.clone(),
@@ -143,7 +151,7 @@ pub(super) fn start(
         no_mesh: super::build::no_mesh(config),
         routes: agent_http::Routes::new(web_view::open(config, backend, lan, local, bus, edges)),
     });
-    let addresses = start_http(start, (http, http_unix, https), &context, dns_at, edges)?;
+    let addresses = start_http(start, api, &context, dns_at, edges)?;
     if context.telemetry.is_pushed() {
         edges.spawn("metrics", agent_http::push_gauges(Arc::clone(&context), edges.token()));
     }
@@ -153,30 +161,31 @@ pub(super) fn start(
 /// Starts the servers of the HTTP API on IP addresses, Unix sockets and over TLS.
 fn start_http(
     start: &StartContext,
-    (http, http_unix, https): (Vec<TcpListener>, Vec<UnixSocket>, Vec<TcpListener>),
+    ApiSockets { http, http_unix, https, https_unix }: ApiSockets,
     context: &Arc<agent_http::Context>,
     dns: Vec<SocketAddr>,
     edges: &Tasks,
 ) -> Result<Addresses, StartError> {
-    let mut addresses = Addresses { dns, http: Vec::new(), http_unix: Vec::new(), https: Vec::new() };
+    let mut addresses = Addresses { dns, http: Vec::new(), unix: Vec::new(), https: Vec::new() };
     for listener in http {
         let address = listener.local_addr().map_err(StartError::BoundAddress)?;
         tracing::info!(target: "agent", %address, network = "tcp", "Started HTTP server");
         addresses.http.push(address);
         edges.spawn("http", agent_http::serve(listener, Arc::clone(context), None, edges.clone()));
     }
-    for socket in http_unix {
+    let tls = || agent_http::Https::new(start.certificates.clone(), start.config.limits.https_handshake_timeout);
+    let plain = http_unix.into_iter().map(|socket| ("HTTP", socket, None));
+    for (protocol, socket, tls) in plain.chain(https_unix.into_iter().map(|socket| ("HTTPS", socket, Some(tls())))) {
         let address = socket.path().to_owned();
-        tracing::info!(target: "agent", address = %address.display(), network = "unix", "Started HTTP server");
-        addresses.http_unix.push(address);
-        edges.spawn("http unix", agent_http::serve_unix(socket, Arc::clone(context), edges.clone()));
+        tracing::info!(target: "agent", address = %address.display(), network = "unix", "Started {protocol} server");
+        addresses.unix.push((protocol, address));
+        edges.spawn("http unix", agent_http::serve_unix(socket, Arc::clone(context), tls, edges.clone()));
     }
     for listener in https {
         let address = listener.local_addr().map_err(StartError::BoundAddress)?;
         tracing::info!(target: "agent", %address, network = "tcp", "Started HTTPS server");
         addresses.https.push(address);
-        let https = agent_http::Https::new(start.certificates.clone(), start.config.limits.https_handshake_timeout);
-        edges.spawn("https", agent_http::serve(listener, Arc::clone(context), Some(https), edges.clone()));
+        edges.spawn("https", agent_http::serve(listener, Arc::clone(context), Some(tls()), edges.clone()));
     }
     Ok(addresses)
 }

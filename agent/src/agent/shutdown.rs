@@ -167,8 +167,8 @@ impl Running {
                 tracing::info!(target: "agent", protocol, %address, network, "Stopping server");
             }
         }
-        for path in &self.addresses.http_unix {
-            tracing::info!(target: "agent", protocol = "HTTP", address = %path.display(), network = "unix", "Stopping server");
+        for (protocol, path) in &self.addresses.unix {
+            tracing::info!(target: "agent", protocol, address = %path.display(), network = "unix", "Stopping server");
         }
         tracing::info!(target: "agent", "Waiting for endpoints to shut down");
         let has_lost_quorum =

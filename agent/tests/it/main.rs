@@ -33,6 +33,7 @@ mod identity;
 mod keyring;
 mod kill;
 mod lab;
+mod listeners;
 mod log_files;
 mod login;
 mod memory;

@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 use super::request_coalescing::Coalescer;
 use super::{Caller, Context};
 
-/// Maximum size of a request's head.
-pub(super) const HEAD_BYTES_MAX: usize = 256 * 1024;
+/// Go: a head may exceed `max_header_bytes` by this much.
+const HEAD_SPARE_BYTES: usize = 4096;
 /// How long requests in progress may take after a shutdown has begun.
 pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -25,8 +25,6 @@ pub(super) struct Listener {
     pub(super) coalescer: Arc<Coalescer>,
     /// Cancelled at shutdown.
     pub(super) stop: CancellationToken,
-    /// How long a connection waits for the head of the next request.
-    pub(super) head_timeout: Duration,
     /// Limits the half-closed connections whose blocking queries continue.
     pub(super) half_closed: Arc<Semaphore>,
 }
@@ -55,6 +53,13 @@ pub(super) enum RequestKind {
     Read,
     BlockingQuery,
     Write,
+}
+
+impl Context {
+    /// Maximum size of a request's head.
+    pub(super) fn head_bytes_max(&self) -> usize {
+        self.limits.max_header_bytes.saturating_add(HEAD_SPARE_BYTES)
+    }
 }
 
 impl Client {

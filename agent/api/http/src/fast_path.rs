@@ -38,10 +38,10 @@ const UNSUPPORTED_HEADERS: &[&str] = &["expect", "te", "transfer-encoding", "upg
 /// Serves requests until the connection ends. Returns the bytes read so far when a request needs hyper.
 pub(super) async fn serve(wire: &mut Wire, client: &Client, listener: &Listener) -> io::Result<Option<Vec<u8>>> {
     let mut buffer = Vec::new();
+    let limits = &listener.context.limits;
     // One timer for all requests: to postpone it takes no lock.
-    let mut idle = std::pin::pin!(sleep(listener.head_timeout));
+    let mut idle = std::pin::pin!(sleep(limits.read_header_timeout.unwrap_or(limits.idle_timeout)));
     loop {
-        idle.as_mut().reset(Instant::now() + listener.head_timeout);
         let (endpoint, request, keep_alive, coalesced) =
             match read_head(wire, &mut buffer, idle.as_mut(), client, listener).await? {
                 Head::Simple { endpoint, request, keep_alive, coalesced } => (endpoint, request, keep_alive, coalesced),
@@ -73,6 +73,7 @@ pub(super) async fn serve(wire: &mut Wire, client: &Client, listener: &Listener)
         if !keep_alive {
             return Ok(None);
         }
+        idle.as_mut().reset(Instant::now() + limits.idle_timeout);
         // Release the memory of a long head.
         buffer.shrink_to(HEAD_BYTES_MAX / 16);
     }
@@ -142,8 +143,13 @@ async fn read_head(
     client: &Client,
     listener: &Listener,
 ) -> io::Result<Head> {
+    // The time of an incomplete head is limited on the way to hyper.
+    let partial_bytes_max = if listener.context.limits.read_header_timeout.is_some() { 0 } else { HEAD_BYTES_MAX };
     loop {
         match parse(buffer) {
+            Some(Status::Complete(simple)) if simple.head_len > listener.context.head_bytes_max() => {
+                return Ok(Head::Other);
+            }
             Some(Status::Complete(Simple { endpoint, request, keep_alive, head_len, body_len })) => {
                 let kind = RequestKind::of(&request);
                 client.set_request(kind);
@@ -152,7 +158,7 @@ async fn read_head(
                 buffer.drain(..head_len + body_len);
                 return Ok(Head::Simple { endpoint, request: Box::new(request), keep_alive, coalesced });
             }
-            Some(Status::Partial) if buffer.len() <= HEAD_BYTES_MAX => {}
+            Some(Status::Partial) if buffer.len() <= partial_bytes_max => {}
             _ => return Ok(Head::Other),
         }
         tokio::select! {

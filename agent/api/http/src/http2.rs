@@ -21,7 +21,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::codec::FramedRead;
 use tokio_util::io::StreamReader;
 
-use super::connection::{Client, HEAD_BYTES_MAX, Listener, SHUTDOWN_TIMEOUT};
+use super::connection::{Client, Listener, SHUTDOWN_TIMEOUT};
 use super::http2_target::{FRAME_BYTES_MAX, PathEscaper};
 use super::shared_stream::SharedStream;
 use super::{Caller, response};
@@ -79,9 +79,9 @@ pub(super) async fn serve(stream: TlsStream<SharedStream>, client: &Client, list
     http.timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS_MAX)
         .max_frame_size(FRAME_BYTES_MAX)
-        .max_header_list_size(u32::try_from(HEAD_BYTES_MAX).unwrap_or(u32::MAX))
+        .max_header_list_size(u32::try_from(listener.context.head_bytes_max()).unwrap_or(u32::MAX))
         .initial_connection_window_size(WINDOW_BYTES)
-        .keep_alive_interval(listener.head_timeout)
+        .keep_alive_interval(listener.context.limits.idle_timeout)
         .keep_alive_timeout(PING_TIMEOUT);
     let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(io), service));
     let ended = tokio::select! {

@@ -132,6 +132,7 @@ pub struct Context {
     pub kv_max_value_size: usize,
     /// `limits.txn_max_req_len`.
     pub txn_max_request_len: usize,
+    pub limits: agent_config::HttpLimits,
     /// Maximum number of connections from one address; 0 for no limit.
     pub max_conns_per_client: ConnectionLimit,
     /// `http_config.response_headers`.

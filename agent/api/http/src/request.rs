@@ -24,8 +24,7 @@ use super::Context;
 use super::error::{Error, ErrorResponse};
 use super::memory_budget::{self, Reservation, Stage};
 
-/// Time limits for receiving a body: in total, and without any progress.
-const BODY_TIMEOUT: Duration = Duration::from_secs(600);
+/// Time limit for receiving a body without any progress.
 pub(super) const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a blocking query may take to read the current state at shutdown.
 const SHUTDOWN_READ_TIMEOUT: Duration = Duration::from_millis(250);
@@ -351,7 +350,8 @@ impl ApiRequest {
             return Err(Error::ValueTooLarge { length, limit });
         }
         let expected = length.and_then(|length| usize::try_from(length).ok()).unwrap_or(limit);
-        let (body, reserved) = receive(body, limit, expected, &self.context.memory.receiving).await?;
+        let (body, reserved) =
+            receive(body, limit, expected, &self.context.memory.receiving, self.context.limits.read_timeout).await?;
         self.reserved[0] = reserved;
         Ok(body)
     }
@@ -374,7 +374,13 @@ impl ApiRequest {
 }
 
 /// Reserves the `expected` bytes once the body turns out to be large.
-async fn receive(body: Body, limit: usize, expected: usize, memory: &Stage) -> Result<(Bytes, Reservation), Error> {
+async fn receive(
+    body: Body,
+    limit: usize,
+    expected: usize,
+    memory: &Stage,
+    within: Duration,
+) -> Result<(Bytes, Reservation), Error> {
     let timed_out = |_| Error::ReceiveBody("timed out".to_owned());
     let mut body = Limited::new(body, limit);
     let complete = async {
@@ -403,7 +409,7 @@ async fn receive(body: Body, limit: usize, expected: usize, memory: &Stage) -> R
         }
         Ok((if all.is_empty() { first } else { all.into() }, reserved))
     };
-    timeout(BODY_TIMEOUT, complete).await.map_err(timed_out)?
+    timeout(within, complete).await.map_err(timed_out)?
 }
 
 #[cfg(test)]
@@ -427,7 +433,7 @@ mod tests {
                 tokio::time::sleep(Duration::from_secs(pause)).await;
                 Ok::<_, std::convert::Infallible>("ab")
             });
-            receive(Body::from_stream(parts), 8, 8, &memory.receiving)
+            receive(Body::from_stream(parts), 8, 8, &memory.receiving, Duration::from_secs(600))
         };
         assert_eq!(body(20, 4).await.expect("a body").0, "abababab");
         assert_eq!(body(0, 0).await.expect("a body").0, "");

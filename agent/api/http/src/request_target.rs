@@ -2,12 +2,15 @@
 //!
 //! `server` puts a [`TargetEscaper`] between a socket and hyper. It changes only request lines. To find them, it tracks
 //! heads and `Content-Length`. After a chunked body it passes all further bytes through.
+//! It also limits the time of a head, since hyper's limit includes the idle time before it.
 
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
 
 /// Bytes of a header line that are kept, enough for a `Content-Length`.
 const LINE_BYTES_MAX: usize = 64;
@@ -34,11 +37,22 @@ struct Scanner {
     line: Vec<u8>,
     body: u64,
     chunked: bool,
+    /// A head has begun and is incomplete.
+    is_in_head: bool,
+    /// Starts at the first wait for the rest of that head.
+    head_timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl Scanner {
     fn new() -> Self {
-        Self { position: Position::Method, line: Vec::new(), body: 0, chunked: false }
+        Self {
+            position: Position::Method,
+            line: Vec::new(),
+            body: 0,
+            chunked: false,
+            is_in_head: false,
+            head_timer: None,
+        }
     }
 
     /// The index of the first byte that must be escaped.
@@ -65,6 +79,7 @@ impl Scanner {
     fn step(&mut self, byte: u8) {
         match (&self.position, byte) {
             (Position::Method, b' ') => self.position = Position::Target,
+            (Position::Method, b'!'..) => self.is_in_head = true,
             (Position::Target, b' ') => {
                 self.position = Position::Head;
                 self.line.clear();
@@ -89,6 +104,8 @@ impl Scanner {
                 (false, length) => Position::Body(length),
             };
             (self.body, self.chunked) = (0, false);
+            self.is_in_head = false;
+            self.head_timer = None;
             return;
         }
         if let Some(value) = self.line.strip_prefix(b"content-length:") {
@@ -120,17 +137,29 @@ pub(super) struct TargetEscaper<S> {
     /// Rewritten bytes that were not returned to the reader yet.
     buffer: Vec<u8>,
     returned: usize,
+    head_timeout: Option<Duration>,
 }
 
 impl<S> TargetEscaper<S> {
     /// Wraps a stream from which `read` was read already.
     pub(super) fn after(read: Vec<u8>, inner: S) -> Self {
-        let mut stream = Self { inner, scanner: Scanner::new(), buffer: Vec::new(), returned: 0 };
+        let mut stream = Self { inner, scanner: Scanner::new(), buffer: Vec::new(), returned: 0, head_timeout: None };
         match stream.scanner.find(&read) {
             Some(first) => stream.rewrite(&read, first),
             None => stream.buffer = read,
         }
         stream
+    }
+
+    pub(super) fn with_head_timeout(self, head_timeout: Option<Duration>) -> Self {
+        Self { head_timeout, ..self }
+    }
+
+    /// Fails once an incomplete head has taken too long.
+    fn poll_head_timeout(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Some(limit) = self.head_timeout.filter(|_| self.scanner.is_in_head) else { return Poll::Pending };
+        ready!(self.scanner.head_timer.get_or_insert_with(|| Box::pin(sleep(limit))).as_mut().poll(cx));
+        Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 
     /// Returns buffered bytes to the reader. False if there are none.
@@ -168,6 +197,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for TargetEscaper<S> {
         let before = buf.filled().len();
         match Pin::new(&mut this.inner).poll_read(cx, buf) {
             Poll::Ready(Ok(())) => {}
+            Poll::Pending => return this.poll_head_timeout(cx),
             other => return other,
         }
         if let Some(first) = this.scanner.find(&buf.filled()[before..]) {

@@ -23,7 +23,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{Client, HEAD_BYTES_MAX, Listener, RequestKind, SHUTDOWN_TIMEOUT};
+use super::connection::{Client, Listener, RequestKind, SHUTDOWN_TIMEOUT};
 use super::https::{Https, accept};
 use super::request_body::RequestBody;
 use super::request_target::TargetEscaper;
@@ -32,9 +32,8 @@ use super::wire::Wire;
 use super::{Context, fast_path, http2};
 use crate::unix_socket::UnixSocket;
 
-/// How long a connection waits for the head of the next request. HTTP clients pool idle connections for minutes (OkHttp
-/// 5, the JDK 20) and may lose a request if the server closes one. TCP keepalive ends dead connections.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// The size up to which hyper's buffers grow, unless a head may be larger.
+const BUFFER_BYTES: usize = 256 << 10;
 /// Maximum number of request headers. hyper allocates space for this many in each request.
 const HEADERS_MAX: usize = 1_024;
 /// How long a blocking query or a stream continues after its client half-closed the connection. The client may still
@@ -66,9 +65,14 @@ pub fn serve(
 }
 
 /// Serves connections of a Unix socket until the task group ends, then removes its file.
-pub fn serve_unix(socket: UnixSocket, context: Arc<Context>, tasks: Tasks) -> BoxFuture<'static, ()> {
+pub fn serve_unix(
+    socket: UnixSocket,
+    context: Arc<Context>,
+    https: Option<Https>,
+    tasks: Tasks,
+) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        serve_accepted(|| async { (socket.accept().await, LOCAL_PEER) }, context, None, tasks).await;
+        serve_accepted(|| async { (socket.accept().await, LOCAL_PEER) }, context, https, tasks).await;
     })
 }
 
@@ -85,7 +89,6 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
         context,
         coalescer: Arc::default(),
         stop: stop.clone(),
-        head_timeout: HEAD_TIMEOUT,
         half_closed: Arc::new(Semaphore::new(HALF_CLOSED_MAX)),
     });
     let refusals = Arc::new(Semaphore::new(REFUSALS_MAX));
@@ -108,6 +111,11 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
             }
             continue;
         };
+        // The kernel counts the time in which sent data is not taken. Unix sockets lack the option.
+        #[cfg(target_os = "linux")]
+        if let Some(limit) = shared.context.limits.write_timeout {
+            let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(limit));
+        }
         let shared = Arc::clone(&shared);
         let https = https.clone().map(|https| (https, tasks.clone()));
         // Boxed: a task holds its future twice.
@@ -140,7 +148,7 @@ async fn write_refusal(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::
     stream.write_all(format!("{head}\r\nContent-Length: {}\r\n\r\n{REFUSAL}", REFUSAL.len()).as_bytes()).await?;
     stream.shutdown().await?;
     // Closing with unread data would reset the connection, and lose the response.
-    tokio::io::copy(&mut stream.take(HEAD_BYTES_MAX as u64), &mut tokio::io::sink()).await.map(drop)
+    tokio::io::copy(&mut stream.take(BUFFER_BYTES as u64), &mut tokio::io::sink()).await.map(drop)
 }
 
 async fn serve_connection(stream: TcpStream, client: &Client, listener: &Listener) {
@@ -243,10 +251,12 @@ async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
     });
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())
-        .header_read_timeout(HEAD_TIMEOUT)
-        .max_buf_size(HEAD_BYTES_MAX)
+        .header_read_timeout(listener.context.limits.idle_timeout)
+        .max_buf_size(BUFFER_BYTES.max(listener.context.head_bytes_max()))
+        .max_header_size(listener.context.head_bytes_max())
         .max_headers(HEADERS_MAX);
     http.half_close(true).title_case_headers(true);
+    let io = io.with_head_timeout(listener.context.limits.read_header_timeout);
     let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(io), service));
     let ended = tokio::select! {
         biased;

@@ -155,7 +155,7 @@ impl Servers {
         let rpc = Interface { cas: [&rpc.cas, roots].concat(), ..rpc.clone() };
         Ok(Self {
             auto_encrypt: rpc.server(&[], false)?,
-            https: https.server(&["h2", "http/1.1"], https.rules.verify_incoming)?,
+            https: https.server(&["h2", "http/1.1", "http/1.0"], https.rules.verify_incoming)?,
             rpc: rpc.server(&[], rpc.rules.verify_incoming)?,
             grpc: grpc.map_or(Ok(None), |grpc| grpc.server(&["h2"], grpc.rules.verify_incoming))?,
             dns_tls: https.server(&["dot"], false)?,

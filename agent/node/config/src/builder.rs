@@ -259,16 +259,18 @@ fn listen(v: &mut Values<'_>, ports: &Ports, addresses: &Addresses) -> Listen {
         port.map_or(Vec::new(), |port| addrs.iter().map(|addr| SocketAddr::new(*addr, port)).collect())
     };
     let http_sockets = v.unix_sockets("addresses.http");
+    let https_sockets = v.unix_sockets("addresses.https");
     let mut or_client =
         |key| v.addresses(key).filter(|all| !all.is_empty()).unwrap_or_else(|| addresses.client.clone());
     let dns = or_client("addresses.dns");
     let dns_tls = or_client("addresses.dns_tls");
     let dns_https = or_client("addresses.dns_https");
-    let https = or_client("addresses.https");
-    let http = match v.addresses("addresses.http") {
-        Some(all) if !all.is_empty() || !http_sockets.is_empty() => all,
+    let mut beside_sockets = |key, sockets: &[PathBuf]| match v.addresses(key) {
+        Some(all) if !all.is_empty() || !sockets.is_empty() => all,
         _ => addresses.client.clone(),
     };
+    let https = beside_sockets("addresses.https", &https_sockets);
+    let http = beside_sockets("addresses.http", &http_sockets);
     let grpc = grpc::addresses(v, "addresses.grpc", ports.grpc, &addresses.client);
     let grpc_tls = grpc::addresses(v, "addresses.grpc_tls", ports.grpc_tls, &addresses.client);
     let lan = v.address("serf_lan").unwrap_or(addresses.bind);
@@ -281,6 +283,7 @@ fn listen(v: &mut Values<'_>, ports: &Ports, addresses: &Addresses) -> Listen {
         // Consul: the port switches these off too.
         http_sockets: if ports.http.is_some() { http_sockets } else { Vec::new() },
         https: at(&https, ports.https),
+        https_sockets: if ports.https.is_some() { https_sockets } else { Vec::new() },
         grpc: at(&grpc, ports.grpc),
         grpc_tls: at(&grpc_tls, ports.grpc_tls),
         rpc_bind: SocketAddr::new(addresses.bind, ports.server),
@@ -505,7 +508,26 @@ fn http(v: &mut Values<'_>) -> Http {
         response_headers: v.map("http_config.response_headers"),
         allow_write_http_from: v.networks("http_config.allow_write_http_from"),
         use_cache: v.bool("http_config.use_cache"),
+        limits: http_limits(v),
         disable_unprintable_char_filter: v.bool("disable_http_unprintable_char_filter"),
+    }
+}
+
+fn http_limits(v: &mut Values<'_>) -> HttpLimits {
+    let read_timeout = v.duration_if_positive("http_config.read_timeout");
+    HttpLimits {
+        max_header_bytes: v.count_or_default("http_config.max_header_bytes"),
+        // Go: the limit of the whole request stands in.
+        read_header_timeout: v.duration_if_positive("http_config.read_header_timeout").or(read_timeout),
+        read_timeout: v.duration_or_default("http_config.read_timeout"),
+        write_timeout: v.duration_if_positive("http_config.write_timeout"),
+        idle_timeout: v.duration_or_default("http_config.idle_timeout"),
+    }
+}
+
+impl Default for HttpLimits {
+    fn default() -> Self {
+        http_limits(&mut Values::new(&Settings::default(), &Host::default(), false))
     }
 }
 

@@ -95,8 +95,10 @@ fn access_control(c: &Config) -> Shown {
 fn network(c: &Config) -> Shown {
     let listen = &c.listen;
     let dns: Vec<String> = at("tcp", &listen.dns).into_iter().chain(at("udp", &listen.dns)).collect();
-    let sockets = listen.http_sockets.iter().map(|path| format!("unix://{}", path.display()));
-    let http: Vec<String> = at("tcp", &listen.http).into_iter().chain(sockets).collect();
+    let with_sockets = |addrs: &[SocketAddr], paths: &[std::path::PathBuf]| -> Value {
+        let sockets = paths.iter().map(|path| format!("unix://{}", path.display()));
+        at("tcp", addrs).into_iter().chain(sockets).collect()
+    };
     vec![
         ("AdvertiseAddrLAN", json!(c.advertise_addr.to_string())),
         ("AdvertiseAddrWAN", json!(c.advertise_addr_wan.to_string())),
@@ -104,9 +106,9 @@ fn network(c: &Config) -> Shown {
         ("ClientAddrs", json!(c.client_addrs.iter().map(ToString::to_string).collect::<Vec<_>>())),
         ("DNSAddrs", json!(dns)),
         ("DNSPort", port(c.ports.dns)),
-        ("HTTPAddrs", json!(http)),
+        ("HTTPAddrs", with_sockets(&listen.http, &listen.http_sockets)),
         ("HTTPPort", port(c.ports.http)),
-        ("HTTPSAddrs", json!(at("tcp", &listen.https))),
+        ("HTTPSAddrs", with_sockets(&listen.https, &listen.https_sockets)),
         ("HTTPSPort", port(c.ports.https)),
         ("GRPCAddrs", json!(at("tcp", &listen.grpc))),
         ("GRPCPort", port(c.ports.grpc)),

@@ -218,6 +218,7 @@ pub struct Listen {
     /// Paths of Unix sockets for the HTTP API.
     pub http_sockets: Vec<PathBuf>,
     pub https: Vec<SocketAddr>,
+    pub https_sockets: Vec<PathBuf>,
     pub grpc: Vec<SocketAddr>,
     pub grpc_tls: Vec<SocketAddr>,
     /// Server RPC, port 8300 by default.

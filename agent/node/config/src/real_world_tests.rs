@@ -98,7 +98,7 @@ fn newer_keys_have_the_effect_of_the_old_ones() {
 
 #[test]
 fn missing_features_are_warned_of() {
-    loads(&format!("{BIND} http_config {{ read_timeout = \"1m\" }}"), &["read_timeout has no effect"]);
+    loads(&format!("{BIND} telemetry {{ circonus_api_token = \"t\" }}"), &["circonus_api_token has no effect"]);
 }
 
 #[test]

@@ -143,6 +143,19 @@ pub struct Http {
     pub allow_write_http_from: Vec<Network>,
     pub use_cache: bool,
     pub disable_unprintable_char_filter: bool,
+    pub limits: HttpLimits,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HttpLimits {
+    pub max_header_bytes: usize,
+    /// None: only `idle_timeout` applies.
+    pub read_header_timeout: Option<Duration>,
+    pub read_timeout: Duration,
+    pub write_timeout: Option<Duration>,
+    /// Long by default: clients pool idle connections for minutes (OkHttp 5, the JDK 20), and may lose a request if the
+    /// server closes one. TCP keepalive ends dead connections.
+    pub idle_timeout: Duration,
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -21,7 +21,6 @@ const NO_AUTOPILOT: &str = "it belongs to Consul Enterprise; servers are added a
 const ATLAS: &str = "Atlas has been shut down; list members in retry_join";
 const METRICS: &str = "metrics are read from /v1/agent/metrics, or sent to statsd, statsite or DogStatsD";
 const REFRESHED: &str = "each entry of the agent cache is kept current by one blocking query";
-const HTTP_TIMEOUTS: &str = "HTTP connections have fixed time-outs, which no blocking query or stream reaches";
 const NO_CHARTS: &str = "the web UI has no charts of metrics";
 const NO_OWN_PAGES: &str = "custom UI files are not served; use the console";
 /// Consul: the whole error text of `segment` and `segments`.
@@ -75,7 +74,7 @@ pub(super) const KEYS: &[Key] = &[
     works("addresses.grpc", Addresses, "(same as client_addr)", "Addresses to serve gRPC on."),
     works("addresses.grpc_tls", Addresses, "(same as client_addr)", "Addresses to serve gRPC over TLS on."),
     works("addresses.http", Addresses, "(same as client_addr)", "Addresses to serve the HTTP API on, and Unix sockets as `unix:///path`."),
-    works("addresses.https", Addresses, "(same as client_addr)", "Addresses to serve HTTPS on."),
+    works("addresses.https", Addresses, "(same as client_addr)", "Addresses to serve HTTPS on, and Unix sockets as `unix:///path`."),
     works("advertise_addr", Address, "(same as bind_addr, or the only private IPv4 address)",
         "Address that other members use to reach this agent."),
     works("advertise_addr_ipv4", Address, "", "Address of the node under the tag lan_ipv4."),
@@ -225,13 +224,15 @@ pub(super) const KEYS: &[Key] = &[
     works("http_config.allow_write_http_from", TextList, "",
         "Networks in CIDR notation that may send write requests; empty for all."),
     works("http_config.block_endpoints", TextList, "", "Path prefixes of the HTTP API that are answered with 403."),
-    ignored("http_config.idle_timeout", Duration, HTTP_TIMEOUTS),
-    unneeded("http_config.max_header_bytes", Int, "request headers have a fixed size limit"),
-    ignored("http_config.read_header_timeout", Duration, HTTP_TIMEOUTS),
-    ignored("http_config.read_timeout", Duration, HTTP_TIMEOUTS),
+    works("http_config.idle_timeout", Duration, "1h", "How long an HTTP/1 connection may wait for its next request."),
+    works("http_config.max_header_bytes", Int, "262144", "Maximum bytes in the head of a request; 4096 more are tolerated."),
+    works("http_config.read_header_timeout", Duration, "(read_timeout if it is set, else idle_timeout)",
+        "Time limit for receiving the head of an HTTP/1 request."),
+    works("http_config.read_timeout", Duration, "10m", "Time limit for receiving the body of a request, except a snapshot."),
     works("http_config.response_headers", TextMap, "", "Headers to add to each HTTP response."),
     works("http_config.use_cache", Bool, "true", "Answers requests with `?cached` from the agent cache."),
-    ignored("http_config.write_timeout", Duration, HTTP_TIMEOUTS),
+    works("http_config.write_timeout", Duration, "(no limit)",
+        "On Linux, closes a TCP connection whose client takes no byte of a response for this long."),
     works("key_file", Text, "", "Private key of cert_file, in PEM.").reloadable(),
     works("leave_on_terminate", Bool, "(true for clients, false for servers)",
         "Leaves the cluster on SIGTERM.").reloadable(),

@@ -58,15 +58,17 @@ pub(super) fn tls(v: &mut Values<'_>) -> Tls {
 /// Adds what follows from other settings.
 pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
     // Consul starts, and fails each handshake. Its test harness always sets the port.
-    if config.tls.https.cert_file.is_none()
-        && !config.tls.auto_encrypt.tls
-        && !std::mem::take(&mut config.listen.https).is_empty()
-    {
+    let has_certificate = config.tls.https.cert_file.is_some() || config.tls.auto_encrypt.tls;
+    let has_https = !config.listen.https.is_empty() || !config.listen.https_sockets.is_empty();
+    if has_https && !has_certificate {
+        config.listen.https.clear();
+        config.listen.https_sockets.clear();
         config.ports.https = None;
         v.warn("ports.https", "the HTTPS port stays closed: set cert_file and key_file, and restart the agent");
     }
-    let Listen { https, dns_tls, dns_https, .. } = &config.listen;
-    config.tls.needs_certificate = [https, dns_tls, dns_https].iter().any(|addresses| !addresses.is_empty());
+    let Listen { https, https_sockets, dns_tls, dns_https, .. } = &config.listen;
+    config.tls.needs_certificate =
+        !https_sockets.is_empty() || [https, dns_tls, dns_https].iter().any(|addresses| !addresses.is_empty());
     config.tls.is_for_checks = v.bool("enable_agent_tls_for_checks");
     config.tls.server_name = format!("server.{}.{}", config.datacenter, config.dns.domain.trim_end_matches('.'));
 }

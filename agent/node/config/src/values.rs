@@ -204,6 +204,12 @@ impl<'a> Values<'a> {
         if duration.is_zero() { self.default_duration(key) } else { duration }
     }
 
+    /// A duration that is set, and above 0.
+    pub(super) fn duration_if_positive(&self, key: &str) -> Option<Duration> {
+        // `builder` reports invalid durations of all keys.
+        duration::parse_signed(&self.text_if_set(key)?).ok().filter(|duration| !duration.is_zero())
+    }
+
     /// A port; None when it is disabled. 0 stands for any free port, which Consul does not support.
     pub(super) fn port(&mut self, key: &str) -> Option<u16> {
         let default: Option<u16> = self.default_text(key).parse().ok();
@@ -243,7 +249,7 @@ impl<'a> Values<'a> {
             self.words(key)?.into_iter().partition(|word| word.starts_with(SOCKET_SCHEME));
         match (key, sockets.is_empty()) {
             // [`Self::unix_sockets`] reads these.
-            (_, true) | ("addresses.http", _) => {}
+            (_, true) | ("addresses.http" | "addresses.https", _) => {}
             ("addresses.dns", _) => self.refuse(key, "DNS address cannot be a unix socket"),
             _ => self.refuse_listed(key, format!("{key} cannot be a unix socket")),
         }

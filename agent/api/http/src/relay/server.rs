@@ -27,7 +27,6 @@ use super::{
     is_request_header, is_response_header, relayed_endpoint,
 };
 use crate::access::RelayedToken;
-use crate::connection::HEAD_BYTES_MAX;
 use crate::error::Error;
 use crate::request::Params;
 use crate::{Caller, Context, node_path, response};
@@ -60,7 +59,7 @@ struct OpenBody {
 
 impl Server {
     async fn answer(self: Arc<Self>, call: Call) -> HandlerResult {
-        if call.payload.len() > HEAD_BYTES_MAX {
+        if call.payload.len() > self.context.head_bytes_max() {
             return Err(Refusal::new(RefusalCode::Failed, "the request is too large"));
         }
         match payload::decode_untrusted(&call.payload)? {

@@ -257,6 +257,7 @@ impl TestServer {
             unprintable_paths: false,
             kv_max_value_size: 16,
             txn_max_request_len: 1024,
+            limits: Default::default(),
             max_conns_per_client: agent_runtime::connection_limit::ConnectionLimit::new(2),
             response_headers: Vec::new(),
             block_endpoints: vec!["/v1/agent/reload".to_owned()],

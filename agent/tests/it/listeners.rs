@@ -1,0 +1,101 @@
+//! The listeners of the HTTP API: their limits, and HTTPS on a Unix socket.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::{ClientConnection, StreamOwned};
+use shared_x509::verifier::Verifier;
+
+use crate::support::{Agent, scratch};
+use crate::tls::{make_certificates, settings};
+use crate::today::server;
+
+/// Shorter than all default time-outs.
+const PATIENCE: Duration = Duration::from_secs(25);
+/// One for the fast path, one for hyper.
+const PATHS: [&str; 2] = ["/v1/catalog/nodes", "/v1/agent/members"];
+
+fn get(path: &str) -> String {
+    format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n")
+}
+
+fn send(agent: &Agent, text: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(agent.http()).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.write_all(text.as_bytes()).unwrap();
+    stream
+}
+
+#[track_caller]
+fn until_closed(stream: TcpStream) -> String {
+    std::io::read_to_string(stream).expect("the agent closes the connection")
+}
+
+#[test]
+fn max_header_bytes_lowers_and_raises_the_limit() {
+    for (limit, size, status) in [(1, 4_000, 200), (1, 4_200, 431), (600_000, 590_000, 200)] {
+        let dir = scratch();
+        let agent = server(dir.path(), &[&format!("-hcl=http_config {{ max_header_bytes = {limit} }}")]);
+        let header = format!("X: {}\r\n", "x".repeat(size));
+        for path in PATHS {
+            let mut line = [0; 12];
+            send(&agent, &format!("GET {path} HTTP/1.1\r\nHost: x\r\n{header}\r\n")).read_exact(&mut line).unwrap();
+            assert_eq!(String::from_utf8_lossy(&line), format!("HTTP/1.1 {status}"), "{path}, {size} of {limit}");
+        }
+    }
+}
+
+#[test]
+fn idle_timeout_closes_a_connection_but_not_during_a_blocking_query() {
+    let dir = scratch();
+    let agent = server(dir.path(), &[r#"-hcl=http_config { idle_timeout = "1s" write_timeout = "1s" }"#]);
+    for stream in [PATHS[1], "/v1/catalog/nodes?index=9999&wait=2s"].map(|path| send(&agent, &get(path))) {
+        assert!(until_closed(stream).starts_with("HTTP/1.1 200"));
+    }
+}
+
+#[test]
+fn read_timeouts_end_incomplete_requests_but_not_idle_connections() {
+    let dir = scratch();
+    let agent = server(dir.path(), &[r#"-hcl=http_config { read_header_timeout = "1s" read_timeout = "2s" }"#]);
+    let idle = PATHS.map(|path| send(&agent, &get(path)));
+    let silent = send(&agent, "");
+    let body = send(&agent, "PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\nx");
+    assert_eq!(until_closed(silent), "");
+    assert!(until_closed(body).contains("timed out"));
+    for mut stream in idle {
+        stream.write_all((get(PATHS[0]) + "GE").as_bytes()).unwrap();
+        assert_eq!(until_closed(stream).matches("HTTP/1.1 200").count(), 2);
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn write_timeout_ends_a_connection_that_is_not_read() {
+    let dir = scratch();
+    let agent = server(dir.path(), &[r#"-hcl=http_config { write_timeout = "1s" }"#]);
+    assert_eq!(agent.put("/v1/kv/a", &"x".repeat(500_000)).status, 200);
+    let mut stream = send(&agent, &get("/v1/kv/a?raw").repeat(40));
+    crate::support::eventually("a reset", || stream.write_all(b"\n"), Result::is_err);
+}
+
+#[test]
+fn https_is_served_on_a_unix_socket_and_to_a_client_of_http_1_0() {
+    let dir = scratch();
+    make_certificates(dir.path());
+    let path = dir.path().join("https.sock");
+    let listener = format!(r#"ports {{ https = 8501 }} addresses {{ https = "unix://{}" }}"#, path.display());
+    let agent = server(dir.path(), &["-hcl", &settings(dir.path(), "server", &listener)]);
+    let mut config = Arc::new(Verifier::insecure()).into_config().with_no_client_auth();
+    config.alpn_protocols = vec![b"http/1.0".to_vec()];
+    let socket = UnixStream::connect(path).unwrap();
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    let connection = ClientConnection::new(Arc::new(config), "localhost".try_into().unwrap()).unwrap();
+    let mut stream = StreamOwned::new(connection, socket);
+    stream.write_all(b"GET /v1/status/leader HTTP/1.0\r\n\r\n").unwrap();
+    assert!(std::io::read_to_string(stream).unwrap().contains(&agent.address));
+    assert!(TcpStream::connect((&*agent.address, 8501)).is_err());
+}
