@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::{AccessControl, AccessSettings, Backend, RateLimit, RequestLimits, ServerPool, Watches};
+use agent_backend::{
+    AccessControl, AccessSettings, Backend, CallLimits, RateLimit, RequestLimits, ServerPool, Watches,
+};
 use agent_ca::NoMesh;
 use agent_config::{Config, JoinTarget};
 use agent_gossip::keyring::{Key, Keyring};
@@ -79,6 +81,7 @@ pub(super) struct Running {
     pub names: Vec<agent_dns::Handle>,
     /// `limits.rpc_max_conns_per_client`, for a reload.
     pub rpc_connections: Option<ConnectionLimit>,
+    pub api: Arc<agent_http::Context>,
     pub systemd: Systemd,
 }
 
@@ -134,7 +137,8 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
     certificates::report(&start.certificates, &backend, start.config.server, &agent_events);
     certificates::watch(start.certificates.clone(), backend.clone(), agent_events.clone(), &workers);
     Ok(Running {
-        watches: watch_api::watches(api, start.descriptors, &watchers),
+        watches: watch_api::watches(Arc::clone(&api), start.descriptors, &watchers),
+        api,
         watchers,
         rpc_connections,
         edges,
@@ -438,6 +442,8 @@ pub(super) fn set_limits(backend: &Backend, config: &Config) {
     let limits = &config.limits;
     let burst = if limits.rpc_max_burst == 0 { BURST_DEFAULT } else { limits.rpc_max_burst };
     backend.set_rate_limit(RateLimit { per_second: limits.rpc_rate.filter(|rate| *rate > 0.0), burst });
+    let cache_refresh = RateLimit { per_second: limits.cache_fetch_rate, burst: limits.cache_fetch_max_burst };
+    backend.set_call_limits(CallLimits { timeout: limits.rpc_client_timeout, cache_refresh });
     backend.set_request_limits(limits.request_limits.map(|it| RequestLimits {
         is_enforced: it.is_enforced,
         read_rate: it.read_rate,
@@ -500,10 +506,11 @@ fn access_settings(config: &Config) -> Result<Option<AccessSettings>, StartError
     let failed = |cause| StartError::AclPolicy { role: role(config), cause };
     // Consul: a wrong policy prevents the start even while access control is off.
     let (default_policy, down_policy) = config.acl.policies().map_err(failed)?;
+    let role_ttl = if config.acl.role_ttl.is_zero() { Duration::MAX } else { config.acl.role_ttl };
     Ok(config.acl.enabled.then_some(AccessSettings {
         default_policy,
         down_policy,
-        ttl: config.acl.token_ttl.min(config.acl.policy_ttl),
+        ttl: config.acl.token_ttl.min(config.acl.policy_ttl).min(role_ttl),
         needs_list: config.acl.enable_key_list_policy,
     }))
 }

@@ -132,7 +132,7 @@ pub(super) fn start(
         encrypted: lan.keyring().is_on(),
         version: agent_config::API_VERSION,
         revision: String::new(),
-        debug_config: agent_config::debug_config(config, &start.node_id.to_string(), agent_config::API_VERSION),
+        debug_config: agent_config::debug_config(config, &start.node_id.to_string(), agent_config::API_VERSION).into(),
         always_pretty: config.dev,
         unprintable_paths: config.http.disable_unprintable_char_filter,
         kv_max_value_size: config.limits.kv_max_value_size,

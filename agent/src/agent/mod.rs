@@ -89,7 +89,7 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
     last_seen::check(&config).map_err(|error| format!("==> {error}"))?;
     let node_id = match &data {
         Some(data) => data.node_id(),
-        None => config.node_id.unwrap_or_else(uuid::Uuid::new_v4),
+        None => config.node_id.unwrap_or_else(|| agent_datadir::new_node_id(&config)),
     };
     let (logs, _) = Logs::install(level(&config));
     logs.open(log_settings(&config)).map_err(|error| format!("==> Failed to setup logging: {error}"))?;
@@ -318,6 +318,9 @@ async fn reload(
         config.limits.http_max_conns_per_client = loaded.config.limits.http_max_conns_per_client;
         config.limits.rpc_max_conns_per_client = loaded.config.limits.rpc_max_conns_per_client;
         config.limits.request_limits = loaded.config.limits.request_limits;
+        config.limits.rpc_client_timeout = loaded.config.limits.rpc_client_timeout;
+        config.limits.cache_fetch_rate = loaded.config.limits.cache_fetch_rate;
+        config.limits.cache_fetch_max_burst = loaded.config.limits.cache_fetch_max_burst;
         config.limits.rpc_rate = loaded.config.limits.rpc_rate;
         config.limits.rpc_max_burst = loaded.config.limits.rpc_max_burst;
     }
@@ -333,6 +336,16 @@ async fn reload(
     config.leave_on_terminate = loaded.config.leave_on_terminate;
     config.skip_leave_on_interrupt = loaded.config.skip_leave_on_interrupt;
     start.logs.set_level(level(config));
+    config.tls = tls;
+    config.node_meta = loaded.config.node_meta;
+    config.raft = loaded.config.raft;
+    config.watches = loaded.config.watches;
+    config.checks.discard_output = loaded.config.checks.discard_output;
+    config.checks.enable_local_script = loaded.config.checks.enable_local_script;
+    config.telemetry.allowed_prefixes = loaded.config.telemetry.allowed_prefixes;
+    config.telemetry.blocked_prefixes = loaded.config.telemetry.blocked_prefixes;
+    *running.api.debug_config.lock() =
+        agent_config::debug_config(config, &running.server_id, agent_config::API_VERSION);
     for key in start.settings.pending_restart(&loaded.settings, config.dev) {
         tracing::warn!(target: "agent", key, "changed in the configuration, takes effect after a restart");
     }

@@ -95,7 +95,7 @@ impl Running {
     }
 
     /// Leaves the Raft configuration and both gossip pools.
-    pub(super) async fn leave(&self) {
+    pub(super) async fn leave(&self, config: &Config) {
         match self.raft {
             Some(_) => tracing::info!(target: "agent.server", "server starting leave"),
             None => tracing::info!(target: "agent.client", "client starting leave"),
@@ -107,6 +107,7 @@ impl Running {
         }
         if self.raft.is_some() {
             self.lan.leave().await;
+            tokio::time::sleep(config.performance.leave_drain_time).await;
         } else {
             tokio::join!(self.lan.leave(), tokio::time::sleep(CLIENT_LEAVE_MIN));
         }
@@ -216,7 +217,7 @@ impl Running {
                     Decision::Leave(why) => {
                         tracing::info!(target: "agent", "Gracefully shutting down agent...");
                         tracing::info!(target: "agent", "leaving the cluster: {why}");
-                        self.leave().await;
+                        self.leave(config).await;
                         tracing::info!(target: "agent", "Graceful exit completed");
                         Ok(self.stop(0, name, true).await)
                     }
@@ -235,7 +236,7 @@ impl Running {
                     return Err(Box::new(self));
                 }
                 self.systemd.stopping();
-                self.leave().await;
+                self.leave(config).await;
                 let _ = answer.send(Ok(()));
                 Ok(self.stop(0, "leave", true).await)
             }

@@ -18,20 +18,25 @@ use super::error::{Error, ErrorResponse};
 use super::request::ApiRequest;
 use super::{Context, convert, event_stream, response};
 
+/// Consul: the date of a build that records none.
+const BUILD_DATE: &str = "1970-01-01T00:00:01Z";
+
 pub(super) async fn self_info(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let context = &request.context;
     let member = context.lan.members().borrow().iter().find(|m| m.name == context.node_name).map(convert::member);
+    let debug_config = context.debug_config.lock().clone();
     let info = json!({
         "Config": {
             "Datacenter": context.datacenter,
-            "PrimaryDatacenter": context.debug_config["PrimaryDatacenter"],
+            "PrimaryDatacenter": debug_config["PrimaryDatacenter"],
             "NodeName": context.node_name,
             "NodeID": context.node_id,
             "Revision": context.revision,
             "Server": context.server,
             "Version": context.version,
+            "BuildDate": BUILD_DATE,
         },
-        "DebugConfig": context.debug_config,
+        "DebugConfig": debug_config,
         "Coord": context.lan.coordinates().await.own,
         "Member": member,
         "Stats": stats(context),
@@ -43,7 +48,7 @@ pub(super) async fn self_info(request: ApiRequest) -> Result<Response, ErrorResp
 pub(super) async fn version(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let revision = &request.context.revision;
     let version = request.context.version;
-    response::json(&request, &json!({"SHA": revision, "BuildDate": "", "HumanVersion": version, "FIPS": ""}))
+    response::json(&request, &json!({"SHA": revision, "BuildDate": BUILD_DATE, "HumanVersion": version, "FIPS": ""}))
 }
 
 /// Statistics by section, which `consul info` prints.

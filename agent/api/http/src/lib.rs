@@ -91,7 +91,7 @@ pub use self::relay::handler as relay_handler;
 pub use self::router::{Caller, Routes, Ui};
 pub use self::server::{serve, serve_unix};
 
-/// Everything that handlers need from the agent. Immutable.
+/// Everything that handlers need from the agent.
 pub struct Context {
     /// Acts for the agent itself. Handlers use [`request::ApiRequest::backend`], which has the request's token.
     pub backend: Backend,
@@ -123,8 +123,8 @@ pub struct Context {
     pub version: &'static str,
     /// Quorate's version, as in the `build` tag after the colon.
     pub revision: String,
-    /// `DebugConfig` of `/v1/agent/self`.
-    pub debug_config: serde_json::Value,
+    /// `DebugConfig` of `/v1/agent/self`. A reload replaces it.
+    pub debug_config: parking_lot::Mutex<serde_json::Value>,
     /// `-dev`: indent all JSON responses.
     pub always_pretty: bool,
     /// `disable_http_unprintable_char_filter`: accept paths with unprintable characters.

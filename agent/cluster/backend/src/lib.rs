@@ -41,7 +41,7 @@ pub use self::consul::ArchiveStream;
 pub use self::error::{ACL_DISABLED, Error, QUERY_NOT_FOUND, Throttled};
 pub use self::operations::prepared_query::{EXECUTE_REMOTE, ExecutedQuery, QueryExecution};
 pub use self::operations::raft::{Peer, PeerSelector, RaftPeers, Status};
-pub use self::options::Options;
+pub use self::options::{CallLimits, Options};
 pub use self::reply::{Consistency, LazyAnswer, ReadOptions, Reply, SharedWatch};
 pub use self::routing::execute::RETRY_PAUSE;
 pub use self::routing::rate_limit::{RateLimit, TokenBucket};
@@ -126,6 +126,14 @@ impl Backend {
         if self.local.is_none() {
             self.servers.set_rate_limit(limit);
         }
+    }
+
+    pub fn call_limits(&self) -> CallLimits {
+        *self.servers.call_limits()
+    }
+
+    pub fn set_call_limits(&self, limits: CallLimits) {
+        *self.servers.call_limits() = limits;
     }
 
     /// Returns the connections for a call to a server that bypasses the backend. It counts against a client's rate limit.

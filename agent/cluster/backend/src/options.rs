@@ -2,6 +2,17 @@
 
 use std::time::Duration;
 
+use crate::RateLimit;
+
+/// Limits on the calls to servers, which a reload replaces.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CallLimits {
+    /// Replaces the time limit of reads and writes that do not block (`limits.rpc_client_timeout`).
+    pub timeout: Option<Duration>,
+    /// The refreshes of one entry of the agent cache (`cache.entry_fetch_rate`).
+    pub cache_refresh: RateLimit,
+}
+
 /// Time limits from the configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {

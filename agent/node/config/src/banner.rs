@@ -1,6 +1,6 @@
 //! The banner that an agent prints on start, and the warnings at the start of its log.
 //!
-//! Both have the lines of Consul 1.8.7. The root prints them; `validate` prints the warnings too.
+//! Both have the lines of Consul 1.8.7, and a few later ones. The root prints them; `validate` prints the warnings too.
 
 use super::{Config, Loaded};
 
@@ -52,6 +52,8 @@ pub fn banner(config: &Config, node_id: &str, version: &str) -> String {
                 config.tls.auto_encrypt.tls || config.tls.auto_encrypt.allow_tls
             ),
         ),
+        ("ACL Enabled", config.acl.enabled.to_string()),
+        ("ACL Default Policy", config.acl.default_policy.clone()),
     ];
     let rows: String = rows.iter().map(|(name, value)| format!("{name:>18}: {value}\n")).collect();
     format!("==> Starting Quorate agent...\n{rows}\n==> Log data will now stream in as it occurs:\n\n")
@@ -75,6 +77,15 @@ pub fn messages(loaded: &Loaded) -> Vec<String> {
             "Node name {name:?} will not be discoverable via DNS due to it being too long. \
              Valid lengths are between 1 and 63 bytes."
         ));
+    }
+    if config.client_addrs.is_empty() {
+        all.push("client_addr is empty: DNS, HTTP, HTTPS and gRPC listen only where addresses says".to_owned());
+    }
+    let datacenter = &config.datacenter;
+    let is_dns_label =
+        datacenter.len() <= 63 && !datacenter.contains('_') && datacenter.trim_matches('-') == datacenter;
+    if !is_dns_label {
+        all.push(format!("datacenter {datacenter:?} is no DNS label, so a CA may refuse it in X.509 certificates"));
     }
     let expect = config.bootstrap_expect;
     if expect == 2 {

@@ -304,21 +304,18 @@ fn tagged_addresses(v: &mut Values<'_>, addresses: &Addresses) -> BTreeMap<Strin
         tagged.insert(format!("{pool}_{}", family(addr)), addr.to_string());
     }
     let keys = [
-        ("advertise_addr_ipv4", &["lan_ipv4"][..]),
-        // Consul 1.8.7 uses it for both pools; later releases have a key for each.
-        ("advertise_addr_ipv6", &["lan_ipv6", "wan_ipv6"]),
-        ("advertise_addr_wan_ipv4", &["wan_ipv4"]),
-        ("advertise_addr_wan_ipv6", &["wan_ipv6"]),
+        ("advertise_addr_ipv4", "lan_ipv4"),
+        ("advertise_addr_ipv6", "lan_ipv6"),
+        ("advertise_addr_wan_ipv4", "wan_ipv4"),
+        ("advertise_addr_wan_ipv6", "wan_ipv6"),
     ];
-    for (key, tags) in keys {
+    for (key, tag) in keys {
         let Some(addr) = v.address(key) else { continue };
         if !key.ends_with(family(addr)) {
             let (_, wanted) = key.rsplit_once('_').unwrap_or_default();
             v.refuse(key, format!("{key} must be an {wanted} address"));
         }
-        for tag in tags {
-            tagged.insert((*tag).to_owned(), addr.to_string());
-        }
+        tagged.insert(tag.to_owned(), addr.to_string());
     }
     tagged
 }
@@ -559,6 +556,9 @@ fn limits(v: &mut Values<'_>) -> Limits {
         rpc_max_conns_per_client: v.limit("limits.rpc_max_conns_per_client"),
         rpc_rate: v.float_if_set("limits.rpc_rate").filter(|rate| *rate >= 0.0),
         rpc_max_burst: v.limit("limits.rpc_max_burst"),
+        rpc_client_timeout: v.duration_if_positive("limits.rpc_client_timeout"),
+        cache_fetch_rate: v.float_if_set("cache.entry_fetch_rate").filter(|rate| *rate > 0.0),
+        cache_fetch_max_burst: v.count_or_default("cache.entry_fetch_max_burst"),
         kv_max_value_size: value_size(v, "limits.kv_max_value_size"),
         txn_max_req_len: value_size(v, "limits.txn_max_req_len"),
     }
@@ -577,11 +577,12 @@ fn ui_content_path(v: &mut Values<'_>) -> String {
     let key =
         if v.text_if_filled("ui_config.content_path").is_some() { "ui_config.content_path" } else { "ui_content_path" };
     let path = v.text_if_filled(key).unwrap_or_else(|| v.default_text(key).to_owned());
-    let is_version = |part: &[u8]| part[0] == b'v' && part[1].is_ascii_digit();
+    let first = path.trim_start_matches('/').split('/').next().unwrap_or_default();
+    let is_api_version = first.strip_prefix('v').is_some_and(|number| number.parse::<u64>().is_ok());
     if !path.chars().all(|c| c.is_ascii_alphanumeric() || "-_/".contains(c)) {
         let text = format!("ui-content-path can only contain alphanumeric, -, _, or /. received: {path}");
         v.refuse(key, text);
-    } else if path.as_bytes().windows(2).any(is_version) {
+    } else if is_api_version {
         v.refuse(key, format!("ui-content-path cannot have 'v[0-9]'. received: {path}"));
     }
     match path.trim_matches('/') {

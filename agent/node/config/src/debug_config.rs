@@ -1,11 +1,12 @@
-//! Builds `DebugConfig` of `/v1/agent/self`, with every key that Consul 1.8.7 shows there.
+//! Builds `DebugConfig` of `/v1/agent/self`, with every key that Consul 1.8.7 shows there, and the later ones that apply.
 //!
 //! `debug_config.json` has all keys with Consul's defaults. The values of this agent replace them here.
-//! Secrets are shown as `hidden`, as in Consul. The root calls this once.
+//! Secrets are shown as `hidden`, as in Consul. The root calls this at the start and after a reload.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use agent_tls::settings::TlsInterface;
 use serde_json::{Map, Value, json};
 use shared_go::duration;
 use shared_go::network::Network;
@@ -21,7 +22,7 @@ const RAFT_LEASE: Duration = Duration::from_millis(600);
 pub fn debug_config(config: &Config, node_id: &str, version: &str) -> Value {
     let mut shown: Map<String, Value> = serde_json::from_str(include_str!("debug_config.json"))
         .expect("debug_config.json is an object; a test reads it");
-    for part in [identity, access_control, network, joining, consensus, dns, http, tls, process] {
+    for part in [identity, access_control, network, joining, consensus, dns, http, tls, process, later] {
         for (key, value) in part(config) {
             shown.insert(key.to_owned(), value);
         }
@@ -288,6 +289,54 @@ fn tls(c: &Config) -> Shown {
         ("VerifyOutgoing", json!(rpc.verify_outgoing)),
         ("VerifyServerHostname", json!(rpc.verify_server_hostname)),
     ]
+}
+
+/// The keys and blocks of releases after 1.8.7.
+fn later(c: &Config) -> Shown {
+    let limits = &c.limits;
+    let mut resolver = access_control(c);
+    resolver.retain(|(key, _)| !key.starts_with("ACLEnable") && *key != "ACLDatacenter");
+    resolver.extend([("Datacenter", json!(c.datacenter)), ("NodeName", json!(c.node_name))]);
+    let tls = vec![
+        ("AutoTLS", json!(c.tls.auto_encrypt.tls)),
+        ("Domain", json!(c.dns.domain)),
+        ("EnableAgentTLSForChecks", json!(c.tls.is_for_checks)),
+        ("GRPC", tls_interface(&c.tls.grpc.clone().unwrap_or_default())),
+        ("HTTPS", tls_interface(&c.tls.https)),
+        ("InternalRPC", tls_interface(&c.tls.rpc)),
+    ];
+    let cache = vec![
+        ("EntryFetchMaxBurst", json!(limits.cache_fetch_max_burst)),
+        ("EntryFetchRate", json!(limits.cache_fetch_rate.unwrap_or(f64::MAX))),
+    ];
+    let ui = vec![("ContentPath", json!(c.ui.content_path)), ("Enabled", json!(c.ui.enabled))];
+    vec![
+        ("ACLResolverSettings", Value::from_iter(resolver)),
+        ("AdvertiseReconnectTimeout", time(c.advertise_reconnect_timeout)),
+        ("AutoReloadConfig", json!(c.auto_reload)),
+        ("Cache", Value::from_iter(cache)),
+        ("DNSRecursorStrategy", json!(if c.dns.has_random_recursors { "random" } else { "sequential" })),
+        ("GRPCTLSAddrs", json!(at("tcp", &c.listen.grpc_tls))),
+        ("HTTPMaxHeaderBytes", json!(c.http.limits.max_header_bytes)),
+        ("RPCClientTimeout", time(limits.rpc_client_timeout.unwrap_or_default())),
+        ("ServerRejoinAgeMax", time(c.server_rejoin_age_max)),
+        ("TLS", Value::from_iter(tls)),
+        ("UIConfig", Value::from_iter(ui)),
+    ]
+}
+
+fn tls_interface(interface: &TlsInterface) -> Value {
+    Value::from_iter(vec![
+        ("CAFile", path(&interface.ca_file)),
+        ("CAPath", path(&interface.ca_path)),
+        ("CertFile", path(&interface.cert_file)),
+        ("CipherSuites", json!(interface.cipher_suites)),
+        ("KeyFile", json!("hidden")),
+        ("TLSMinVersion", json!(if interface.only_tls13 { "TLSv1_3" } else { "TLSv1_2" })),
+        ("VerifyIncoming", json!(interface.verify_incoming)),
+        ("VerifyOutgoing", json!(interface.verify_outgoing)),
+        ("VerifyServerHostname", json!(interface.verify_server_hostname)),
+    ])
 }
 
 /// Keys of the object `Telemetry`.

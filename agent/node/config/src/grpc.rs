@@ -46,7 +46,10 @@ pub(super) fn keepalive(v: &mut Values<'_>, key: &str) -> Duration {
 pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
     let listen = &mut config.listen;
     let problems_before = v.problems.len();
-    let tls = TlsInterface { verify_outgoing: false, ..super::tls::interface(v, "grpc", None) };
+    // Consul: `verify_incoming` outside the block `tls` is not for this port.
+    let keys = ["tls.grpc.verify_incoming", "tls.defaults.verify_incoming"];
+    let verify_incoming = keys.iter().find_map(|key| v.bool_if_set(key)).unwrap_or_default();
+    let tls = TlsInterface { verify_incoming, verify_outgoing: false, ..super::tls::interface(v, "grpc", None) };
     let problem = v.problems.drain(problems_before..).next();
     // Before 1.14, Consul spoke TLS on this port if it had a certificate. Since then it refuses such a configuration.
     let may_expect_tls = tls.cert_file.is_some() && !v.is_set("ports.grpc_tls");

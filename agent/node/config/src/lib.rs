@@ -200,7 +200,6 @@ pub struct Config {
     pub default_query_time: Duration,
     pub max_query_time: Duration,
     pub session_ttl_min: Duration,
-    /// Only shown in `/v1/agent/self`.
     pub discovery_max_stale: Duration,
     pub enable_debug: bool,
     pub disable_remote_exec: bool,

@@ -240,3 +240,24 @@ fn blocks_of_internal_keys_refuse_unknown_keys() {
     refused(&format!("{BIND} consul {{ datacenter = \"a\" }}"), "invalid config key consul.datacenter");
     refused(&format!("{BIND} cache {{ size = 1 }}"), "invalid config key cache.size");
 }
+
+#[test]
+fn values_have_the_meaning_of_todays_consul() {
+    let config = |text: &str| loads(&format!("{BIND} {text}"), &[]);
+    let names = loads(&format!(r#"{BIND} auto_encrypt {{ ip_san = ["", "::2"] dns_san = [""] }}"#), &["is left out"])
+        .tls
+        .auto_encrypt;
+    assert_eq!((names.ip_san.len(), names.dns_san.len()), (1, 0));
+    assert!(!config(r#"advertise_addr_ipv6 = "fd00::1""#).tagged_addresses.contains_key("wan_ipv6"));
+    assert_eq!(config(r#"ui_content_path = "/dev1/v2""#).ui.content_path, "/dev1/v2/");
+    refused(&format!(r#"{BIND} ui_content_path = "/v1/ui""#), "cannot have 'v[0-9]'");
+    for (text, expected) in [("verify_incoming = true", false), ("tls { defaults { verify_incoming = true } }", true)] {
+        let tls =
+            config(&format!(r#"server = true cert_file = "c" key_file = "k" ports {{ grpc_tls = 1 }} {text}"#)).tls;
+        assert_eq!(tls.grpc.expect("served").verify_incoming, expected, "{text}");
+    }
+    for (text, warning) in [(r#"client_addr = """#, "client_addr is empty"), (r#"datacenter = "a_b""#, "no DNS label")]
+    {
+        assert!(messages(&read(&format!("{BIND} {text}")).expect(text)).concat().contains(warning), "{text}");
+    }
+}

@@ -167,6 +167,10 @@ pub struct Limits {
     /// Requests per second. None: no limit.
     pub rpc_rate: Option<f64>,
     pub rpc_max_burst: usize,
+    pub rpc_client_timeout: Option<Duration>,
+    /// Refreshes per second of an entry of the agent cache. None: no limit.
+    pub cache_fetch_rate: Option<f64>,
+    pub cache_fetch_max_burst: usize,
     /// Bytes.
     pub kv_max_value_size: usize,
     pub txn_max_req_len: usize,

@@ -20,7 +20,6 @@ const INTERNAL: &str = "it is internal to Consul";
 const NO_AUTOPILOT: &str = "it belongs to Consul Enterprise; servers are added and removed without it";
 const ATLAS: &str = "Atlas has been shut down; list members in retry_join";
 const METRICS: &str = "metrics are read from /v1/agent/metrics, or sent to statsd, statsite or DogStatsD";
-const REFRESHED: &str = "each entry of the agent cache is kept current by one blocking query";
 const NO_CHARTS: &str = "the web UI has no charts of metrics";
 const NO_OWN_PAGES: &str = "custom UI files are not served; use the console";
 /// Consul: the whole error text of `segment` and `segments`.
@@ -39,9 +38,10 @@ pub(super) const KEYS: &[Key] = &[
     works("acl.enable_token_replication", Bool, "false",
         "Servers of a secondary datacenter copy the global tokens too. Local tokens and logins need it."),
     works("acl.enabled", Bool, "false", "Enables ACLs."),
+    enterprise("acl.msp_disable_bootstrap", Bool),
     works("acl.policy_ttl", Duration, "30s",
         "How long a client caches a token; the shorter of this and token_ttl counts."),
-    unneeded("acl.role_ttl", Duration, "roles are cached with the token").default("0s"),
+    works("acl.role_ttl", Duration, "0s", "As policy_ttl, unless it is 0."),
     works("acl.token_ttl", Duration, "30s", "How long a client caches a token."),
     works("acl.tokens.agent", Text, "",
         "Token for the agent's own work; unset: that of acl.tokens.default.").reloadable(),
@@ -55,7 +55,8 @@ pub(super) const KEYS: &[Key] = &[
     works("acl.tokens.initial_management", Text, "", "Name of acl.tokens.master since Consul 1.11."),
     enterprise("acl.tokens.managed_service_provider", Block),
     works("acl.tokens.master", Text, "", "Management token; the first leader creates it."),
-    works("acl.tokens.replication", Text, "", "Token with which the servers of a secondary datacenter copy the ACLs."),
+    works("acl.tokens.replication", Text, "", "Token with which the servers of a secondary datacenter copy the ACLs.")
+        .reloadable(),
     works("acl_agent_master_token", Text, "", "Old name of acl.tokens.agent_master.").reloadable(),
     works("acl_agent_token", Text, "", "Old name of acl.tokens.agent.").reloadable(),
     works("acl_datacenter", Text, "",
@@ -78,7 +79,7 @@ pub(super) const KEYS: &[Key] = &[
     works("advertise_addr", Address, "(same as bind_addr, or the only private IPv4 address)",
         "Address that other members use to reach this agent."),
     works("advertise_addr_ipv4", Address, "", "Address of the node under the tag lan_ipv4."),
-    works("advertise_addr_ipv6", Address, "", "Address of the node under the tags lan_ipv6 and wan_ipv6."),
+    works("advertise_addr_ipv6", Address, "", "Address of the node under the tag lan_ipv6."),
     works("advertise_addr_wan", Address, "(same as advertise_addr)",
         "Address that members of the WAN pool use to reach this agent."),
     works("advertise_addr_wan_ipv4", Address, "", "Address of the node under the tag wan_ipv4."),
@@ -116,11 +117,14 @@ pub(super) const KEYS: &[Key] = &[
         "Number of servers to wait for before the first election; the same on all servers."),
     works("bootstrap_snapshot", Text, "",
         "Snapshot file with the state of a new cluster; the same on all servers. Ignored by a server that has state."),
+    unneeded("build_date", Text, INTERNAL),
     works("ca_file", Text, "", "CA certificates to trust, in PEM.").reloadable(),
     works("ca_path", Text, "",
         "Directory with CA certificates to trust; ca_file overrides it.").reloadable(),
-    unneeded("cache.entry_fetch_max_burst", Int, REFRESHED),
-    unneeded("cache.entry_fetch_rate", Float, REFRESHED),
+    works("cache.entry_fetch_max_burst", Int, "2", "Refreshes that may come at once, beyond cache.entry_fetch_rate.")
+        .reloadable(),
+    works("cache.entry_fetch_rate", Float, "(no limit)", "Background refreshes per second of one entry of the agent cache.")
+        .reloadable(),
     works("cert_file", Text, "", "Certificate of this agent in PEM, followed by intermediate ones.").reloadable(),
     works("check", Block, "", "A health check; see check definitions.").reloadable(),
     unneeded("check_deregister_interval_min", Duration, INTERNAL),
@@ -150,7 +154,7 @@ pub(super) const KEYS: &[Key] = &[
     unneeded("disable_anonymous_signature", Bool, "the agent never sends usage data")
         .default("false").dev_default("true"),
     works("disable_coordinates", Bool, "false", "Stops the agent from sending and receiving network coordinates."),
-    unneeded("disable_host_node_id", Bool, "node IDs are always random and kept in data_dir").default("true"),
+    works("disable_host_node_id", Bool, "true", "A new node ID is random; false derives it from the ID of a Linux host."),
     works("disable_http_unprintable_char_filter", Bool, "false",
         "Accepts unprintable characters in the path of an HTTP request."),
     works("disable_keyring_file", Bool, "false", "Keeps gossip encryption keys in memory only.").dev_default("true"),
@@ -237,6 +241,10 @@ pub(super) const KEYS: &[Key] = &[
     works("leave_on_terminate", Bool, "(true for clients, false for servers)",
         "Leaves the cluster on SIGTERM.").reloadable(),
     enterprise("license_path", Text),
+    enterprise("license_poll_base_time", Duration),
+    enterprise("license_poll_max_time", Duration),
+    enterprise("license_update_base_time", Duration),
+    enterprise("license_update_max_time", Duration),
     works("limits.http_max_conns_per_client", Int, "200",
         "Maximum HTTP connections from one address; 0 for no limit.").reloadable(),
     enterprise("limits.http_max_request_body_size", Int),
@@ -247,7 +255,8 @@ pub(super) const KEYS: &[Key] = &[
     works("limits.request_limits.read_rate", Float, "(no limit)",
         "Reads per second that a server takes; those of ten seconds may come at once.").reloadable(),
     works("limits.request_limits.write_rate", Float, "(no limit)", "As read_rate, for writes.").reloadable(),
-    unneeded("limits.rpc_client_timeout", Duration, "RPC requests have fixed time-outs"),
+    works("limits.rpc_client_timeout", Duration, "(rpc_hold_timeout and 3s; 30s more for a write)",
+        "How long to wait for a server's answer to a write, or to a read that does not block.").reloadable(),
     works("limits.rpc_handshake_timeout", Duration, "5s",
         "How long a new RPC connection may take to send its first bytes."),
     works("limits.rpc_max_burst", Int, "1000",
@@ -277,8 +286,7 @@ pub(super) const KEYS: &[Key] = &[
     unneeded("performance.enable_xds_load_balancing", Bool, NO_MESH),
     works("performance.grpc_keepalive_interval", Duration, "30s", "Time between two pings of a connection to a gRPC port."),
     works("performance.grpc_keepalive_timeout", Duration, "20s", "Time without an answer to such a ping after which the connection is closed."),
-    unneeded("performance.leave_drain_time", Duration, "a leave ends as soon as the other members know of it")
-        .default("5s"),
+    works("performance.leave_drain_time", Duration, "0s", "How long a server keeps its ports open after it has left."),
     works("performance.raft_multiplier", Int, "1", "Factor for the Raft time-outs, from 1 to 10."),
     works("performance.rpc_hold_timeout", Duration, "7s", "How long a request waits for a leader."),
     works("pid_file", Text, "", "File to write the process ID to."),
@@ -450,6 +458,7 @@ pub(super) const KEYS: &[Key] = &[
     works("verify_server_hostname", Bool, "false",
         "As verify_outgoing, and checks that the certificate is one of a server.").reloadable(),
     unneeded("version", Text, INTERNAL),
+    unneeded("version_metadata", Text, INTERNAL),
     unneeded("version_prerelease", Text, INTERNAL),
     works("watches", Blocks, "", "Handlers to call when a part of the state changes; see watches.").reloadable(),
     unneeded("xds.update_max_per_second", Float, NO_MESH),

@@ -78,12 +78,14 @@ fn auto_encrypt(v: &mut Values<'_>) -> AutoEncrypt {
     for text in v.texts("auto_encrypt.ip_san") {
         match text.parse() {
             Ok(address) => ip_san.push(address),
-            Err(_) => v.refuse("auto_encrypt.ip_san", format!("auto_encrypt.ip_san: {text:?} is no IP address")),
+            // Templates leave empty entries.
+            Err(_) => v.warn("auto_encrypt.ip_san", &format!("{text:?} is no IP address, and is left out")),
         }
     }
     let tls = v.bool("auto_encrypt.tls");
     let allow_tls = v.bool("auto_encrypt.allow_tls");
-    AutoEncrypt { tls, allow_tls, dns_san: v.texts("auto_encrypt.dns_san"), ip_san }
+    let dns_san = v.texts("auto_encrypt.dns_san").into_iter().filter(|name| !name.is_empty()).collect();
+    AutoEncrypt { tls, allow_tls, dns_san, ip_san }
 }
 
 /// The first two texts are Consul's.

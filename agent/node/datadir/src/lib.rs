@@ -6,6 +6,7 @@
 mod archive;
 mod consul_snapshot;
 mod error;
+mod host_id;
 mod raft_dir;
 mod takeover;
 mod unpack;
@@ -26,6 +27,7 @@ use uuid::Uuid;
 
 pub use self::error::Error;
 use self::error::unusable;
+pub use self::host_id::new_node_id;
 use self::raft_dir::RaftDir;
 pub use self::takeover::BootstrapSnapshot;
 pub use self::unpack::{Unpacked, undo_unpack, unpack};
@@ -79,8 +81,7 @@ impl DataDir {
         if let Some(found) = previous_datacenter.clone().filter(|_| has_raft_data) {
             return Err(Error::OtherDatacenter { path, found, configured: config.datacenter.clone() });
         }
-        let node_id =
-            node_id(&path, config.node_id, bootstrap_snapshot.as_ref().and_then(|snapshot| snapshot.node_id))?;
+        let node_id = node_id(&path, config, bootstrap_snapshot.as_ref().and_then(|snapshot| snapshot.node_id))?;
         if !is_recorded {
             atomic_file::replace(&path.join(DATACENTER), format!("{}\n", config.datacenter).as_bytes())
                 .map_err(|source| unusable(&path, "write its datacenter", source))?;
@@ -176,17 +177,17 @@ fn read_format(path: &Path) -> Result<Option<u32>, Error> {
 
 /// Returns the node ID. If the directory has Raft data, its owner's ID must be used: with another ID the server could
 /// vote twice in one term, or not at all.
-fn node_id(path: &Path, configured: Option<Uuid>, restored: Option<Uuid>) -> Result<Uuid, Error> {
+fn node_id(path: &Path, config: &Config, restored: Option<Uuid>) -> Result<Uuid, Error> {
     let stored = stored_id(path)?;
     let server = server_id::read(path).map_err(|source| unusable(path, "read the owner of its Raft data", source))?;
     let owner = server.or(stored);
-    let id = match (owner, configured.or(stored)) {
+    let id = match (owner, config.node_id.or(stored)) {
         (Some(found), Some(configured)) if found != configured => {
             return Err(Error::OtherNode { path: path.to_path_buf(), found, configured });
         }
         (Some(found), None) => return Err(Error::LostId { path: path.to_path_buf(), found }),
         (None, None) if has_raft_log(path) => return Err(Error::UnknownId { path: path.to_path_buf() }),
-        (_, given) => given.or(restored).unwrap_or_else(Uuid::new_v4),
+        (_, given) => given.or(restored).unwrap_or_else(|| new_node_id(config)),
     };
     if stored != Some(id) {
         atomic_file::replace(&path.join(NODE_ID), id.to_string().as_bytes())

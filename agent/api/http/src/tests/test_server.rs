@@ -252,7 +252,7 @@ impl TestServer {
             encrypted: false,
             version: "1.8.7",
             revision: "quorate-0".to_owned(),
-            debug_config: serde_json::json!({ "Bootstrap": true }),
+            debug_config: serde_json::json!({ "Bootstrap": true }).into(),
             always_pretty: false,
             unprintable_paths: false,
             kv_max_value_size: 16,

@@ -21,7 +21,7 @@ use crate::consul::{Caller, Server};
 use crate::routing::exchange::Exchange;
 use crate::routing::route::{DATACENTER_UNREACHABLE, Destination};
 use crate::routing::secondary::AnsweredBy;
-use crate::routing::server_pool::{hold_time_max, response_time_max};
+use crate::routing::server_pool::hold_time_max;
 use crate::{AttemptError, Backend, Error};
 
 /// Calls in progress to one datacenter: blocking queries, and others.
@@ -152,7 +152,7 @@ impl<'a> CrossDcCall<'a> {
         let position = self.first + failures;
         let address = self.servers[position % self.servers.len()];
         let link = self.link.as_ref().map(|(link, _)| &**link);
-        let mut within = response_time_max(exchange, &backend.options);
+        let mut within = backend.servers.response_time_max(exchange, &backend.options);
         if link.is_none() {
             // The relay reports a time-out first.
             within += hold_time_max(&backend.options);

@@ -3,7 +3,7 @@
 use shared_time::Moment;
 
 /// Requests per second, and how many may be sent at once after a pause.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct RateLimit {
     /// None: no limit.
     pub per_second: Option<f64>,
@@ -20,6 +20,10 @@ pub struct TokenBucket {
 impl TokenBucket {
     pub fn new(limit: RateLimit, now: Moment) -> Self {
         Self { limit, tokens: limit.burst as f64, filled: now }
+    }
+
+    pub fn limit(&self) -> RateLimit {
+        self.limit
     }
 
     /// Whether one more request may be sent now.

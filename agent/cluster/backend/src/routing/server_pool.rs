@@ -28,7 +28,7 @@ use crate::routing::failure::{classify_remote_error, classify_rpc_error};
 use crate::routing::route::Origin;
 use crate::routing::server_rotation::{Rotation, ServerEntry};
 use crate::wire::{Envelope, Request, Response, TOKEN_FORMAT, compatibility};
-use crate::{AttemptError, Error, Options, RateLimit, RequestKind, TokenBucket};
+use crate::{AttemptError, CallLimits, Error, Options, RateLimit, RequestKind, TokenBucket};
 
 /// Time for the network, added to the time for which a server may hold a request.
 const NETWORK_TIME_MAX: Duration = Duration::from_secs(3);
@@ -60,6 +60,7 @@ struct Inner {
     blocking_queries: Semaphore,
     /// Limits the requests of a client agent.
     rate: Mutex<TokenBucket>,
+    call_limits: Mutex<CallLimits>,
     /// Until then, requests wait for the first server.
     first_until: OnceLock<Moment>,
 }
@@ -85,6 +86,7 @@ impl ServerPool {
             published,
             blocking_queries,
             rate,
+            call_limits: Mutex::default(),
             first_until: OnceLock::new(),
         }));
         let updated = servers.clone();
@@ -118,6 +120,21 @@ impl ServerPool {
     /// Limits the requests that [`Self::send_to_any`] sends from now on.
     pub(crate) fn set_rate_limit(&self, limit: RateLimit) {
         *self.0.rate.lock() = TokenBucket::new(limit, clock::now());
+    }
+
+    pub(crate) fn call_limits(&self) -> MutexGuard<'_, CallLimits> {
+        self.0.call_limits.lock()
+    }
+
+    /// The time limit of any request to another server.
+    pub(crate) fn response_time_max(&self, exchange: &mut dyn Exchange, options: &Options) -> Duration {
+        let hold = hold_time_max(options);
+        if let Some(wait) = exchange.wait().map(|wait| options.wait(*wait)) {
+            return hold + wait + wait / crate::JITTER_FRACTION;
+        }
+        // Operations such as a restore keep their time.
+        let configured = self.call_limits().timeout.filter(|_| exchange.is_limited());
+        configured.unwrap_or(if exchange.is_slow() { hold + WRITE_TIME_MAX } else { hold })
     }
 
     /// Has requests wait up to `limit` from now for the first server. For an agent that is about to join.
@@ -229,7 +246,7 @@ impl ServerPool {
         options: &Options,
     ) -> Result<(), AttemptError> {
         let connections = &self.0.connections;
-        let within = response_time_max(exchange, options);
+        let within = self.response_time_max(exchange, options);
         let blocking_permit = exchange.wait().map(|_| self.blocking_permit()).transpose()?;
         let Some(request) = request else {
             let token = credentials.as_ref().map_or("", |credentials| &credentials.secret);
@@ -374,16 +391,6 @@ fn rebalance_after() -> Duration {
 /// The time limit of a quick request to another server, which may wait for a leader.
 pub(crate) fn hold_time_max(options: &Options) -> Duration {
     options.rpc_hold_timeout + NETWORK_TIME_MAX
-}
-
-/// The time limit of any request to another server.
-pub(crate) fn response_time_max(exchange: &mut dyn Exchange, options: &Options) -> Duration {
-    let hold = hold_time_max(options);
-    match exchange.wait().map(|wait| options.wait(*wait)) {
-        Some(wait) => hold + wait + wait / crate::JITTER_FRACTION,
-        None if exchange.is_slow() => hold + WRITE_TIME_MAX,
-        None => hold,
-    }
 }
 
 #[cfg(test)]

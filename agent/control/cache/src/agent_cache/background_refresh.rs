@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use agent_backend::calls::Call;
-use agent_backend::{Backend, Error, RETRY_PAUSE, ReadOptions, Reply};
+use agent_backend::{Backend, Error, RETRY_PAUSE, ReadOptions, Reply, TokenBucket};
 use agent_runtime::clock;
 use shared_time::Moment;
 use tokio::sync::watch;
@@ -15,6 +15,9 @@ use super::{AgentCache, Cached, Slot, count_fetch_error, count_read, local_autho
 const IDLE_TIME_MAX: Duration = Duration::from_secs(3_600);
 /// The pause after a refresh has failed.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
+
+/// How often a refresh that `cache.entry_fetch_rate` holds back asks again.
+const RATE_LIMIT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The entry has a receiver of it. The refresh ends when no receiver is left.
 struct State<T> {
@@ -90,7 +93,9 @@ async fn refresh<C: Call<Reply: Sync>>(
     // The next server may have another history, in which the same index stands for another reply. So a blocking
     // query is not retried, and a read that does not block follows each failure.
     let without_retries = backend.without_retries();
+    let mut bucket = TokenBucket::new(backend.call_limits().cache_refresh, clock::now());
     loop {
+        await_rate_limit(backend, &mut bucket, token_ttl.unwrap_or(IDLE_TIME_MAX)).await;
         let was_current = states.borrow().failing_since.is_none();
         let result = if was_current {
             let min_index = states.borrow().reply.index;
@@ -114,5 +119,21 @@ async fn refresh<C: Call<Reply: Sync>>(
             slot.clear();
         }
         sleep(pause).await;
+    }
+}
+
+/// Waits until `cache.entry_fetch_rate`, which a reload may change, allows the next refresh.
+async fn await_rate_limit(backend: &Backend, bucket: &mut TokenBucket, wait_max: Duration) {
+    let until = clock::now() + wait_max;
+    loop {
+        let now = clock::now();
+        let limit = backend.call_limits().cache_refresh;
+        if limit != bucket.limit() {
+            *bucket = TokenBucket::new(limit, now);
+        }
+        if bucket.take(now) || now >= until {
+            return;
+        }
+        sleep(RATE_LIMIT_PAUSE).await;
     }
 }
