@@ -155,6 +155,10 @@ pub(super) fn start(
     if context.telemetry.is_pushed() {
         edges.spawn("metrics", agent_http::push_gauges(Arc::clone(&context), edges.token()));
     }
+    if config.telemetry.enable_host_metrics {
+        let data_dir = config.data_dir.as_ref().map(|path| path.display().to_string());
+        edges.spawn("host metrics", agent_http::record_host_gauges(data_dir, edges.token()));
+    }
     Ok(Edges { addresses, names, api: context })
 }
 

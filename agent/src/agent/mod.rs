@@ -225,6 +225,10 @@ async fn try_serve(start: StartContext, seed: Option<Seed>, arguments: &[String]
         let cause = wait(&mut running, &mut signals, &tasks).await;
         let cause = match cause {
             Next::End(cause) => cause,
+            Next::PrintMetrics => {
+                start.logs.print_line(agent_http::metrics_text(&running.api).await.trim_end());
+                continue;
+            }
             Next::Reload(answer) => {
                 let done =
                     async { reload(&mut config, &start, arguments, &mut running).await.inspect_err(ReloadError::log) };
@@ -267,6 +271,7 @@ fn start_retry_join(config: &Config, running: &Running) {
 }
 
 enum Next {
+    PrintMetrics,
     End(Cause),
     Reload(Option<tokio::sync::oneshot::Sender<Result<(), Refused>>>),
 }
@@ -284,6 +289,7 @@ async fn wait(running: &mut Running, signals: &mut Signals, tasks: &Tasks) -> Ne
             tracing::info!(target: "agent", signal = "hangup", "Caught");
             Next::Reload(None)
         }
+        _ = signals.user_defined1.recv() => Next::PrintMetrics,
         Some(request) = running.requests.recv() => match request {
             Request::Leave { lose_quorum, answer } => Next::End(Cause::Leave { lose_quorum, answer }),
             Request::Reload { answer } => Next::Reload(Some(answer)),
@@ -368,15 +374,19 @@ struct Signals {
     interrupt: Signal,
     terminate: Signal,
     hangup: Signal,
+    user_defined1: Signal,
 }
 
 impl Signals {
     fn listen() -> Result<Self, StartError> {
         let on = |kind| signal(kind).map_err(StartError::Signals);
+        // Consul ignores it. The handler stays installed.
+        drop(on(SignalKind::user_defined2())?);
         Ok(Self {
             interrupt: on(SignalKind::interrupt())?,
             terminate: on(SignalKind::terminate())?,
             hangup: on(SignalKind::hangup())?,
+            user_defined1: on(SignalKind::user_defined1())?,
         })
     }
 

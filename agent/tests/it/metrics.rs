@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::UdpSocket;
 use std::time::Duration;
 
+use rustix::process::Signal;
 use serde_json::json;
 
 use crate::dns::questions;
@@ -17,7 +18,10 @@ consul_catalog_register summary
 consul_dns_domain_query summary
 consul_http_GET_v1_kv__ summary
 consul_kvs_apply summary
-consul_memberlist_msg_dead counter 1
+consul_members_clients{datacenter=\"dc1\"} gauge 0
+consul_memberlist_node_instances{network=\"lan\",node_state=\"dead\"} gauge 1
+consul_memberlist_queue_broadcasts summary
+consul_memberlist_msg_dead{network=\"lan\"} counter 1
 consul_memberlist_udp_sent counter
 consul_raft_apply counter
 consul_raft_commitTime summary
@@ -28,10 +32,11 @@ consul_raft_peers gauge 1
 consul_raft_state_candidate counter 1
 consul_raft_state_follower counter 1
 consul_raft_state_leader counter 1
+consul_rpc_cross_dc counter 0
 consul_rpc_query counter
 consul_rpc_request counter
 consul_runtime_alloc_bytes gauge
-consul_serf_member_failed counter 1
+consul_serf_member_failed{network=\"lan\"} counter 1
 consul_serf_queue_Event summary
 consul_server_isLeader gauge 1
 process_cpu_seconds_total counter
@@ -44,7 +49,10 @@ fn missing(text: &str) -> Vec<&'static str> {
     let is_there = |series: &str| {
         let words: Vec<_> = series.split(' ').collect();
         let value = words.get(2).is_none_or(|value| has(&format!("{} {value}", words[0])));
-        value && has(&format!("# TYPE {} {}", words[0], words[1]))
+        let name = words[0].split('{').next().unwrap_or_default();
+        // A series is declared before it has a value.
+        let is_empty = has(&format!("{name}_count 0")) || words[1..] == ["counter"] && has(&format!("{name} 0"));
+        value && !is_empty && has(&format!("# TYPE {name} {}", words[1]))
     };
     SERIES.lines().filter(|series| !series.is_empty() && !is_there(series)).collect()
 }
@@ -129,4 +137,27 @@ fn statsd_gets_consuls_series_and_a_reload_changes_the_filter() {
     configure(&["-consul.http"]);
     assert_eq!(agent.put("/v1/agent/reload", "").status, 200);
     assert!(!has_http());
+}
+
+#[test]
+fn telemetry_keys_add_the_host_and_drop_the_old_http_series() {
+    let dir = scratch();
+    let agent =
+        crate::today::server(dir.path(), &["-hcl=telemetry { enable_host_metrics = true disable_compat_1.9 = true }"]);
+    let series =
+        ["consul_host_cpu_idle{cpu=", "consul_host_disk_size{path=", "consul_host_memory_total ", "consul_api_http{"];
+    let ask = || agent.get("/v1/agent/metrics?format=prometheus").body;
+    let text = eventually("all series", ask, |text| series.iter().all(|name| text.contains(name)));
+    assert!(!text.contains("consul_http_"), "{text}");
+}
+
+#[test]
+fn sigusr1_prints_the_metrics_which_count_a_request_without_servers_as_failed() {
+    let dir = scratch();
+    let agent = Agent::start(dir.path(), &["-data-dir", &dir.path().join("data").to_string_lossy()]);
+    assert_eq!(agent.get("/v1/kv/a").status, 500);
+    agent.signal(Signal::USR2);
+    agent.signal(Signal::USR1);
+    let log = eventually("the metrics", || agent.log(), |log| log.contains("\nconsul_client_rpc_failed "));
+    assert!(!log.contains("\nconsul_client_rpc_failed 0"), "{log}");
 }

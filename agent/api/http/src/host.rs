@@ -14,12 +14,12 @@ use super::request::ApiRequest;
 use super::response;
 
 pub(super) async fn host(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let mut machine = Machine { errors: Vec::new() };
+    let mut machine = Machine::default();
     let host = json!({
         "Memory": machine.memory(),
         "CPU": machine.cpus(),
         "Host": machine.system(),
-        "Disk": machine.disk(),
+        "Disk": machine.disk("/"),
         "CollectionTime": clock::wall().micros().saturating_mul(1000),
         "Errors": if machine.errors.is_empty() { Value::Null } else { json!(machine.errors) },
     });
@@ -60,19 +60,20 @@ const MEMORY: &[(&str, Option<&str>)] = &[
     ("hugepagesize", Some("Hugepagesize")),
 ];
 
-struct Machine {
+#[derive(Default)]
+pub(super) struct Machine {
     errors: Vec<String>,
 }
 
 impl Machine {
-    fn read(&mut self, path: &str) -> String {
+    pub(super) fn read(&mut self, path: &str) -> String {
         fs::read_to_string(path).unwrap_or_else(|error| {
             self.errors.push(format!("read {path}: {error}"));
             String::new()
         })
     }
 
-    fn memory(&mut self) -> Value {
+    pub(super) fn memory(&mut self) -> Value {
         let text = self.read("/proc/meminfo");
         let figures: HashMap<&str, u64> = text.lines().filter_map(meminfo_line).collect();
         let of = |name: &str| figures.get(name).copied().unwrap_or(0);
@@ -119,6 +120,10 @@ impl Machine {
         Value::Array(cpus.collect())
     }
 
+    pub(super) fn uptime_seconds(&mut self) -> f64 {
+        self.read("/proc/uptime").split(' ').next().and_then(|text| text.parse().ok()).unwrap_or(0.0)
+    }
+
     fn system(&mut self) -> Value {
         let name = rustix::system::uname();
         let release = self.read("/etc/os-release");
@@ -126,8 +131,7 @@ impl Machine {
             let line = release.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
             line.unwrap_or_default().trim_matches('"').to_owned()
         };
-        let up = self.read("/proc/uptime");
-        let up: f64 = up.split(' ').next().and_then(|text| text.parse().ok()).unwrap_or(0.0);
+        let up = self.uptime_seconds();
         let stat = self.read("/proc/stat");
         let boot: u64 =
             stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse().ok()).unwrap_or_default();
@@ -153,25 +157,25 @@ impl Machine {
         })
     }
 
-    /// Consul: only the file system at `/`.
-    fn disk(&mut self) -> Value {
-        let disk = match rustix::fs::statvfs("/") {
+    /// The file system that has `path`. Its type is known only for a mount point.
+    pub(super) fn disk(&mut self, path: &str) -> Value {
+        let disk = match rustix::fs::statvfs(path) {
             Ok(disk) => disk,
             Err(error) => {
-                self.errors.push(format!("get statistics of the file system at /: {error}"));
+                self.errors.push(format!("get statistics of the file system at {path}: {error}"));
                 return Value::Null;
             }
         };
         let mounts = self.read("/proc/mounts");
         let kind = mounts.lines().rev().find_map(|line| {
             let mut fields = line.split(' ').skip(1);
-            (fields.next() == Some("/")).then(|| fields.next()).flatten()
+            (fields.next() == Some(path)).then(|| fields.next()).flatten()
         });
         let used = disk.f_blocks.saturating_sub(disk.f_bfree) * disk.f_frsize;
         let free = disk.f_bavail * disk.f_frsize;
         let nodes_used = disk.f_files.saturating_sub(disk.f_ffree);
         json!({
-            "path": "/",
+            "path": path,
             "fstype": kind.unwrap_or_default(),
             "total": disk.f_blocks * disk.f_frsize,
             "free": free,
@@ -214,7 +218,7 @@ mod tests {
         let mut machine = Machine { errors: Vec::new() };
         assert!(machine.memory()["total"].as_u64() > Some(0));
         assert!(machine.cpus().as_array().is_some_and(|cpus| !cpus.is_empty()));
-        assert!(machine.disk()["total"].as_u64() > Some(0));
+        assert!(machine.disk("/")["total"].as_u64() > Some(0));
         assert!(machine.system()["bootTime"].as_u64() > Some(0));
         assert_eq!(machine.errors, Vec::<String>::new());
     }

@@ -86,7 +86,7 @@ pub use self::access::header_token;
 pub use self::event_access::may_read as may_read_event;
 pub use self::https::Https;
 pub use self::memory_budget::MemoryBudget;
-pub use self::metrics::push_gauges;
+pub use self::metrics::{metrics_text, push_gauges, record_host_gauges};
 pub use self::relay::handler as relay_handler;
 pub use self::router::{Caller, Routes, Ui};
 pub use self::server::{serve, serve_unix};

@@ -1,4 +1,4 @@
-//! Traffic counters under Consul's names, which combine the LAN and the WAN pool; and permits for long messages.
+//! The traffic counters of a pool under Consul's names, and permits for long messages.
 
 use std::sync::Arc;
 
@@ -35,16 +35,15 @@ impl Traffic {
             Pool::Lan => "lan",
             Pool::Wan => "wan",
         };
-        let counter = |name: &'static str| metrics::counter!(name);
-        let counter_of_pool = |name: &'static str| metrics::counter!(name, "network" => network);
+        let counter = |name: &'static str| metrics::counter!(name, "network" => network);
         Self {
             udp_sent: counter("consul.memberlist.udp.sent"),
             udp_received: counter("consul.memberlist.udp.received"),
             tcp_sent: counter("consul.memberlist.tcp.sent"),
-            tcp_received: counter_of_pool("quorate.gossip.tcp.received"),
+            tcp_received: counter("quorate.gossip.tcp.received"),
             tcp_accept: counter("consul.memberlist.tcp.accept"),
             tcp_connect: counter("consul.memberlist.tcp.connect"),
-            tcp_refused: counter_of_pool("quorate.gossip.tcp.refused"),
+            tcp_refused: counter("quorate.gossip.tcp.refused"),
             large_requests: Arc::new(Semaphore::new(LARGE_MESSAGES_MAX)),
             large_responses: Arc::new(Semaphore::new(LARGE_MESSAGES_MAX)),
         }

@@ -375,6 +375,7 @@ pub struct Stats {
     pub event_time: u64,
     pub query_time: u64,
     /// Broadcasts that are still to be sent.
+    pub membership_queue: usize,
     pub intent_queue: usize,
     pub event_queue: usize,
     pub query_queue: usize,
@@ -573,6 +574,7 @@ impl Swim {
             member_time: self.member_clock.now(),
             event_time: self.event_clock.now(),
             query_time: self.query_clock.now(),
+            membership_queue: pending(broadcast::BroadcastClass::Membership),
             intent_queue: pending(broadcast::BroadcastClass::Intent),
             event_queue: pending(broadcast::BroadcastClass::Event),
             query_queue: pending(broadcast::BroadcastClass::Query),

@@ -250,6 +250,9 @@ impl Replicator<'_> {
         let now = Time::from_micros(clock::wall().micros() / 1_000_000 * 1_000_000);
         let Report { status, errors } = &mut *self.report.lock();
         let error = result.err().map(ToString::to_string).unwrap_or_default();
+        let name = ["policies", "roles", "tokens"][table as usize];
+        let gauge = |figure: &str| metrics::gauge!(format!("consul.leader.replication.acl-{name}.{figure}"));
+        gauge("status").set(f64::from(u8::from(result.is_ok())));
         match result {
             Ok(index) => {
                 *[
@@ -258,6 +261,7 @@ impl Replicator<'_> {
                     &mut status.replicated_token_index,
                 ][table as usize] = index;
                 status.last_success = now;
+                gauge("index").set(index as f64);
             }
             // Consul: it idles.
             Err(Failure::NoToken) => {}

@@ -1,6 +1,6 @@
-//! Builds `DebugConfig` of `/v1/agent/self`, with every key that Consul 1.8.7 shows there, and the later ones that apply.
+//! Builds `DebugConfig` of `/v1/agent/self`, with every key of Consul 1.8.7, and the later ones that apply.
 //!
-//! `debug_config.json` has all keys with Consul's defaults. The values of this agent replace them here.
+//! `debug_config.json` has all keys, with Consul's types. The values of this agent replace them here.
 //! Secrets are shown as `hidden`, as in Consul. The root calls this at the start and after a reload.
 
 use std::net::SocketAddr;
@@ -348,6 +348,7 @@ fn telemetry(c: &Config) -> Shown {
         ("DisableHostname", json!(t.disable_hostname)),
         ("DogstatsdAddr", json!(t.dogstatsd_addr)),
         ("DogstatsdTags", json!(t.dogstatsd_tags)),
+        ("EnableHostMetrics", json!(t.enable_host_metrics)),
         ("FilterDefault", json!(t.filter_default)),
         ("MetricsPrefix", json!(t.metrics_prefix)),
         ("StatsdAddr", json!(t.statsd_address)),

@@ -20,6 +20,7 @@ pub struct Telemetry {
     pub blocked_prefixes: Vec<String>,
     /// Whether metrics are kept that no prefix matches.
     pub filter_default: bool,
+    pub enable_host_metrics: bool,
 }
 
 /// Consul: warns of invalid rules of the filter and ignores them.
@@ -41,15 +42,20 @@ pub(super) fn read(v: &mut Values<'_>) -> Telemetry {
         };
         v.notices.push(Notice { is_warning: true, text });
     }
+    let metrics_prefix = v.text("telemetry.metrics_prefix");
+    if v.bool("telemetry.disable_compat_1.9") {
+        blocked_prefixes.push(format!("{metrics_prefix}.http.").trim_start_matches('.').to_owned());
+    }
     Telemetry {
         statsd_address: v.text("telemetry.statsd_address"),
         statsite_address: v.text("telemetry.statsite_address"),
         dogstatsd_addr: v.text("telemetry.dogstatsd_addr"),
         dogstatsd_tags: v.texts("telemetry.dogstatsd_tags"),
-        metrics_prefix: v.text("telemetry.metrics_prefix"),
+        metrics_prefix,
         disable_hostname: v.bool("telemetry.disable_hostname"),
         allowed_prefixes,
         blocked_prefixes,
         filter_default: v.bool("telemetry.filter_default"),
+        enable_host_metrics: v.bool("telemetry.enable_host_metrics"),
     }
 }

@@ -35,30 +35,31 @@ impl ConsulCounters {
         }
     }
 
-    /// Consul: members of both pools share their counters.
     fn count_member(&mut self, at: WallTime, event: &MemberEvent) {
         let state = &event.report().state;
+        let network = if state.pool == Pool::Wan { "wan" } else { "lan" };
+        let count = |name: &'static str| counter!(name, "network" => network).increment(1);
         match event {
             MemberEvent::Joined(_) | MemberEvent::Rejoined(_) => {
-                counter!("consul.serf.member.join").increment(1);
+                count("consul.serf.member.join");
                 if self
                     .failed
                     .remove(&(state.pool, state.name.clone()))
                     .is_some_and(|failed| since(failed, at) < FLAP_TIMEOUT)
                 {
-                    counter!("consul.serf.member.flap").increment(1);
+                    count("consul.serf.member.flap");
                 }
             }
             MemberEvent::Failed(_) => {
-                counter!("consul.serf.member.failed").increment(1);
+                count("consul.serf.member.failed");
                 self.failed.retain(|_, failed| since(*failed, at) < FLAP_TIMEOUT);
                 self.failed.insert((state.pool, state.name.clone()), at);
             }
             MemberEvent::Left(_) => {
-                counter!("consul.serf.member.left").increment(1);
+                count("consul.serf.member.left");
                 self.failed.remove(&(state.pool, state.name.clone()));
             }
-            MemberEvent::Updated(_) => counter!("consul.serf.member.update").increment(1),
+            MemberEvent::Updated(_) => count("consul.serf.member.update"),
             _ => {}
         }
         match event {
@@ -66,9 +67,9 @@ impl ConsulCounters {
             | MemberEvent::Rejoined(_)
             | MemberEvent::Refuted(_)
             | MemberEvent::Alive(_)
-            | MemberEvent::Updated(_) => counter!("consul.memberlist.msg.alive").increment(1),
-            MemberEvent::Suspected(_) => counter!("consul.memberlist.msg.suspect").increment(1),
-            MemberEvent::Failed(_) | MemberEvent::Left(_) => counter!("consul.memberlist.msg.dead").increment(1),
+            | MemberEvent::Updated(_) => count("consul.memberlist.msg.alive"),
+            MemberEvent::Suspected(_) => count("consul.memberlist.msg.suspect"),
+            MemberEvent::Failed(_) | MemberEvent::Left(_) => count("consul.memberlist.msg.dead"),
             _ => {}
         }
     }

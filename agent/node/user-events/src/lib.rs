@@ -134,11 +134,11 @@ impl EventReceiver {
         while let Some(event) = serf_events.recv().await {
             match event {
                 SerfEvent::User(event) => {
-                    metrics::counter!("consul.serf.events").increment(1);
+                    metrics::counter!("consul.serf.events", "network" => "lan").increment(1);
                     self.on_user_event(&event);
                 }
                 SerfEvent::Query(query) => {
-                    metrics::counter!("consul.serf.queries").increment(1);
+                    metrics::counter!("consul.serf.queries", "network" => "lan").increment(1);
                     self.publish(to_query_event(&query));
                 }
             }

@@ -18,11 +18,22 @@ const HEALTH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Records a sample of the queue lengths at each request. Consul records them periodically.
 pub(super) fn sample_queues(context: &Context) {
-    for stats in [Some(&context.lan), context.wan.as_ref()].into_iter().flatten().map(Gossip::stats) {
-        histogram!("consul.serf.queue.Intent").record(stats.intent_queue as f64);
-        histogram!("consul.serf.queue.Event").record(stats.event_queue as f64);
-        histogram!("consul.serf.queue.Query").record(stats.query_queue as f64);
+    for (network, pool) in pools(context) {
+        let stats = pool.stats();
+        for (name, length) in [
+            ("consul.memberlist.queue.broadcasts", stats.membership_queue),
+            ("consul.serf.queue.Intent", stats.intent_queue),
+            ("consul.serf.queue.Event", stats.event_queue),
+            ("consul.serf.queue.Query", stats.query_queue),
+        ] {
+            histogram!(name, "network" => network).record(length as f64);
+        }
     }
+}
+
+/// The gossip pools, with their values of the label `network`.
+fn pools(context: &Context) -> impl Iterator<Item = (&'static str, &Gossip)> {
+    std::iter::once(("lan", &context.lan)).chain(context.wan.as_ref().map(|wan| ("wan", wan)))
 }
 
 pub(super) async fn read_gauges(context: &Context) -> Vec<(Series, f64)> {
@@ -50,10 +61,10 @@ pub(super) async fn read_gauges(context: &Context) -> Vec<(Series, f64)> {
         let labels = BTreeMap::from([("status".to_owned(), name.to_owned())]);
         gauges.push((Series { name: "quorate.members.lan".to_owned(), labels }, count as f64));
     }
-    let scores = [Some(&context.lan), context.wan.as_ref()].into_iter().flatten().map(|pool| pool.stats().health_score);
-    gauges.push((Series::named("consul.memberlist.health.score"), f64::from(scores.max().unwrap_or(0))));
-    gauges.extend(gossip_gauges("lan", &context.lan));
-    gauges.extend(context.wan.iter().flat_map(|wan| gossip_gauges("wan", wan)));
+    for (network, pool) in pools(context) {
+        gauges.extend(gossip_gauges(network, pool));
+        gauges.extend(member_gauges(network, pool));
+    }
     let has_dns_token = !context.backend.agent_tokens().current().dns.is_empty();
     gauges.push((Series::named("quorate.dns.has_token"), f64::from(u8::from(has_dns_token))));
     let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
@@ -71,7 +82,8 @@ pub(super) async fn read_gauges(context: &Context) -> Vec<(Series, f64)> {
 fn usage(context: &Context) -> Vec<(Series, f64)> {
     let Some((usage, keys)) = context.backend.usage() else { return Vec::new() };
     let members = context.lan.members().borrow().clone();
-    let with_role = |role: &str| members.iter().filter(|it| it.tags.get("role").is_some_and(|it| it == role)).count();
+    let alive = || members.iter().filter(|it| matches!(it.status, MemberStatus::Alive | MemberStatus::Suspect));
+    let with_role = |role: &str| alive().filter(|it| it.tags.get("role").is_some_and(|it| it == role)).count();
     let figures = [
         ("consul.state.nodes", usage.nodes),
         ("consul.state.services", usage.services),
@@ -97,11 +109,27 @@ async fn autopilot(context: &Context) -> Vec<(Series, f64)> {
     ]
 }
 
+/// The number of a pool's members in each of memberlist's states.
+fn member_gauges(network: &str, pool: &Gossip) -> [(Series, f64); 4] {
+    let states = [
+        ("alive", MemberStatus::Alive),
+        ("suspect", MemberStatus::Suspect),
+        ("dead", MemberStatus::Failed),
+        ("left", MemberStatus::Left),
+    ];
+    states.map(|(state, status)| {
+        let count = pool.members().borrow().iter().filter(|member| member.status == status).count();
+        let labels = [("network".to_owned(), network.to_owned()), ("node_state".to_owned(), state.to_owned())].into();
+        (Series { name: "consul.memberlist.node.instances".to_owned(), labels }, count as f64)
+    })
+}
+
 /// A pool's health and queue lengths, and its counters since the start.
 fn gossip_gauges(network: &str, pool: &Gossip) -> Vec<(Series, f64)> {
     let stats = pool.stats();
     let counters = stats.counters;
     let figures = [
+        ("consul.memberlist.health.score", u64::from(stats.health_score)),
         ("quorate.gossip.health_score", u64::from(stats.health_score)),
         ("quorate.gossip.intents_waiting", stats.intent_queue as u64),
         ("quorate.gossip.events_waiting", stats.event_queue as u64),

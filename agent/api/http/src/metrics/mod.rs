@@ -2,7 +2,9 @@
 //!
 //! `gauges` reads current values, on request or to send them, `process` reads `/proc`.
 
+mod declared;
 mod gauges;
+mod host;
 mod process;
 
 use std::collections::BTreeMap;
@@ -15,11 +17,14 @@ use axum::body::Body;
 use axum::http::HeaderValue;
 use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderMap};
 use axum::response::Response;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use jiff::Timestamp;
 use serde::Serialize;
 use shared_time::WallTime;
 use tokio_util::sync::CancellationToken;
 
+pub use self::host::record_host_gauges;
 use super::access::Needs;
 use super::error::ErrorResponse;
 use super::request::ApiRequest;
@@ -44,6 +49,11 @@ pub async fn push_gauges(context: Arc<Context>, end: CancellationToken) {
         }
     };
     end.run_until_cancelled(push).await;
+}
+
+/// All metrics in Prometheus' format.
+pub fn metrics_text(context: &Context) -> BoxFuture<'_, String> {
+    async { prometheus(&snapshot(context, true).await) }.boxed()
 }
 
 pub(super) async fn metrics(request: ApiRequest) -> Result<Response, ErrorResponse> {
@@ -76,6 +86,7 @@ async fn snapshot(context: &Context, with_process: bool) -> Snapshot {
     let node_name = context.node_name.clone();
     let is_leader = context.backend.is_leader();
     snapshot.complete(&Role { node_name, is_server: context.server, is_leader });
+    declared::add(&mut snapshot, context.server);
     context.telemetry.rename(&mut snapshot);
     if with_process {
         process::add(&mut snapshot);

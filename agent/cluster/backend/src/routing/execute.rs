@@ -51,7 +51,12 @@ impl Backend {
             let is_route_outdated = permit.is_some() && self.destination(None, None) != destination;
             let result = match (route, &self.local, &remote) {
                 _ if is_route_outdated => None,
-                (Route::Fail(error), ..) => return Err(error),
+                (Route::Fail(error), ..) => {
+                    if !self.is_server() && !matches!(error, Error::RateExceeded) {
+                        metrics::counter!("consul.client.rpc.failed").increment(1);
+                    }
+                    return Err(error);
+                }
                 (Route::Wait(role), Some(server), _) => {
                     let _ = timeout(hold_until.since(clock::now()), server.role_changed(&role)).boxed().await;
                     None
@@ -108,8 +113,11 @@ impl Backend {
         }
     }
 
-    /// A server applies its rate limits; a client waits until it knows a server.
+    /// A server applies its rate limits; a client counts the request, and waits until it knows a server.
     async fn admit(&self, kind: RequestKind, is_limited: bool) -> Result<(), Error> {
+        if !self.is_server() {
+            metrics::counter!("consul.client.rpc").increment(1);
+        }
         match &self.local {
             Some(server) if is_limited => {
                 server.limiter.take(kind == RequestKind::Write, clock::now, || self.is_leader())?

@@ -169,6 +169,10 @@ impl ServerPool {
 
     pub(crate) fn count_request(&self) -> Result<(), Error> {
         metrics::counter!("consul.client.rpc").increment(1);
+        self.check_rate_limit()
+    }
+
+    fn check_rate_limit(&self) -> Result<(), Error> {
         if !self.0.rate.lock().take(clock::now()) {
             metrics::counter!("consul.client.rpc.exceeded").increment(1);
             return Err(Error::RateExceeded);
@@ -210,7 +214,7 @@ impl ServerPool {
         let format_min = exchange.request(1).map_or(1, |request| request.format());
         let server = self.lock().first_for(format_min).cloned();
         let server = server.ok_or(AttemptError::NotApplied(Error::NoServers))?;
-        self.count_request().map_err(AttemptError::Permanent)?;
+        self.check_rate_limit().map_err(AttemptError::Permanent)?;
         let kind = exchange.kind();
         let request = if server.is_quorate { exchange.request(server.format) } else { None };
         let sending = self.send(server.address, Origin::Client, request, exchange, credentials, options);
@@ -223,7 +227,6 @@ impl ServerPool {
         };
         let response = response_unless_lost(sending, self.removed(&server), responds, kind).await;
         if let Err(failure @ (AttemptError::NotApplied(_) | AttemptError::MaybeApplied(_))) = &response {
-            metrics::counter!("consul.client.rpc.failed").increment(1);
             tracing::error!(
                 target: "agent.client", server = %server.address, error = %failure.error(), "RPC failed to server"
             );
