@@ -40,7 +40,7 @@ pub(super) async fn serve(wire: &mut Wire, client: &Client, listener: &Listener)
     let mut buffer = Vec::new();
     let limits = &listener.context.limits;
     // One timer for all requests: to postpone it takes no lock.
-    let mut idle = std::pin::pin!(sleep(limits.read_header_timeout.unwrap_or(limits.idle_timeout)));
+    let mut idle = std::pin::pin!(sleep(limits.read_header_timeout));
     loop {
         let (endpoint, request, keep_alive, coalesced) =
             match read_head(wire, &mut buffer, idle.as_mut(), client, listener).await? {
@@ -143,8 +143,7 @@ async fn read_head(
     client: &Client,
     listener: &Listener,
 ) -> io::Result<Head> {
-    // The time of an incomplete head is limited on the way to hyper.
-    let partial_bytes_max = if listener.context.limits.read_header_timeout.is_some() { 0 } else { HEAD_BYTES_MAX };
+    let mut has_begun = false;
     loop {
         match parse(buffer) {
             Some(Status::Complete(simple)) if simple.head_len > listener.context.head_bytes_max() => {
@@ -158,8 +157,12 @@ async fn read_head(
                 buffer.drain(..head_len + body_len);
                 return Ok(Head::Simple { endpoint, request: Box::new(request), keep_alive, coalesced });
             }
-            Some(Status::Partial) if buffer.len() <= partial_bytes_max => {}
+            Some(Status::Partial) if buffer.len() <= HEAD_BYTES_MAX => {}
             _ => return Ok(Head::Other),
+        }
+        if !has_begun && !buffer.trim_ascii_start().is_empty() {
+            has_begun = true;
+            idle.as_mut().reset(Instant::now() + listener.context.limits.read_header_timeout);
         }
         tokio::select! {
             biased;

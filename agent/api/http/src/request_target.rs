@@ -151,8 +151,8 @@ impl<S> TargetEscaper<S> {
         stream
     }
 
-    pub(super) fn with_head_timeout(self, head_timeout: Option<Duration>) -> Self {
-        Self { head_timeout, ..self }
+    pub(super) fn with_head_timeout(self, limit: Duration) -> Self {
+        Self { head_timeout: Some(limit), ..self }
     }
 
     /// Fails once an incomplete head has taken too long.

@@ -511,11 +511,9 @@ fn http(v: &mut Values<'_>) -> Http {
 }
 
 fn http_limits(v: &mut Values<'_>) -> HttpLimits {
-    let read_timeout = v.duration_if_positive("http_config.read_timeout");
     HttpLimits {
         max_header_bytes: v.count_or_default("http_config.max_header_bytes"),
-        // Go: the limit of the whole request stands in.
-        read_header_timeout: v.duration_if_positive("http_config.read_header_timeout").or(read_timeout),
+        read_header_timeout: v.duration_or_default("http_config.read_header_timeout"),
         read_timeout: v.duration_or_default("http_config.read_timeout"),
         write_timeout: v.duration_if_positive("http_config.write_timeout"),
         idle_timeout: v.duration_or_default("http_config.idle_timeout"),

@@ -149,8 +149,8 @@ pub struct Http {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HttpLimits {
     pub max_header_bytes: usize,
-    /// None: only `idle_timeout` applies.
-    pub read_header_timeout: Option<Duration>,
+    /// Counts from the first byte, and on a new connection from its start.
+    pub read_header_timeout: Duration,
     pub read_timeout: Duration,
     pub write_timeout: Option<Duration>,
     /// Long by default: clients pool idle connections for minutes (OkHttp 5, the JDK 20), and may lose a request if the

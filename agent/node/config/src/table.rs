@@ -230,7 +230,7 @@ pub(super) const KEYS: &[Key] = &[
     works("http_config.block_endpoints", TextList, "", "Path prefixes of the HTTP API that are answered with 403."),
     works("http_config.idle_timeout", Duration, "1h", "How long an HTTP/1 connection may wait for its next request."),
     works("http_config.max_header_bytes", Int, "262144", "Maximum bytes in the head of a request; 4096 more are tolerated."),
-    works("http_config.read_header_timeout", Duration, "(read_timeout if it is set, else idle_timeout)",
+    works("http_config.read_header_timeout", Duration, "10s",
         "Time limit for receiving the head of an HTTP/1 request."),
     works("http_config.read_timeout", Duration, "10m", "Time limit for receiving the body of a request, except a snapshot."),
     works("http_config.response_headers", TextMap, "", "Headers to add to each HTTP response."),
