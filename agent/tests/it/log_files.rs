@@ -90,7 +90,7 @@ fn log_files_follow_each_other_without_a_gap() {
     }
     let sent = writer.join().unwrap().expect("the agent takes the requests");
     let last_line = format!("/v1/status/leader?line={} ", sent - 1);
-    let newest = || files(&logs).pop().map(|file| fs::read_to_string(file).unwrap()).unwrap_or_default();
+    let newest = || files(&logs).pop().and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
     eventually("the last line", newest, |text| text.contains(&last_line));
     for file in files(&logs).iter().filter(|file| **file > last_read) {
         next = numbers_continue(file, next);

@@ -268,7 +268,7 @@ pub(super) const KEYS: &[Key] = &[
     works("limits.txn_max_req_len", Uint64, "524288", "Maximum bytes in the body of a transaction, up to 66060288."),
     enterprise("locality", Block),
     works("log_file", Text, "",
-        "File for the log, beside standard output; its name gets the time. A directory if it ends with a slash."),
+        "File for the log, beside standard output; older files get their time in the name. A directory if it ends with a slash."),
     works("log_json", Bool, "false", "Writes each line of the log as JSON."),
     works("log_level", Text, "INFO",
         "Lowest level to log: TRACE, DEBUG, INFO, WARN or ERROR.").dev_default("DEBUG").reloadable(),

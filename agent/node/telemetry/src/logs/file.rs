@@ -1,4 +1,4 @@
-//! A log file with Consul's names, `consul-TIME.log`: a new one is started by size and age, the oldest are removed.
+//! A log file with Consul's names: `consul.log` becomes `consul-TIME.log` by size and age, and the oldest are removed.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -14,7 +14,7 @@ const AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 #[derive(Clone, Debug)]
 pub struct FileSettings {
-    /// A folder if it ends with a slash. The names of the files get their time.
+    /// A folder if it ends with a slash. The names of older files get their time.
     pub path: PathBuf,
     /// Size from which a new file is started; 0 for none.
     pub bytes_max: u64,
@@ -27,18 +27,35 @@ pub struct FileSettings {
 pub(super) struct LogFile {
     settings: FileSettings,
     directory: PathBuf,
-    /// The parts of the name before and after the time.
+    /// The stem of the name, and its extension.
     name: (String, String),
+    current: PathBuf,
     file: File,
     bytes: u64,
     opened_at: Moment,
+    /// The age of the file at that time.
+    age_when_opened: Duration,
 }
 
 impl LogFile {
     pub(super) fn open(settings: FileSettings) -> io::Result<Self> {
         let (directory, name) = split(&settings.path);
-        let file = create(&directory, &name)?;
-        let log = Self { settings, directory, name, file, bytes: 0, opened_at: clock::now() };
+        // A rotation must not rename a folder or a device such as `/dev/stdout`.
+        let is_special = is_folder(&settings.path) || settings.path.symlink_metadata().is_ok_and(|it| !it.is_file());
+        let current = if is_special { directory.join(format!("{}.{}", name.0, name.1)) } else { settings.path.clone() };
+        let file = create(&current)?;
+        let metadata = file.metadata()?;
+        let age_when_opened = metadata.created().ok().and_then(|time| time.elapsed().ok()).unwrap_or_default();
+        let log = Self {
+            settings,
+            directory,
+            name,
+            current,
+            file,
+            bytes: metadata.len(),
+            opened_at: clock::now(),
+            age_when_opened,
+        };
         // An agent that restarts more often than it rotates would never remove any.
         log.remove_oldest();
         Ok(log)
@@ -47,37 +64,53 @@ impl LogFile {
     pub(super) fn write(&mut self, line: &str) -> io::Result<()> {
         // Without a new file the log goes on in the old one.
         if self.is_full()
-            && let Ok(file) = create(&self.directory, &self.name)
+            && let Ok(file) = self.rotate()
         {
             (self.file, self.bytes, self.opened_at) = (file, 0, clock::now());
+            self.age_when_opened = Duration::ZERO;
             self.remove_oldest();
         }
         let line = format!("{line}\n");
         let written = self.file.write_all(line.as_bytes());
         match written {
             Ok(()) => self.bytes += line.len() as u64,
-            // No part of a line stays in front of the next one.
-            Err(_) => self.file.set_len(self.bytes)?,
+            // No part of a line stays in front of the next one, unless another program has changed the file.
+            Err(_) if (self.bytes..self.bytes + line.len() as u64).contains(&self.file.metadata()?.len()) => {
+                self.file.set_len(self.bytes)?
+            }
+            Err(_) => {}
         }
         written
+    }
+
+    /// Gives the current file its time, and returns the next.
+    fn rotate(&self) -> io::Result<File> {
+        let (stem, extension) = &self.name;
+        let older = self.directory.join(format!("{stem}-{}.{extension}", clock::wall().micros() * 1_000));
+        match fs::rename(&self.current, older) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => create(&self.current),
+        }
     }
 
     fn is_full(&self) -> bool {
         let age_max = if self.settings.age_max.is_zero() { AGE_MAX } else { self.settings.age_max };
         let is_large = self.settings.bytes_max > 0 && self.bytes >= self.settings.bytes_max;
-        is_large || clock::now().since(self.opened_at) >= age_max
+        is_large || self.age_when_opened + clock::now().since(self.opened_at) >= age_max
     }
 
     fn remove_oldest(&self) {
         if self.settings.archives_max == 0 {
             return;
         }
-        let time = |name: &str| name.strip_prefix(&self.name.0)?.strip_suffix(&self.name.1)?.parse::<u64>().ok();
+        let before = format!("{}-", self.name.0);
+        let after = format!(".{}", self.name.1);
+        let time = |name: &str| name.strip_prefix(&before)?.strip_suffix(&after)?.parse::<u64>().ok();
         let files = fs::read_dir(&self.directory).into_iter().flatten().flatten();
         let mut files: Vec<(u64, PathBuf)> =
             files.filter_map(|file| Some((time(file.file_name().to_str()?)?, file.path()))).collect();
         files.sort_unstable();
-        let kept = usize::try_from(self.settings.archives_max).unwrap_or(0) + 1;
+        let kept = usize::try_from(self.settings.archives_max).unwrap_or(0);
         for (_, path) in files.iter().rev().skip(kept) {
             // It is tried again with the next file.
             let _ = fs::remove_file(path);
@@ -85,21 +118,23 @@ impl LogFile {
     }
 }
 
-/// The folder of the log files, and the parts of their names before and after the time.
+/// The folder of the log files, and the stem and the extension of their names.
 fn split(path: &Path) -> (PathBuf, (String, String)) {
-    let is_folder = path.as_os_str().as_encoded_bytes().ends_with(b"/");
     let (directory, name) = match path.file_name().and_then(|name| name.to_str()) {
-        Some(name) if !is_folder => (path.parent().unwrap_or(Path::new("")), name),
+        Some(name) if !is_folder(path) => (path.parent().unwrap_or(Path::new("")), name),
         _ => (path, NAME),
     };
     let directory = if directory.as_os_str().is_empty() { Path::new(".") } else { directory };
     let (stem, extension) = name.rsplit_once('.').unwrap_or((name, "log"));
-    (directory.to_owned(), (format!("{stem}-"), format!(".{extension}")))
+    (directory.to_owned(), (stem.to_owned(), extension.to_owned()))
 }
 
-fn create(directory: &Path, (before, after): &(String, String)) -> io::Result<File> {
-    let path = directory.join(format!("{before}{}{after}", clock::wall().micros() * 1_000));
-    let file = OpenOptions::new().create(true).append(true).mode(0o640).open(&path);
+fn is_folder(path: &Path) -> bool {
+    path.as_os_str().as_encoded_bytes().ends_with(b"/")
+}
+
+fn create(path: &Path) -> io::Result<File> {
+    let file = OpenOptions::new().create(true).append(true).mode(0o640).open(path);
     file.map_err(|error| {
         let text = shared_go::os::error_text(&error);
         io::Error::new(error.kind(), format!("open {}: {text}", path.display()))
@@ -122,9 +157,9 @@ mod tests {
         let check = |path: &str, directory: &str, before: &str, after: &str| {
             assert_eq!(split(Path::new(path)), (directory.into(), (before.to_owned(), after.to_owned())), "{path}");
         };
-        check("/var/log/", "/var/log/", "consul-", ".log");
-        check("/var/log/agent", "/var/log", "agent-", ".log");
-        check("my.txt", ".", "my-", ".txt");
+        check("/var/log/", "/var/log/", "consul", "log");
+        check("/var/log/agent", "/var/log", "agent", "log");
+        check("my.txt", ".", "my", "txt");
     }
 
     #[test]
@@ -140,8 +175,8 @@ mod tests {
                 std::thread::sleep(Duration::from_micros(5));
             }
             let names = names(folder.path());
-            assert_eq!((names.len(), names.last().map(String::as_str)), (expected + 1, Some("x-notes.log")));
-            let newest = fs::read_to_string(folder.path().join(&names[expected - 1])).expect("text");
+            assert_eq!((names.len(), &*names[expected - 1]), (expected + 1, "x-notes.log"));
+            let newest = fs::read_to_string(folder.path().join("x.log")).expect("text");
             assert_eq!(newest, "line 8\nline 9\n", "{archives_max}");
         }
     }
@@ -157,10 +192,24 @@ mod tests {
     }
 
     #[test]
+    fn a_restart_continues_the_current_file_up_to_its_size() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("x");
+        let settings = FileSettings { path: path.clone(), bytes_max: 4, age_max: Duration::ZERO, archives_max: 0 };
+        for (line, expected) in [("a", "a\n"), ("b", "a\nb\n"), ("c", "c\n")] {
+            LogFile::open(settings.clone()).expect("opened").write(line).expect("written");
+            assert_eq!(fs::read_to_string(&path).expect("text"), expected);
+        }
+    }
+
+    #[test]
     fn a_missing_folder_is_named() {
         let path = PathBuf::from("/nonexistent/x.log");
         let settings = FileSettings { path, bytes_max: 0, age_max: Duration::ZERO, archives_max: 0 };
         let error = LogFile::open(settings).err().expect("no folder").to_string();
-        assert!(error.starts_with("open /nonexistent/x-") && error.ends_with(": no such file or directory"), "{error}");
+        assert!(
+            error.starts_with("open /nonexistent/x.log") && error.ends_with(": no such file or directory"),
+            "{error}"
+        );
     }
 }
