@@ -47,6 +47,8 @@ fn serve_grpc(config: &Config, context: &agent_consul_rpc::Context, connections:
     let performance = &config.performance;
     let keepalive =
         Keepalive { interval: performance.grpc_keepalive_interval, timeout: performance.grpc_keepalive_timeout };
+    let own_limit = config.limits.grpc_max_conns_per_client.map(ConnectionLimit::new);
+    let connections = own_limit.as_ref().unwrap_or(connections);
     let serve = |port_name: &str, addresses, has_tls| {
         for address in sockets::without_redundant(addresses) {
             match sockets::listen(address) {

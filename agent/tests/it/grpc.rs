@@ -34,3 +34,14 @@ fn a_server_starts_although_its_grpc_port_is_taken() {
     agent.wait_for_leader();
     eventually("the error", || agent.log(), |log| log.contains("cannot listen for gRPC: change ports.grpc"));
 }
+
+#[test]
+fn the_grpc_port_has_a_connection_limit_of_its_own() {
+    let dir = scratch();
+    let limits = r#"-hcl=limits { grpc_max_conns_per_client = 1 rpc_handshake_timeout = "1h" }"#;
+    let agent = Agent::start(dir.path(), &["-dev", "-grpc-port=8502", limits]);
+    agent.wait_for_leader();
+    let [_first, second] = [(); 2].map(|()| std::net::TcpStream::connect((&*agent.address, 8502)).unwrap());
+    second.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    assert_eq!(std::io::read_to_string(second).expect("closed"), "");
+}

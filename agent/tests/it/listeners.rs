@@ -79,15 +79,16 @@ fn write_timeout_ends_a_connection_that_is_not_read() {
     let agent = server(dir.path(), &[r#"-hcl=http_config { write_timeout = "1s" }"#]);
     assert_eq!(agent.put("/v1/kv/a", &"x".repeat(500_000)).status, 200);
     let mut stream = send(&agent, &get("/v1/kv/a?raw").repeat(40));
-    crate::support::eventually("a reset", || stream.write_all(b"\n"), Result::is_err);
+    crate::support::eventually("a reset", || stream.write_all(b"\n").err(), Option::is_some);
 }
 
 #[test]
-fn https_is_served_on_a_unix_socket_and_to_a_client_of_http_1_0() {
+fn https_is_served_on_a_unix_socket_with_its_curves_to_a_client_of_http_1_0() {
     let dir = scratch();
     make_certificates(dir.path());
     let path = dir.path().join("https.sock");
     let listener = format!(r#"ports {{ https = 8501 }} addresses {{ https = "unix://{}" }}"#, path.display());
+    let listener = listener + r#" tls { https { tls_ecdh_curves = "P-384" } }"#;
     let agent = server(dir.path(), &["-hcl", &settings(dir.path(), "server", &listener)]);
     let mut config = Arc::new(Verifier::insecure()).into_config().with_no_client_auth();
     config.alpn_protocols = vec![b"http/1.0".to_vec()];
@@ -96,6 +97,7 @@ fn https_is_served_on_a_unix_socket_and_to_a_client_of_http_1_0() {
     let connection = ClientConnection::new(Arc::new(config), "localhost".try_into().unwrap()).unwrap();
     let mut stream = StreamOwned::new(connection, socket);
     stream.write_all(b"GET /v1/status/leader HTTP/1.0\r\n\r\n").unwrap();
-    assert!(std::io::read_to_string(stream).unwrap().contains(&agent.address));
+    assert!(std::io::read_to_string(&mut stream).unwrap().contains(&agent.address));
+    assert_eq!(stream.conn.negotiated_key_exchange_group().unwrap().name(), rustls::NamedGroup::secp384r1);
     assert!(TcpStream::connect((&*agent.address, 8501)).is_err());
 }

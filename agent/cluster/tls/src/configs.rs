@@ -33,7 +33,7 @@ impl Interface {
     /// Reads the files, and checks that there are those which the rules need. `is_automatic`: the certificate comes
     /// later, by `auto_encrypt`.
     pub(super) fn load(rules: &TlsInterface, is_automatic: bool) -> Result<Self, LoadError> {
-        let provider = Arc::new(provider(&rules.cipher_suites));
+        let provider = Arc::new(provider(&rules.cipher_suites, &rules.curves));
         let identity = Identity::load(rules)?;
         let cas = ca_certificates::load(rules)?;
         match (cas.is_empty(), identity.is_none() && !is_automatic) {
@@ -125,10 +125,12 @@ fn now() -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_micros(clock::wall().micros().unsigned_abs()))
 }
 
-/// The provider with all suites of TLS 1.3 and the permitted ones of TLS 1.2. An empty list permits all.
-fn provider(permitted: &[&str]) -> CryptoProvider {
+/// The provider with all suites of TLS 1.3 and the permitted ones of TLS 1.2, and these curves.
+/// An empty list permits all.
+fn provider(permitted: &[&str], curves: &[u16]) -> CryptoProvider {
     let mut provider = crypto_provider();
     let is_permitted = |name: Option<&str>| permitted.is_empty() || name.is_some_and(|name| permitted.contains(&name));
+    provider.kx_groups.retain(|group| curves.is_empty() || curves.contains(&group.name().into()));
     provider.cipher_suites.retain(|suite| suite.tls13().is_some() || is_permitted(suite.suite().as_str()));
     provider
 }

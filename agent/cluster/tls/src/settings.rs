@@ -16,6 +16,8 @@ pub struct TlsInterface {
     pub only_tls13: bool,
     /// Permitted suites of TLS 1.2, by their IANA names. Empty: all.
     pub cipher_suites: Vec<&'static str>,
+    /// Permitted key exchange groups, by their IANA numbers. Empty: all.
+    pub curves: Vec<u16>,
     pub verify_incoming: bool,
     pub verify_outgoing: bool,
     pub verify_server_hostname: bool,

@@ -545,6 +545,7 @@ fn request_limits(v: &mut Values<'_>) -> Option<RequestLimits> {
 }
 
 fn limits(v: &mut Values<'_>) -> Limits {
+    let grpc_connections = "limits.grpc_max_conns_per_client";
     Limits {
         request_limits: request_limits(v),
         // Consul: 0 means no limit.
@@ -552,6 +553,7 @@ fn limits(v: &mut Values<'_>) -> Limits {
         http_max_conns_per_client: v.limit("limits.http_max_conns_per_client"),
         https_handshake_timeout: v.duration("limits.https_handshake_timeout"),
         rpc_max_conns_per_client: v.limit("limits.rpc_max_conns_per_client"),
+        grpc_max_conns_per_client: v.is_set(grpc_connections).then(|| v.limit(grpc_connections)),
         rpc_rate: v.float_if_set("limits.rpc_rate").filter(|rate| *rate >= 0.0),
         rpc_max_burst: v.limit("limits.rpc_max_burst"),
         rpc_client_timeout: v.duration_if_positive("limits.rpc_client_timeout"),

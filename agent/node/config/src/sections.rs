@@ -149,7 +149,7 @@ pub struct Http {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct HttpLimits {
     pub max_header_bytes: usize,
-    /// Counts from the first byte, and on a new connection from its start.
+    /// Counts from the first byte. A new connection has as long for that byte.
     pub read_header_timeout: Duration,
     pub read_timeout: Duration,
     pub write_timeout: Option<Duration>,
@@ -164,6 +164,8 @@ pub struct Limits {
     pub https_handshake_timeout: Duration,
     pub rpc_handshake_timeout: Duration,
     pub rpc_max_conns_per_client: usize,
+    /// None: as for RPC.
+    pub grpc_max_conns_per_client: Option<usize>,
     /// Requests per second. None: no limit.
     pub rpc_rate: Option<f64>,
     pub rpc_max_burst: usize,

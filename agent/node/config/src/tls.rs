@@ -37,6 +37,9 @@ const CIPHER_SUITES: &[(&str, Option<&str>)] = &[
     ("TLS_RSA_WITH_AES_256_GCM_SHA384", None),
 ];
 
+/// Key exchange groups, with their IANA numbers.
+const CURVES: [(&str, u16); 4] = [("X25519MLKEM768", 4588), ("X25519", 29), ("P-256", 23), ("P-384", 24)];
+
 pub(super) fn tls(v: &mut Values<'_>) -> Tls {
     let mut rpc = interface(v, "internal_rpc", Some("verify_incoming_rpc"));
     let auto_encrypt = auto_encrypt(v);
@@ -169,6 +172,7 @@ pub(super) fn interface(v: &mut Values<'_>, block: &str, verify_incoming: Option
         key_file,
         only_tls13: only_tls13(v, block),
         cipher_suites: cipher_suites(v, block),
+        curves: curves(v, block),
         verify_incoming,
         verify_outgoing,
         verify_server_hostname,
@@ -213,6 +217,26 @@ fn only_tls13(v: &mut Values<'_>, block: &str) -> bool {
         _ => {}
     }
     false
+}
+
+/// Consul: an empty text in the block of an interface permits all again.
+fn curves(v: &mut Values<'_>, block: &str) -> Vec<u16> {
+    let Some(key) = keys(block, "tls_ecdh_curves").into_iter().find(|key| v.is_set(key)) else { return Vec::new() };
+    let text = v.text(&key);
+    let number = |name: &str| CURVES.iter().find(|(known, _)| *known == name).map(|(_, number)| *number);
+    let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
+    let curves: Vec<_> = names.clone().filter_map(number).collect();
+    for name in names.filter(|name| number(name).is_none()) {
+        let reason = format!("the curve {name:?} is not supported: use X25519MLKEM768, X25519, P-256 or P-384");
+        if name == "P-521" && !curves.is_empty() {
+            if reports(block, &key) {
+                v.warn(&key, &reason);
+            }
+        } else if !v.problems.iter().any(|problem| problem.key == key) {
+            v.refuse(&key, format!("{key}: {reason}"));
+        }
+    }
+    curves
 }
 
 fn cipher_suites(v: &mut Values<'_>, block: &str) -> Vec<&'static str> {
@@ -316,6 +340,16 @@ mod tests {
         check_refused(r#"auto_encrypt { tls = true dns_san = ["*.dc2.consul"] }"#, "could pose as");
         let notices = loaded(&ca(r#"privat_key = "s3cret""#)).expect("accepted").1.concat();
         assert!(notices.contains(r#"no option "privat_key""#) && !notices.contains("s3cret"), "{notices}");
+    }
+
+    #[test]
+    fn curves_are_inherited_and_checked() {
+        let listed = TlsInterface { curves: vec![29, 24], ..Default::default() };
+        let hcl = r#"tls { defaults { tls_ecdh_curves = "X25519, P-384,P-521" } https { tls_ecdh_curves = "" } }"#;
+        check(hcl, listed, TlsInterface::default());
+        for text in ["P-521", "P-256,x25519"] {
+            check_refused(&format!("tls {{ defaults {{ tls_ecdh_curves = {text:?} }} }}"), "is not supported");
+        }
     }
 
     #[test]
