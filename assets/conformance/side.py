@@ -254,7 +254,7 @@ class Side:
         return Answer({})
 
     def do_banner(self, step: Step) -> Answer:
-        text = re.split(r"(?m)^[ \t]+\d{4}-\d\d-\d\dT", self.log(step.host))[0]
+        text = re.split(r"(?m)^[ \t]*\d{4}-\d\d-\d\dT", self.log(step.host))[0]
         text = re.sub(r"(?m)^==> Starting \w+ agent", "==> Starting <product> agent", normalise.text(self.plain(text)))
         lines = [normalise.VERSION.sub("<version>", line) if "Version" in line else line for line in text.split("\n")]
         return Answer({"lines": self.choose(step, [line.rstrip() for line in lines])})

@@ -96,4 +96,5 @@ fn log_files_follow_each_other_without_a_gap() {
         next = numbers_continue(file, next);
     }
     assert_eq!(next, sent);
+    assert!(agent.log().lines().filter(|line| line.contains("[INFO]")).all(|line| line.starts_with('2')));
 }

@@ -281,9 +281,9 @@ impl Logs {
                 _ => String::new(),
             };
             if self.is_json() {
-                self.write(format!("{priority}    {}", line.to_json()))
+                self.write(format!("{priority}{}", line.to_json()))
             } else {
-                self.write(format!("{priority}    {line}"))
+                self.write(format!("{priority}{line}"))
             }
             if let Some(outputs) = opened.and_then(|opened| opened.outputs.as_ref()) {
                 outputs.send(&line);
