@@ -10,6 +10,7 @@ use agent_config::check_definition::Check;
 use agent_local::{CheckRunner, DefinitionError, Local};
 use agent_runtime::tasks::Tasks;
 use agent_store::command::{CheckStatus, NodeFields};
+use shared_api::registration::VERSION_METADATA;
 use shared_events::Body;
 use tokio::sync::mpsc;
 
@@ -91,5 +92,7 @@ pub(super) fn node(start: &StartContext, meta: &BTreeMap<String, String>) -> Nod
     let mut node = agent_local::node_fields(&config.node_name, &id, &config.datacenter, lan, wan);
     node.tagged_addresses.extend(config.tagged_addresses.clone());
     node.meta.extend(meta.clone());
+    node.meta.insert(VERSION_METADATA.to_owned(), agent_config::API_VERSION.to_owned());
+    node.locality = config.locality.clone().map(Box::new);
     node
 }

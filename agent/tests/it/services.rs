@@ -234,7 +234,7 @@ fn a_reload_applies_node_metadata_and_limits() {
         assert_eq!(agent.put("/v1/agent/reload", "").status, 200);
     };
     reload(100);
-    let expected = json!({"consul-network-segment": "", "rack": "2"});
+    let expected = json!({"consul-network-segment": "", "consul-version": "1.22.0", "rack": "2"});
     assert_eq!(agent.get("/v1/agent/self").json()["Meta"], expected);
     eventually("the catalog", || agent.get("/v1/catalog/nodes").json()[0]["Meta"].clone(), |meta| *meta == expected);
     put(&agent, "/v1/agent/check/pass/up?note=well", &Value::Null);

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::encoding::null_as_default;
 use crate::health::HealthCheck;
-use crate::service_options::{InService, InServiceNode, ServiceOptions};
+use crate::service_options::{InService, InServiceNode, Locality, ServiceOptions};
 use crate::settings::{Connect, Proxy};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -19,6 +19,8 @@ pub struct Node {
     pub datacenter: String,
     pub tagged_addresses: Option<BTreeMap<String, String>>,
     pub meta: Option<BTreeMap<String, String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub locality: Option<Box<Locality>>,
     pub create_index: u64,
     pub modify_index: u64,
 }
@@ -140,6 +142,7 @@ impl ServiceNode {
             datacenter: self.datacenter,
             tagged_addresses: self.tagged_addresses,
             meta: self.node_meta,
+            locality: None,
             create_index,
             modify_index,
         };
@@ -195,6 +198,8 @@ pub struct Registration {
     pub datacenter: String,
     pub tagged_addresses: Option<BTreeMap<String, String>>,
     pub node_meta: Option<BTreeMap<String, String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub locality: Option<Box<Locality>>,
     pub skip_node_update: bool,
     pub service: Option<NodeService>,
     pub check: Option<HealthCheck>,
@@ -209,7 +214,7 @@ pub struct Registration {
 
 impl From<Node> for Registration {
     fn from(node: Node) -> Self {
-        let Node { id, node, address, datacenter, tagged_addresses, meta, create_index, modify_index } = node;
+        let Node { id, node, address, datacenter, tagged_addresses, meta, locality, create_index, modify_index } = node;
         Self {
             id,
             node,
@@ -217,6 +222,7 @@ impl From<Node> for Registration {
             datacenter,
             tagged_addresses,
             node_meta: meta,
+            locality,
             create_index,
             modify_index,
             ..Self::default()
@@ -233,6 +239,7 @@ impl Registration {
             datacenter: self.datacenter.clone(),
             tagged_addresses: self.tagged_addresses.clone(),
             meta: self.node_meta.clone(),
+            locality: self.locality.clone(),
             create_index: self.create_index,
             modify_index: self.modify_index,
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::encoding::null_as_default;
 use crate::health::ServiceEntry;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +60,8 @@ pub struct ServiceQuery {
 impl ServiceQuery {
     /// Whether it has fields of cluster peering.
     pub fn needs_peering(&self) -> bool {
-        !(self.peer.is_empty() && self.sameness_group.is_empty()) || self.failover.targets.iter().flatten().count() > 0
+        !(self.peer.is_empty() && self.sameness_group.is_empty())
+            || self.failover.targets.iter().any(|it| !it.peer.is_empty())
     }
 }
 
@@ -68,9 +70,24 @@ impl ServiceQuery {
 pub struct QueryFailover {
     pub nearest_n: i64,
     pub datacenters: Option<Vec<String>>,
-    /// Only read, like [`ServiceQuery::peer`].
-    #[serde(skip_serializing)]
-    pub targets: Option<Vec<serde_json::Value>>,
+    /// Instead of the other two.
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
+    pub targets: Vec<FailoverTarget>,
+}
+
+impl QueryFailover {
+    /// The datacenters of either list, in order.
+    pub fn named_datacenters(&self) -> impl Iterator<Item = &String> {
+        self.datacenters.iter().flatten().chain(self.targets.iter().map(|target| &target.datacenter))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct FailoverTarget {
+    /// Empty in a stored query.
+    pub peer: String,
+    pub datacenter: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

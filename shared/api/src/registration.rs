@@ -2,6 +2,8 @@
 
 /// The metadata that each agent has on its node. Consul: the value is empty without segments.
 pub const AGENT_METADATA: &str = "consul-network-segment";
+/// The version of Consul whose API the agent of a node offers.
+pub const VERSION_METADATA: &str = "consul-version";
 /// Selects the nodes without [`AGENT_METADATA`] in `/v1/catalog/nodes`.
 pub const UNREGISTERED: &str = r#""consul-network-segment" not in Meta"#;
 /// As `?node-meta` of `/v1/catalog/nodes`, selects these on Quorate's servers, and also restored nodes whose agent has

@@ -131,6 +131,7 @@ fn node_of_instance(one: ServiceNode) -> Node {
         datacenter: one.datacenter,
         tagged_addresses: one.tagged_addresses,
         meta: one.node_meta,
+        locality: None,
         create_index: one.create_index,
         modify_index: one.modify_index,
     }

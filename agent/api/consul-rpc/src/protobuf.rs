@@ -112,6 +112,8 @@ pub(super) struct Node {
     #[prost(message, optional, tag = "7")]
     #[serde(flatten)]
     pub(super) indexes: Option<Indexes>,
+    #[prost(message, optional, tag = "10")]
+    pub(super) locality: Option<Locality>,
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]
@@ -328,6 +330,8 @@ pub(super) struct Definition {
     #[prost(bool, tag = "25")]
     #[serde(rename = "TCPUseTLS")]
     pub(super) tcp_use_tls: bool,
+    #[prost(string, tag = "26")]
+    pub(super) session_name: String,
 }
 
 #[derive(Clone, PartialEq, Message, Deserialize)]

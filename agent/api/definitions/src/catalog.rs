@@ -9,10 +9,10 @@ use agent_config::service_definition::{validate_ports, validate_weights};
 use agent_store::command::{
     CheckFields, CheckStatus, CheckTiming, Deregistration, NodeFields, Registration, ServiceFields,
 };
-use shared_api::service_options::{ServiceOptions, is_kept};
+use shared_api::service_options::{Locality, ServiceOptions, is_kept};
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, Struct, TEXT, TEXT_LIST, TEXT_MAP, field};
 
-use super::service_schema::{CATALOG_SERVICE, ENTERPRISE, MESH, NODE_LOCALITY, PEERING};
+use super::service_schema::{CATALOG_SERVICE, ENTERPRISE, LOCALITY, MESH, PEERING};
 use super::{DefinitionError, check, mesh};
 
 pub static REGISTRATION: Struct = Struct {
@@ -30,7 +30,7 @@ pub static REGISTRATION: Struct = Struct {
         field("Check", GoType::Struct(&CHECK)),
         field("Checks", GoType::List("structs.HealthChecks", &GoType::Struct(&CHECK))),
         field("SkipNodeUpdate", GoType::Bool),
-        field("Locality", NODE_LOCALITY),
+        field("Locality", GoType::Struct(&LOCALITY)),
         field("Partition", ENTERPRISE),
         field("PeerName", PEERING),
         field("CreateIndex", INDEX),
@@ -78,6 +78,7 @@ pub static DEREGISTRATION: Struct = Struct {
         field("CheckID", GoType::Text("types.CheckID")),
         field("Namespace", ENTERPRISE),
         field("Partition", ENTERPRISE),
+        field("PeerName", PEERING),
         field("Token", TEXT),
     ],
 };
@@ -99,6 +100,7 @@ pub fn registration(fields: &Fields, datacenter: &str) -> Result<Registration, D
         datacenter: datacenter.to_owned(),
         tagged_addresses: fields.text_map("TaggedAddresses"),
         meta: fields.text_map("NodeMeta"),
+        locality: locality(fields),
     };
     if node.name.is_empty() {
         return reject("Must provide node");
@@ -116,6 +118,10 @@ pub fn registration(fields: &Fields, datacenter: &str) -> Result<Registration, D
     let checks = fields.objects("Checks").into_iter().chain(fields.object("Check"));
     let checks = checks.map(|fields| check(&fields, &node.name)).collect::<Result<_, _>>()?;
     Ok(Registration { node, skip_node_update, service, checks })
+}
+
+pub(super) fn locality(node: &Fields) -> Option<Box<Locality>> {
+    node.object("Locality").map(|it| Box::new(Locality { region: it.text("Region"), zone: it.text("Zone") }))
 }
 
 /// Validates a node ID. An empty one is valid.
@@ -221,6 +227,7 @@ pub(super) fn check(fields: &Fields, node: &str) -> Result<CheckFields, Definiti
         notes: fields.text("Notes"),
         output: fields.text("Output"),
         service_id: fields.text("ServiceID"),
+        follows_session: kind == CheckFields::SESSION_KIND,
         kind: if kind.is_empty() { parsed.kind.to_owned() } else { kind },
         definition: parsed.json,
         timing: CheckTiming::new(fields.text("Interval"), fields.text("Timeout")),

@@ -35,7 +35,7 @@ pub(super) static DEFINITION: Struct = Struct {
         field("H2PING", TEXT),
         field("H2PingUseTLS", GoType::Bool),
         field("OSService", TEXT),
-        field("SessionName", GoType::Unsupported("checks that follow a session are not supported")),
+        field("SessionName", TEXT),
     ],
 };
 
@@ -76,6 +76,8 @@ fn infer_kind(fields: &Map<String, Value>) -> &'static str {
         "docker"
     } else if has("ScriptArgs") {
         "script"
+    } else if has("OSService") && is_repeated {
+        "os_service"
     } else {
         ""
     }

@@ -11,7 +11,6 @@ const PORT: GoType = GoType::Integer("int", 0, u16::MAX as i128);
 /// The types of fields that current libraries send, and that may only be empty here.
 pub const ENTERPRISE: GoType = GoType::Unsupported("it is a feature of Consul Enterprise");
 pub const PEERING: GoType = GoType::Unsupported("cluster peering is not supported");
-pub(super) const NODE_LOCALITY: GoType = GoType::Unsupported("only services have a locality here");
 pub(super) const MESH: GoType = GoType::Unsupported("the service mesh is not supported");
 
 const PORTS: GoType = GoType::List("structs.ServicePorts", &GoType::Struct(&NAMED_PORT));
@@ -23,7 +22,7 @@ static NAMED_PORT: Struct = Struct {
     fields: &[field("Name", TEXT), field("Port", PORT), field("Default", GoType::Bool)],
 };
 
-static LOCALITY: Struct = Struct {
+pub(super) static LOCALITY: Struct = Struct {
     name: "Locality",
     go_type: "structs.Locality",
     decoding: Decoding::Inline,
@@ -54,6 +53,9 @@ pub(super) static CATALOG_SERVICE: Struct = Struct {
         field("Namespace", ENTERPRISE),
         field("Partition", ENTERPRISE),
         field("PeerName", PEERING),
+        // An agent shows its services with these two, and clients put them into a transaction as they are.
+        field("ContentHash", TEXT),
+        field("Datacenter", TEXT),
         field("CreateIndex", INDEX),
         field("ModifyIndex", INDEX),
     ],

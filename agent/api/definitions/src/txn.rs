@@ -5,7 +5,7 @@ use bytes::Bytes;
 use shared_api::txn::TxnError;
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, JsonError, Struct, TEXT, TEXT_MAP, field, parse_list};
 
-use super::service_schema::{ENTERPRISE, NODE_LOCALITY, PEERING};
+use super::service_schema::{ENTERPRISE, LOCALITY, PEERING};
 use super::{DefinitionError, catalog};
 
 const OPERATIONS_MAX: usize = 128;
@@ -60,7 +60,7 @@ static NODE_FIELDS: Struct = Struct {
         field("Meta", TEXT_MAP),
         field("Partition", ENTERPRISE),
         field("PeerName", PEERING),
-        field("Locality", NODE_LOCALITY),
+        field("Locality", GoType::Struct(&LOCALITY)),
         field("CreateIndex", INDEX),
         field("ModifyIndex", INDEX),
     ],
@@ -219,6 +219,7 @@ fn parse_node(fields: &Fields, datacenter: &str) -> Parsed {
         datacenter: if given.is_empty() { datacenter.to_owned() } else { given },
         tagged_addresses: fields.text_map("TaggedAddresses"),
         meta: fields.text_map("Meta"),
+        locality: catalog::locality(&fields),
     };
     Ok(match (write_of(&verb), condition(&verb, &fields)) {
         (Some(Write::Set), index) => TxnOp::Node { node: Box::new(node), index },

@@ -66,13 +66,25 @@ static SERVICE: Struct = Struct {
 };
 
 static FAILOVER: Struct = Struct {
-    name: "QueryDatacenterOptions",
-    go_type: "structs.QueryDatacenterOptions",
+    name: "QueryFailoverOptions",
+    go_type: "structs.QueryFailoverOptions",
     decoding: Decoding::Inline,
     fields: &[
         field("NearestN", INT),
         field("Datacenters", TEXT_LIST),
-        field("Targets", GoType::Unsupported("name the datacenters in Failover.Datacenters")),
+        field("Targets", GoType::List("[]structs.QueryFailoverTarget", &GoType::Struct(&TARGET))),
+    ],
+};
+
+static TARGET: Struct = Struct {
+    name: "QueryFailoverTarget",
+    go_type: "structs.QueryFailoverTarget",
+    decoding: Decoding::Inline,
+    fields: &[
+        field("Datacenter", TEXT),
+        field("Peer", PEERING),
+        field("Namespace", ENTERPRISE),
+        field("Partition", ENTERPRISE),
     ],
 };
 

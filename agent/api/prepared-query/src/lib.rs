@@ -161,7 +161,7 @@ impl PreparedQueries {
         let mut instances = backend.call(ServiceHealth::of(&service.service), execution.options).await?.answer;
         select(service, &mut instances);
         let failover = &service.failover;
-        if instances.is_empty() && (failover.nearest_n > 0 || failover.datacenters.iter().flatten().next().is_some()) {
+        if instances.is_empty() && (failover.nearest_n > 0 || failover.named_datacenters().next().is_some()) {
             // Only servers have the token of the query.
             return if self.backend.is_server() {
                 self.fail_over(resolved, execution.options).await
@@ -187,8 +187,7 @@ impl PreparedQueries {
         let others = self.backend.datacenters().await?.split_off(1);
         let failover = &executed.query.fields.service.failover;
         let nearest = &others[..others.len().min(usize::try_from(failover.nearest_n).unwrap_or(0))];
-        let named =
-            failover.datacenters.iter().flatten().filter(|name| others.contains(name) && !nearest.contains(name));
+        let named = failover.named_datacenters().filter(|name| others.contains(name) && !nearest.contains(name));
         for name in nearest.iter().chain(named) {
             executed.failovers += 1;
             match self.backend.clone().in_datacenter(name).execute_remote(&executed.query, options).await {

@@ -26,6 +26,8 @@ pub enum InvalidQuery {
     NoService,
     #[error("Invalid prepared query: Bad NearestN '{0}', must be >= 0")]
     NegativeNearest(i64),
+    #[error("Invalid prepared query: Targets cannot be populated with NearestN or Datacenters")]
+    MixedFailover,
     #[error("Invalid prepared query: {0}")]
     NodeMeta(MetadataError),
     #[error("Invalid prepared query: DNS TTL '-{}', must be >=0", .0.as_nanos())]
@@ -65,8 +67,14 @@ fn validate(query: &PreparedQueryFields) -> Result<(), InvalidQuery> {
     if query.service.service.is_empty() {
         return Err(InvalidQuery::NoService);
     }
-    if query.service.failover.nearest_n < 0 {
-        return Err(InvalidQuery::NegativeNearest(query.service.failover.nearest_n));
+    let failover = &query.service.failover;
+    if failover.nearest_n < 0 {
+        return Err(InvalidQuery::NegativeNearest(failover.nearest_n));
+    }
+    let has_datacenters = failover.nearest_n > 0 || failover.datacenters.as_ref().is_some_and(|all| !all.is_empty());
+    let has_targets = failover.targets.iter().any(|target| !target.datacenter.is_empty());
+    if has_datacenters && has_targets {
+        return Err(InvalidQuery::MixedFailover);
     }
     if let Some(error) = query.service.node_meta.as_ref().and_then(metadata_filter_error) {
         return Err(InvalidQuery::NodeMeta(error));

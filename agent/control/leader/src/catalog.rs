@@ -154,6 +154,7 @@ fn server_service(member: &MemberState) -> Option<ServiceFields> {
     let meta = [
         ("non_voter", if tags.is_nonvoter { "true" } else { "false" }),
         ("raft_version", tags.raft_version),
+        ("read_replica", "false"),
         ("serf_protocol_current", &current),
         ("serf_protocol_max", &max),
         ("serf_protocol_min", &min),
@@ -316,6 +317,7 @@ mod tests {
             [
                 "non_voter=false",
                 "raft_version=3",
+                "read_replica=false",
                 "serf_protocol_current=2",
                 "serf_protocol_max=5",
                 "serf_protocol_min=1",

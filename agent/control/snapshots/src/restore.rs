@@ -10,7 +10,7 @@ use agent_archive::{Contents, StateError, Unused};
 use agent_backend::operations::snapshot::UploadSnapshot;
 use agent_backend::{Backend, Error, RETRY_PAUSE};
 use agent_runtime::clock;
-use agent_store::command::{Command, RestoreCommand};
+use agent_store::command::{Command, FORMAT, RestoreCommand};
 use agent_store::restore::downgrade_piece;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -41,16 +41,17 @@ pub fn restore(backend: &Backend, archive: File) -> BoxFuture<'_, Result<Unused,
             backend.perform(UploadSnapshot(archive)).await?;
             return Ok(Unused::default());
         }
+        let format = (PIECE_FORMAT..=FORMAT).rfind(|format| backend.all_servers_read(*format));
         // The first run only checks that the archive is intact and that all of its state can be restored.
         let (archive, contents) = blocking(move || {
-            let contents = read(&archive, &Contents::default(), |_| Ok(()))?;
+            let contents = read(&archive, &Contents::for_format(format.unwrap_or(PIECE_FORMAT)), |_| Ok(()))?;
             Ok((archive, contents))
         })
         .await?;
         let id = Uuid::new_v4();
-        let is_tagged = backend.all_servers_read(PIECE_FORMAT);
+        let is_tagged = format.is_some();
         let begin = match contents.access_control {
-            _ if is_tagged => RestoreCommand::BeginFormat { id, format: PIECE_FORMAT },
+            _ if is_tagged => RestoreCommand::BeginFormat { id, format: PIECE_FORMAT.max(contents.format) },
             // Servers of format 2 restore an archive without access control.
             0 => RestoreCommand::Begin { id },
             _ => RestoreCommand::BeginFormat { id, format: 3 },
@@ -74,7 +75,7 @@ pub fn restore_steps(
     apply: &mut dyn FnMut(RestoreCommand),
 ) -> Result<(), StateError> {
     let id = Uuid::new_v4();
-    apply(RestoreCommand::BeginFormat { id, format: PIECE_FORMAT });
+    apply(RestoreCommand::BeginFormat { id, format: PIECE_FORMAT.max(contents.format) });
     let mut pieces = 0;
     let mut checksum = crc32fast::Hasher::new();
     agent_archive::convert(state, contents, |records| {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use agent_store::command::VALUE_BYTES_MAX;
+use shared_api::service_options::Locality;
 use shared_go::unmarshal::is_zero;
 
 use super::errors::Problem;
@@ -50,6 +51,7 @@ fn config(v: &mut Values<'_>) -> Config {
         pid_file: v.path("pid_file"),
         auto_reload: v.bool("auto_reload_config"),
         node_meta: v.map("node_meta"),
+        locality: locality(v),
         translate_wan_addrs: v.bool("translate_wan_addrs"),
         listen: listen(v, &ports, &addresses),
         unix_sockets: unix_sockets(v),
@@ -542,6 +544,12 @@ fn request_limits(v: &mut Values<'_>) -> Option<RequestLimits> {
     let read_rate = rate("read_rate");
     let write_rate = rate("write_rate");
     (mode != "disabled").then_some(RequestLimits { is_enforced: mode == "enforcing", read_rate, write_rate })
+}
+
+/// HashiCorp's Helm chart writes an empty region where it finds none.
+fn locality(v: &Values<'_>) -> Option<Locality> {
+    let locality = Locality { region: v.text("locality.region"), zone: v.text("locality.zone") };
+    (locality != Locality::default()).then_some(locality)
 }
 
 fn limits(v: &mut Values<'_>) -> Limits {

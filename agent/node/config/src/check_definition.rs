@@ -303,6 +303,7 @@ impl Check {
             kind: self.kind().to_owned(),
             definition: String::new(),
             timing: CheckTiming::new(shown(self.interval), shown(self.timeout)),
+            follows_session: false,
         }
     }
 

@@ -139,6 +139,7 @@ pub struct Config {
     pub auto_reload: bool,
     pub disable_host_node_id: bool,
     pub node_meta: BTreeMap<String, String>,
+    pub locality: Option<shared_api::service_options::Locality>,
     /// `lan`, `lan_ipv4`, `wan`, `wan_ipv4` (or `_ipv6`) and configured ones.
     pub tagged_addresses: BTreeMap<String, String>,
     pub translate_wan_addrs: bool,

@@ -175,6 +175,7 @@ fn is_same_node(local: &NodeFields, remote: &NodeFields) -> bool {
         && local.datacenter == remote.datacenter
         && local.tagged_addresses == remote.tagged_addresses
         && local.meta == remote.meta
+        && local.locality == remote.locality
 }
 
 fn is_same_check(local: &CheckFields, remote: &CheckFields, ignores_output: bool) -> bool {

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::io::Read;
 
 use agent_store::PieceWriter;
-use agent_store::query::{AclPolicy, KvEntry, PreparedQuery, Service, Session};
+use agent_store::query::{AclPolicy, Check, KvEntry, Node, PreparedQuery, Service, Session};
 use bytes::Bytes;
 use shared_api::catalog::Registration;
 use shared_api::encoding::ByteString;
@@ -32,6 +32,17 @@ pub struct Contents {
     pub unused: Unused,
     /// The number of records of access control. Only servers of format 3 and later read them.
     pub access_control: u64,
+    /// The format of the state that servers must read for the optional fields in the pieces; 0 without any.
+    pub format: u32,
+    /// Optional fields of a later format are left out.
+    format_max: Option<u32>,
+}
+
+impl Contents {
+    /// The argument of the first run for servers that read at most this format.
+    pub fn for_format(format: u32) -> Self {
+        Self { format_max: Some(format), ..Self::default() }
+    }
 }
 
 /// The numbers of records that this version keeps for Consul and does not use.
@@ -93,7 +104,7 @@ pub fn convert(
 ) -> Result<Contents, StateError> {
     let mut input = Counted { input, length: 0 };
     let mut reader = StateReader::new(&mut input)?;
-    let contents = Contents { last_index: reader.last_index(), ..Contents::default() };
+    let contents = Contents { last_index: reader.last_index(), format_max: known.format_max, ..Contents::default() };
     let mut import = Import { known, contents, nodes: HashSet::new(), pieces: PieceWriter::default() };
     while let Some(record) = reader.next_record()? {
         import.add(record, reader.value()).map_err(|reason| reader.error(reason))?;
@@ -144,6 +155,9 @@ impl Import<'_> {
                 self.pieces.session(&session);
             }
             Record::PreparedQuery(query) if query.service.needs_peering() => self.keep(kind::PREPARED_QUERY, value),
+            Record::PreparedQuery(query) if !query.service.failover.targets.is_empty() && !self.use_format(5) => {
+                self.keep(kind::PREPARED_QUERY, value)
+            }
             Record::PreparedQuery(query) => {
                 let query = PreparedQuery::try_from(*query)?;
                 self.see(query.create_index, query.modify_index);
@@ -191,6 +205,15 @@ impl Import<'_> {
         Ok(())
     }
 
+    /// Notes that a record needs this format. False: the servers do not read it.
+    fn use_format(&mut self, format: u32) -> bool {
+        let is_read = self.known.format_max.is_none_or(|max| format <= max);
+        if is_read {
+            self.contents.format = self.contents.format.max(format);
+        }
+        is_read
+    }
+
     /// Later entries of the log must have higher indexes than these.
     fn see(&mut self, create_index: u64, modify_index: u64) {
         self.contents.last_index = self.contents.last_index.max(create_index).max(modify_index);
@@ -232,7 +255,9 @@ impl Import<'_> {
             return Err(RecordError::UnnamedNode);
         }
         if self.nodes.insert(name.to_lowercase()) {
-            self.pieces.node(&registration.to_node().into());
+            let mut node = Node::from(registration.to_node());
+            node.fields.locality.take_if(|_| !self.use_format(5));
+            self.pieces.node(&node);
         }
         if let Some(service) = registration.service {
             let service = Service::from_consul(service, name)?;
@@ -241,7 +266,9 @@ impl Import<'_> {
         }
         for check in registration.check.into_iter().chain(registration.checks.into_iter().flatten()) {
             self.see(check.create_index, check.modify_index);
-            self.pieces.check(&HealthCheck { node: name.clone(), ..check }.into());
+            let mut check = Check::from(HealthCheck { node: name.clone(), ..check });
+            check.fields.follows_session = check.fields.follows_session && self.use_format(5);
+            self.pieces.check(&check);
         }
         Ok(())
     }

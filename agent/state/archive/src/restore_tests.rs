@@ -28,6 +28,10 @@ impl Server {
     }
 
     fn restore(&mut self, archive: &[u8]) -> Contents {
+        self.restore_for(agent_store::FORMAT, archive)
+    }
+
+    fn restore_for(&mut self, format: u32, archive: &[u8]) -> Contents {
         let id = Uuid::from_u128(self.index.into());
         let convert_all = |known: &Contents, pieces: &mut Vec<bytes::Bytes>| {
             read(archive, STATE_BYTES_MAX, |input| {
@@ -37,7 +41,7 @@ impl Server {
                 })
             })
         };
-        let (metadata, known) = convert_all(&Contents::default(), &mut Vec::new()).expect("valid");
+        let (metadata, known) = convert_all(&Contents::for_format(format), &mut Vec::new()).expect("valid");
         metadata.check_restorable(known.size).expect("restorable");
         let mut pieces = Vec::new();
         convert_all(&known, &mut pieces).expect("valid");
@@ -249,4 +253,23 @@ fn access_control_that_an_earlier_version_restored_takes_effect_once() {
     let before = (server.store.acl_index(), server.store.acl_policies());
     server.apply(command());
     assert_eq!((server.store.acl_index(), server.store.acl_policies()), before);
+}
+
+#[test]
+fn fields_of_format_5_are_restored_only_for_servers_that_read_them() {
+    let mut server = Server { store: Store::default(), index: 5 };
+    let node = command::NodeFields { name: "n".into(), locality: Some(Box::default()), ..Default::default() };
+    let check = command::CheckFields { id: "c".into(), kind: "session".into(), ..Default::default() };
+    server.apply(command::Registration { node, checks: vec![check], ..Default::default() }.into());
+    let mut query = command::PreparedQueryFields::default();
+    query.service.failover.targets.push(Default::default());
+    server.apply(Command::PreparedQuery(command::PreparedQueryCommand::Create(Box::new(query))));
+    let archive = server.save();
+    for (read, needed) in [(5, 5), (4, 0)] {
+        assert_eq!(server.restore_for(read, &archive).format, needed);
+        let found = server.store.node_health("n").expect("the node");
+        let has_query = !server.store.prepared_queries().is_empty();
+        let kept = [found.node.fields.locality.is_some(), found.checks[0].fields.follows_session, has_query];
+        assert_eq!(kept, [read == 5; 3]);
+    }
 }

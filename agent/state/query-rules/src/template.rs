@@ -88,6 +88,9 @@ fn for_each_text(
             change(&format!("{name}[{at}]"), text)?;
         }
     }
+    for (at, target) in failover.targets.iter_mut().enumerate() {
+        change(&format!(".Failover.Targets[{at}].Datacenter"), &mut target.datacenter)?;
+    }
     change(".Near", near)?;
     for (at, text) in tags.iter_mut().flatten().enumerate() {
         change(&format!(".Tags[{at}]"), text)?;
@@ -145,7 +148,7 @@ mod tests {
         query.service.service_meta = meta("$${name.full}");
         let expected = ServiceQuery {
             service: "b".to_owned(),
-            failover: QueryFailover { nearest_n: 0, datacenters: list(&["b"]), targets: None },
+            failover: QueryFailover { nearest_n: 0, datacenters: list(&["b"]), targets: Vec::new() },
             ignore_check_ids: list(&["xb"]),
             near: "a-b".to_owned(),
             tags: list(&["a-"]),

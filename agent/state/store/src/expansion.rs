@@ -117,8 +117,8 @@ impl Store {
 }
 
 fn returns_rows(read: &TxnRead) -> bool {
-    use TxnRead::{Check, Get, GetTree, Node, Service};
-    matches!(read, Get { .. } | GetTree { .. } | Node { .. } | Service { .. } | Check { .. })
+    use TxnRead::{Check, Get, GetOrEmpty, GetTree, Node, Service};
+    matches!(read, Get { .. } | GetOrEmpty { .. } | GetTree { .. } | Node { .. } | Service { .. } | Check { .. })
 }
 
 fn address_of(row: &TxnResult) -> usize {
@@ -135,7 +135,8 @@ fn bytes_of_row(row: &TxnResult) -> usize {
         TxnResult::Kv(entry) => entry.key.len() + entry.value.len(),
         TxnResult::Node(node) => {
             let maps = node.fields.meta.iter().chain(&node.fields.tagged_addresses).flat_map(both);
-            bytes_of(maps.chain([&node.fields.name, &node.fields.address, &node.fields.datacenter]))
+            let locality = node.fields.locality.iter().flat_map(|it| [&it.region, &it.zone]);
+            bytes_of(maps.chain(locality).chain([&node.fields.name, &node.fields.address, &node.fields.datacenter]))
         }
         TxnResult::Service(service) => service.node.len() + service.fields.bytes(),
         TxnResult::Check(check) => {

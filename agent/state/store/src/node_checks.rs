@@ -7,9 +7,13 @@ use imbl::OrdMap;
 use super::name::{Name, fold};
 use super::record::Check;
 
-/// Each check stands beside a hash of its service's ID, so that a search for those of one service reads no others.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct NodeChecks(OrdMap<Name, (u32, Arc<Check>)>);
+pub(super) struct NodeChecks {
+    /// Each check stands beside a hash of its service's ID, so that a search for those of one service reads no others.
+    by_id: OrdMap<Name, (u32, Arc<Check>)>,
+    /// The number of checks that follow a session, so that sessions on other nodes read no checks.
+    session_checks: usize,
+}
 
 fn owner(service_id: &str) -> u32 {
     crc32fast::hash(fold(service_id).as_bytes())
@@ -17,35 +21,46 @@ fn owner(service_id: &str) -> u32 {
 
 impl NodeChecks {
     pub(super) fn get(&self, id: &str) -> Option<&Arc<Check>> {
-        self.0.get(id).map(|(_, check)| check)
+        self.by_id.get(id).map(|(_, check)| check)
     }
 
     pub(super) fn contains_key(&self, id: &str) -> bool {
-        self.0.contains_key(id)
+        self.by_id.contains_key(id)
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = &Name> {
-        self.0.keys()
+        self.by_id.keys()
     }
 
     pub(super) fn values(&self) -> impl Iterator<Item = &Arc<Check>> {
-        self.0.values().map(|(_, check)| check)
+        self.by_id.values().map(|(_, check)| check)
     }
 
     /// The checks of a service; with an empty ID, those of the node itself.
     pub(super) fn of<'a>(&'a self, service_id: &'a str) -> impl Iterator<Item = &'a Arc<Check>> {
         let wanted = owner(service_id);
-        self.0
+        self.by_id
             .values()
             .filter(move |(owner, check)| *owner == wanted && check.is_of(service_id))
             .map(|(_, check)| check)
     }
 
+    /// The checks that follow the sessions with this name.
+    pub(super) fn of_session(&self, name: &str) -> Vec<Arc<Check>> {
+        let all = self.values().filter(|check| check.fields.follows_session).take(self.session_checks);
+        all.filter(|check| check.fields.session_name() == name).cloned().collect()
+    }
+
     pub(super) fn insert(&mut self, id: Name, check: Arc<Check>) {
-        self.0.insert(id, (owner(&check.fields.service_id), check));
+        self.session_checks += usize::from(check.fields.follows_session);
+        if let Some((_, old)) = self.by_id.insert(id, (owner(&check.fields.service_id), check)) {
+            self.session_checks -= usize::from(old.fields.follows_session);
+        }
     }
 
     pub(super) fn remove(&mut self, id: &str) -> Option<Arc<Check>> {
-        self.0.remove(id).map(|(_, check)| check)
+        let (_, old) = self.by_id.remove(id)?;
+        self.session_checks -= usize::from(old.fields.follows_session);
+        Some(old)
     }
 }

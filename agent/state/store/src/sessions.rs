@@ -1,8 +1,9 @@
 //! The table of sessions, and the end of a session with all that depends on it.
 //!
 //! A session ends within the command that makes one of its checks critical or removes it: its locks are released or
-//! its keys deleted, and its prepared queries are deleted.
+//! its keys deleted, its prepared queries are deleted, and the checks that follow it become critical.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -15,7 +16,7 @@ use super::command::{Outcome, SessionCommand};
 use super::log_position::LogPosition;
 use super::name::{Name, fold};
 use super::notice::{EndCause, SessionNotice};
-use super::record::{CheckStatus, LOCK_DELAY_MAX, Session, SessionBehavior, SessionFields};
+use super::record::{CheckFields, CheckStatus, LOCK_DELAY_MAX, Session, SessionBehavior, SessionFields};
 use super::refusal::Refusal;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -94,12 +95,14 @@ impl Store {
                 Err(reason) => Outcome::refused(&reason),
             },
             SessionCommand::Destroy { id } => {
-                self.end_session(at, &id, EndCause::Destroyed, changes);
+                let lost = self.end_session(at, &id, EndCause::Destroyed, changes);
+                self.end_sessions_of(at, lost, changes);
                 Outcome::Done
             }
             SessionCommand::Expire { ids } => {
                 for id in ids {
-                    self.end_session(at, &id, EndCause::Expired, changes);
+                    let lost = self.end_session(at, &id, EndCause::Expired, changes);
+                    self.end_sessions_of(at, lost, changes);
                 }
                 Outcome::Done
             }
@@ -113,7 +116,7 @@ impl Store {
         for id in fields.check_ids() {
             match node.checks.get(&fold(id)) {
                 None => return Err(Refusal::MissingCheck(id.to_owned())),
-                Some(check) if check.fields.status == CheckStatus::Critical => {
+                Some(check) if check.fields.status == CheckStatus::Critical && !check.fields.follows_session => {
                     return Err(Refusal::CriticalCheck(id.to_owned()));
                 }
                 Some(_) => {}
@@ -125,6 +128,7 @@ impl Store {
         let session = Arc::new(Session { fields, create_index: at.index, modify_index: at.index });
         self.sessions.insert(Arc::clone(&session));
         self.touch_session(at, &session, changes);
+        self.update_session_checks(at, &session.fields, CheckStatus::Passing, changes);
         changes.notices.push(SessionNotice::Created(session));
         Ok(())
     }
@@ -137,7 +141,9 @@ impl Store {
 
     /// Ends the sessions that depended on what a command removed from the catalog or made critical.
     pub(super) fn end_sessions_of(&mut self, at: LogPosition, lost: Vec<Lost>, changes: &mut Changes) {
-        for lost in lost {
+        // A queue instead of recursion: through their checks, any number of sessions may end each other.
+        let mut queue = VecDeque::from(lost);
+        while let Some(lost) = queue.pop_front() {
             let (ids, cause) = match lost {
                 Lost::Node(node) => (self.sessions.ids_on_node(&node), EndCause::NodeDeregistered),
                 Lost::Check { node, id, is_critical } => {
@@ -146,13 +152,14 @@ impl Store {
                 }
             };
             for id in ids {
-                self.end_session(at, &id, cause.clone(), changes);
+                queue.extend(self.end_session(at, &id, cause.clone(), changes));
             }
         }
     }
 
-    fn end_session(&mut self, at: LogPosition, id: &Uuid, cause: EndCause, changes: &mut Changes) {
-        let Some(session) = self.sessions.remove(id) else { return };
+    /// Returns the checks that became critical.
+    fn end_session(&mut self, at: LogPosition, id: &Uuid, cause: EndCause, changes: &mut Changes) -> Vec<Lost> {
+        let Some(session) = self.sessions.remove(id) else { return Vec::new() };
         self.touch_session(at, &session, changes);
         let delay = session.fields.lock_delay.min(LOCK_DELAY_MAX);
         let is_deleted = session.fields.behavior == SessionBehavior::Delete;
@@ -161,6 +168,27 @@ impl Store {
             changes.notices.push(SessionNotice::Invalidated { key, session, is_deleted, delay });
         }
         self.prepared_queries.remove_of_session(at.index, id, changes);
+        let lost = self.update_session_checks(at, &session.fields, CheckStatus::Critical, changes);
         changes.notices.push(SessionNotice::Ended { session, cause });
+        lost
+    }
+
+    /// Sets the status of the checks that follow a session. Returns those that became critical.
+    fn update_session_checks(
+        &mut self,
+        at: LogPosition,
+        session: &SessionFields,
+        status: CheckStatus,
+        changes: &mut Changes,
+    ) -> Vec<Lost> {
+        let node = fold(&session.node);
+        let checks = self.catalog.nodes.get(&*node).map(|row| row.checks.of_session(&session.name));
+        let state = if status == CheckStatus::Passing { "in force" } else { "is invalid" };
+        let mut txn = self.catalog.write(at.index, changes);
+        for check in checks.into_iter().flatten() {
+            let output = format!("Session '{}' {state}", session.id);
+            txn.put_check(&Name::from(&*node), CheckFields { status, output, ..check.fields.clone() });
+        }
+        txn.lost
     }
 }

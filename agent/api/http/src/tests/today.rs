@@ -66,7 +66,7 @@ async fn fields_that_libraries_always_send_are_taken_while_they_are_empty() {
     refused(&server, "PUT /v1/catalog/register", check(80), "service mesh").await;
     let query = |targets| json!({"Name": "q", "Service": {"Service": "web", "Failover": {"Targets": targets}}});
     assert_eq!(server.ask("POST /v1/query", &query(Value::Null)).await.0, 200);
-    refused(&server, "POST /v1/query", query(json!([{"Peer": "east"}])), "Targets").await;
+    refused(&server, "POST /v1/query", query(json!([{"Peer": "east"}])), "peering").await;
     for (check, reason) in [
         (json!({"OSService": "a", "Interval": "1s"}), r#""OSService": checks of Windows services"#),
         (json!({"TTL": "1m", "FailuresBeforeWarning": 2}), "can't be higher"),
@@ -171,5 +171,51 @@ async fn a_token_learns_what_it_lacks_and_that_rows_were_left_out() {
         let response = server.send(&format!("GET /v1/{path}"), "", &[("x-consul-token", token)]).await;
         assert_eq!(response.header(shared_api::query::FILTERED_BY_ACLS), expected, "{path} {token}");
     }
+    server.shut_down().await;
+}
+
+async fn put(server: &TestServer, path: &str, body: Value) -> Value {
+    let (status, answer) = server.ask(&format!("PUT /v1/{path}"), &body).await;
+    assert_eq!(status, 200, "{path} {body}: {answer}");
+    answer
+}
+
+#[tokio::test]
+async fn a_node_has_the_locality_of_its_last_registration() {
+    let server = TestServer::new().await;
+    let node = |zone| json!({"Node": "n", "Address": "10.0.0.1", "Locality": {"Region": "eu", "Zone": zone}});
+    put(&server, "catalog/register", node("a")).await;
+    assert_eq!(get(&server, "catalog/nodes").await[0]["Locality"], node("a")["Locality"]);
+    put(&server, "txn", json!([{"Node": {"Verb": "set", "Node": node("b")}}])).await;
+    assert_eq!(get(&server, "catalog/node/n").await["Node"]["Locality"], node("b")["Locality"]);
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn a_session_check_passes_while_its_session_exists() {
+    let server = TestServer::new().await;
+    let check = |name| json!({"Name": name, "Type": "session", "Definition": {"SessionName": name}});
+    put(&server, "catalog/register", json!({"Node": "n", "Address": "10.0.0.1", "Checks": [check("a"), check("b")]}))
+        .await;
+    let created = put(&server, "session/create", json!({"Node": "n", "Name": "a", "NodeChecks": ["a"]})).await;
+    let id = created["ID"].as_str().expect("an ID");
+    let checks = get(&server, "health/node/n").await;
+    assert_eq!([&checks[0]["Status"], &checks[1]["Status"]], ["passing", "critical"]);
+    assert_eq!(checks[0]["Output"], format!("Session '{id}' in force"));
+    put(&server, &format!("session/destroy/{id}"), Value::Null).await;
+    assert_eq!(get(&server, "health/state/critical").await[0]["Output"], format!("Session '{id}' is invalid"));
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn failover_targets_are_interpolated_and_exclude_the_other_lists() {
+    let server = TestServer::new().await;
+    let service = json!({"Service": "web", "Failover": {"Targets": [{"Datacenter": "${name.suffix}"}]}});
+    let mut query = json!({"Name": "to-", "Template": {"Type": "name_prefix_match"}, "Service": service});
+    assert_eq!(server.ask("POST /v1/query", &query).await.0, 200);
+    let explained = get(&server, "query/to-west/explain").await;
+    assert_eq!(explained["Query"]["Service"]["Failover"]["Targets"], json!([{"Peer": "", "Datacenter": "west"}]));
+    query["Service"]["Failover"]["NearestN"] = 1.into();
+    refused(&server, "POST /v1/query", query, "Targets cannot be populated").await;
     server.shut_down().await;
 }

@@ -68,7 +68,8 @@ impl LocalServer {
     pub async fn write(&self, mut command: Command) -> Result<Written, AttemptError> {
         date_tokens(&mut command, &self.store(), clock::wall());
         if self.check_servers(command.format()).is_err() {
-            command.drop_optional_fields();
+            let common = (1..command.format()).rfind(|format| self.check_servers(*format).is_ok());
+            command.drop_optional_fields(common.unwrap_or(1));
             self.check_servers(command.format()).map_err(AttemptError::Permanent)?;
         }
         let start = clock::now();

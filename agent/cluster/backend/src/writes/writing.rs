@@ -72,12 +72,13 @@ impl Exchange for Writing {
     }
 
     fn request(&self, format: u32) -> Option<Request> {
-        let has_later_fields = matches!(*self.command, Command::Register(_)) && self.command.format() > format;
+        let has_later_fields =
+            matches!(*self.command, Command::Register(_) | Command::Txn(_)) && self.command.format() > format;
         if !has_later_fields {
             return Some(Request::Write(self.command.clone()));
         }
         let mut command = Command::clone(&self.command);
-        command.drop_optional_fields();
+        command.drop_optional_fields(format);
         Some(Request::Write(command.into()))
     }
 

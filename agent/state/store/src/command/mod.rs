@@ -55,6 +55,7 @@ pub enum Command {
 ///    timing of a check; the named ports, socket, locality and unknown fields of a service; logins, templated
 ///    policies, the read-only policy, the CA, and the replication of ACLs.
 /// 5. Restores and deletions of auth methods that keep a secondary's copy of the primary's ACLs.
+///    The locality of a node, checks that follow a session, and the failover targets of a prepared query.
 pub const FORMAT: u32 = 5;
 
 impl Command {
@@ -62,33 +63,81 @@ impl Command {
     /// command never changes.
     pub fn format(&self) -> u32 {
         match self {
-            Self::Register(registration) if registration.checks.iter().any(|check| check.timing.is_some()) => 4,
-            Self::Register(registration) => registration.service.as_ref().map_or(1, of_service),
+            Self::Register(registration) => {
+                let parts = registration.service.iter().map(of_service).chain(registration.checks.iter().map(of_check));
+                parts.fold(of_node(&registration.node), u32::max)
+            }
             Self::Kv(KvCommand::Lock(_) | KvCommand::Unlock(_)) => 2,
             Self::Deregister(_) | Self::Autopilot(_) | Self::Kv(_) => 1,
             Self::Txn(ops) => ops.iter().fold(2, |format, op| match op {
                 TxnOp::Service { service, .. } => format.max(of_service(service)),
-                TxnOp::Check { check, .. } if check.timing.is_some() => 4,
-                TxnOp::Read(TxnRead::GetOrEmpty { .. }) => 4,
+                TxnOp::Node { node, .. } => format.max(of_node(node)),
+                TxnOp::Check { check, .. } => format.max(of_check(check)),
+                TxnOp::Read(TxnRead::GetOrEmpty { .. }) => format.max(4),
                 _ => format,
             }),
             Self::Restore(RestoreCommand::BeginFormat { format, .. }) => *format,
             Self::Restore(RestoreCommand::Piece { records, .. }) if !agent_legacy::state::is_positional(records) => 4,
             Self::Restore(RestoreCommand::CommitInSecondary { .. }) => 5,
+            Self::PreparedQuery(PreparedQueryCommand::Create(query) | PreparedQueryCommand::Update(query))
+                if !query.service.failover.targets.is_empty() =>
+            {
+                5
+            }
             Self::Session(_) | Self::PreparedQuery(_) | Self::Restore(_) => 2,
             Self::Acl(command) => of_acl(command),
             Self::Ca(_) => 4,
         }
     }
 
-    /// Removes what agents add by themselves and servers of an earlier format cannot store.
-    pub fn drop_optional_fields(&mut self) {
-        if let Self::Register(registration) = self {
-            registration.checks.iter_mut().for_each(|check| check.timing = None);
+    /// Removes what servers that read only `format` cannot store, and what the command can go without.
+    pub fn drop_optional_fields(&mut self, format: u32) {
+        match self {
+            Self::Register(registration) => {
+                drop_from_node(&mut registration.node, format);
+                registration.checks.iter_mut().for_each(|check| drop_from_check(check, format));
+            }
+            Self::Txn(ops) => ops.iter_mut().for_each(|op| match op {
+                TxnOp::Node { node, .. } => drop_from_node(node, format),
+                TxnOp::Check { check, .. } => drop_from_check(check, format),
+                _ => {}
+            }),
+            &mut Self::Restore(RestoreCommand::CommitInSecondary { id, pieces, checksum, last_index })
+                if format < 5 =>
+            {
+                *self = Self::Restore(RestoreCommand::Commit { id, pieces, checksum, last_index });
+            }
+            _ => {}
         }
-        if let Self::Restore(RestoreCommand::CommitInSecondary { id, pieces, checksum, last_index }) = *self {
-            *self = Self::Restore(RestoreCommand::Commit { id, pieces, checksum, last_index });
-        }
+    }
+}
+
+fn drop_from_node(node: &mut NodeFields, format: u32) {
+    if format < 5 {
+        node.locality = None;
+    }
+}
+
+fn drop_from_check(check: &mut CheckFields, format: u32) {
+    if format < 5 {
+        check.follows_session = false;
+    }
+    if format < 4 {
+        check.timing = None;
+    }
+}
+
+fn of_node(node: &NodeFields) -> u32 {
+    if node.locality.is_some() { 5 } else { 1 }
+}
+
+fn of_check(check: &CheckFields) -> u32 {
+    if check.follows_session {
+        5
+    } else if check.timing.is_some() {
+        4
+    } else {
+        1
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use agent_codec::is_default;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use shared_api::health::HealthCheck;
 use shared_api::settings::CheckDefinition;
 
@@ -48,6 +49,19 @@ pub struct CheckFields {
     /// Only shown, so a registration goes without it while a server of 0.1.0 is in the cluster.
     #[serde(default, skip_serializing_if = "is_default")]
     pub timing: Option<Box<CheckTiming>>,
+    /// Sessions set its status. Not derived from `kind`: before format 5, servers stored such checks and left them alone.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub follows_session: bool,
+}
+
+impl CheckFields {
+    /// The `kind` of a check that follows the sessions with the `SessionName` of its definition.
+    pub const SESSION_KIND: &str = "session";
+
+    pub(crate) fn session_name(&self) -> String {
+        let definition: Value = serde_json::from_str(&self.definition).unwrap_or_default();
+        definition["SessionName"].as_str().unwrap_or_default().to_owned()
+    }
 }
 
 /// How the agent runs a check, in Go's notation. Empty: not set.
@@ -122,6 +136,7 @@ impl From<HealthCheck> for Check {
             kind: check.kind.replace('\0', ""),
             definition: check.definition.0,
             timing: CheckTiming::new(check.interval, check.timeout),
+            follows_session: check.kind == CheckFields::SESSION_KIND,
         };
         Self {
             node: check.node,

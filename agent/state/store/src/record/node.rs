@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 use shared_api::catalog as api;
+use shared_api::service_options::Locality;
 
 use super::address::ip;
 
@@ -17,6 +18,9 @@ pub struct NodeFields {
     pub datacenter: String,
     pub tagged_addresses: BTreeMap<String, String>,
     pub meta: BTreeMap<String, String>,
+    /// Only shown, so a registration goes without it while a server reads less than format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locality: Option<Box<Locality>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +49,7 @@ impl From<&Node> for api::Node {
             datacenter: fields.datacenter.clone(),
             tagged_addresses: null_if_empty(&fields.tagged_addresses),
             meta: null_if_empty(&fields.meta),
+            locality: fields.locality.clone(),
             create_index: stored.create_index,
             modify_index: stored.modify_index,
         }
@@ -60,6 +65,7 @@ impl From<api::Node> for Node {
             datacenter: node.datacenter,
             tagged_addresses: node.tagged_addresses.unwrap_or_default(),
             meta: node.meta.unwrap_or_default(),
+            locality: node.locality,
         };
         Self { fields, create_index: node.create_index, modify_index: node.modify_index }
     }

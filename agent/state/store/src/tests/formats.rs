@@ -157,7 +157,7 @@ fn prepared_query() -> PreparedQueryFields {
         template: QueryTemplate { kind: text("k"), regexp: text("r"), remove_empty_tags: true },
         service: ServiceQuery {
             service: text("s"),
-            failover: QueryFailover { nearest_n: 3, datacenters: Some(vec![text("d")]), targets: None },
+            failover: QueryFailover { nearest_n: 3, datacenters: Some(vec![text("d")]), targets: Vec::new() },
             only_passing: true,
             ignore_check_ids: Some(vec![text("c")]),
             near: text("n"),
@@ -370,4 +370,16 @@ fn only_positional_pieces_leave_the_state_readable_for_earlier_versions() {
     new.dump(&mut bytes).expect("memory takes all");
     let error = Store::downgrade(&*bytes, Vec::new()).expect_err("refused");
     assert_eq!(error.to_string(), "the state has format 4, which earlier versions do not read");
+}
+
+#[test]
+fn a_registration_keeps_the_optional_fields_that_the_servers_read() {
+    let mut registration = node("n", "1");
+    registration.node.locality = Some(Box::default());
+    registration.checks.push(CheckFields { timing: Some(Box::default()), ..CheckFields::default() });
+    let mut command = Command::from(registration);
+    for (read, needed) in [(5, 5), (4, 4), (3, 1)] {
+        command.drop_optional_fields(read);
+        assert_eq!(command.format(), needed);
+    }
 }

@@ -184,3 +184,38 @@ fn a_key_cannot_be_locked_for_the_lock_delay_after_its_session_ended() {
     assert_eq!(replica.apply(lock("held", "", 1)).0, Outcome::Cas(true));
     assert_eq!(replica.store.kv.delays.iter().count(), 0);
 }
+
+/// Registers a critical check `lease` that follows the sessions without a name.
+fn lease() -> Command {
+    let kind = CheckFields::SESSION_KIND.to_owned();
+    let lease = CheckFields { kind, follows_session: true, ..check("lease", "", CheckStatus::Critical) };
+    Registration { checks: vec![lease], ..node("n", "1") }.into()
+}
+
+fn leased(number: u128) -> Command {
+    create(SessionFields { node_checks: Some(vec!["lease".to_owned()]), ..session(number) })
+}
+
+#[test]
+fn an_expired_session_fails_its_check_which_ends_any_number_of_others() {
+    let mut replica = Replica::at(10);
+    replica.apply(lease());
+    for number in 1..=5_000 {
+        assert_eq!(replica.apply(leased(number)).0, Outcome::Done);
+    }
+    let (_, changes) = replica.apply(Command::Session(SessionCommand::Expire { ids: vec![id(1)] }));
+    assert!(changes.topics.contains(&Topic::Checks(Some(CheckStatus::Critical))));
+    assert_eq!(replica.store.sessions(), []);
+}
+
+#[test]
+fn a_session_check_of_an_earlier_format_is_an_ordinary_check() {
+    let mut command = lease();
+    assert_eq!(command.format(), 5);
+    command.drop_optional_fields(4);
+    assert_eq!(command.format(), 1);
+    let mut replica = with_sessions();
+    replica.apply(command);
+    replica.apply(create(session(3)));
+    assert_eq!(replica.apply(leased(4)).0, Outcome::Refused("Check 'lease' is in critical state".to_owned()));
+}
