@@ -28,10 +28,14 @@ const CONNECT: Schema = Fields(&[("Native", Bool)]);
 const UPSTREAM: Schema = Fields(&[
     ("DestinationType", Text),
     ("DestinationNamespace", Text),
+    ("DestinationPartition", Text),
+    ("DestinationPeer", Text),
     ("DestinationName", Text),
     ("Datacenter", Text),
     ("LocalBindAddress", Text),
     ("LocalBindPort", Number),
+    ("LocalBindSocketPath", Text),
+    ("LocalBindSocketMode", Text),
     ("MeshGateway", MODE),
 ]);
 const EXPOSED: Schema = Fields(&[
@@ -41,11 +45,26 @@ const EXPOSED: Schema = Fields(&[
     ("Protocol", Text),
     ("ParsedFromCheck", Bool),
 ]);
+const EXTENSION: Schema =
+    Fields(&[("Name", Text), ("Required", Bool), ("ConsulVersion", Text), ("EnvoyVersion", Text)]);
+const ACCESS_LOGS: Schema = Fields(&[
+    ("Enabled", Bool),
+    ("DisableListenerLogs", Bool),
+    ("Type", Text),
+    ("Path", Text),
+    ("JSONFormat", Text),
+    ("TextFormat", Text),
+]);
 const PROXY: Schema = Fields(&[
     ("DestinationServiceName", Text),
     ("DestinationServiceID", Text),
     ("LocalServiceAddress", Text),
     ("LocalServicePort", Number),
+    ("LocalServiceSocketPath", Text),
+    ("Mode", Text),
+    ("TransparentProxy", Fields(&[("OutboundListenerPort", Number), ("DialedDirectly", Bool)])),
+    ("EnvoyExtensions", List(&EXTENSION)),
+    ("AccessLogs", ACCESS_LOGS),
     ("Upstreams", List(&UPSTREAM)),
     ("MeshGateway", MODE),
     ("Expose", Fields(&[("Checks", Bool), ("Paths", List(&EXPOSED))])),
@@ -75,6 +94,8 @@ const NODE_FIELDS: &[(&str, Schema)] = &[
     ("Datacenter", Text),
     ("TaggedAddresses", Map(&Text)),
     ("Meta", Map(&Text)),
+    ("Partition", Text),
+    ("PeerName", Text),
 ];
 
 /// A service of a node.
@@ -95,6 +116,7 @@ const SERVICE_FIELDS: &[(&str, Schema)] = &[
     ("Locality", LOCALITY),
     ("Proxy", PROXY),
     ("Connect", CONNECT),
+    ("PeerName", Text),
 ];
 
 /// A service instance joined with its node.
@@ -120,6 +142,7 @@ pub static SERVICE_NODE: Schema = Fields(&[
     ("ServiceLocality", LOCALITY),
     ("ServiceProxy", PROXY),
     ("ServiceConnect", CONNECT),
+    ("PeerName", Text),
 ]);
 
 /// A check.
@@ -135,6 +158,10 @@ const CHECK_FIELDS: &[(&str, Schema)] = &[
     ("ServiceName", Text),
     ("ServiceTags", TextList),
     ("Type", Text),
+    ("Interval", Text),
+    ("Timeout", Text),
+    ("ExposedPort", Number),
+    ("PeerName", Text),
 ];
 
 /// A service instance, its node, and the checks of both.
@@ -148,6 +175,8 @@ pub static NODE_INFO: Schema = Fields(&[
     ("Address", Text),
     ("TaggedAddresses", Map(&Text)),
     ("Meta", Map(&Text)),
+    ("Partition", Text),
+    ("PeerName", Text),
     ("Services", List(&SERVICE)),
     ("Checks", List(&CHECK)),
 ]);

@@ -219,3 +219,30 @@ async fn failover_targets_are_interpolated_and_exclude_the_other_lists() {
     refused(&server, "POST /v1/query", query, "Targets cannot be populated").await;
     server.shut_down().await;
 }
+
+#[tokio::test]
+async fn filters_know_the_later_fields_also_where_the_json_omits_them() {
+    let server = TestServer::new().await;
+    let proxy = json!({"DestinationServiceName": "a", "Mode": "direct", "TransparentProxy": {"DialedDirectly": true}});
+    let service = json!({"Service": "side", "Kind": "connect-proxy", "Port": 1, "Proxy": proxy});
+    let check = json!({"Name": "c", "Interval": "5s"});
+    put(&server, "catalog/register", json!({"Node": "n", "Address": "10.0.0.1", "Service": service, "Check": check}))
+        .await;
+    for (selector, value) in [
+        ("Checks.Interval", "5s"),
+        ("Checks.Timeout", ""),
+        ("Checks.ExposedPort", "0"),
+        ("Node.PeerName", ""),
+        ("Node.Partition", ""),
+        ("Service.PeerName", ""),
+        ("Service.Proxy.Mode", "direct"),
+        ("Service.Proxy.TransparentProxy.DialedDirectly", "true"),
+        ("Service.Proxy.AccessLogs.Enabled", "false"),
+    ] {
+        for (operator, count) in [("==", 1), ("!=", 0)] {
+            let found = get(&server, &format!("health/service/side?filter={selector}{operator}%22{value}%22")).await;
+            assert_eq!(found.as_array().map(Vec::len), Some(count), "{selector} {operator}");
+        }
+    }
+    server.shut_down().await;
+}
