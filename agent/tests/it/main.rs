@@ -7,6 +7,7 @@ mod access_limits;
 mod agent_tokens;
 mod anti_entropy;
 mod auto_encrypt;
+mod autopilot;
 mod bad_input;
 mod bootstrap_snapshot;
 mod catalog;

@@ -98,6 +98,18 @@ pub struct OperatorHealth {
     pub servers: Vec<ServerHealth>,
 }
 
+impl OperatorHealth {
+    pub fn of(servers: Vec<ServerHealth>) -> Self {
+        let voters = servers.iter().filter(|server| server.voter).count() as u64;
+        let healthy_voters = servers.iter().filter(|server| server.voter && server.healthy).count() as u64;
+        Self {
+            healthy: voters > 0 && servers.iter().all(|server| server.healthy),
+            failure_tolerance: healthy_voters.saturating_sub(voters / 2 + 1),
+            servers,
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServerHealth {

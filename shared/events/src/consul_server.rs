@@ -53,6 +53,16 @@ impl<'a> ConsulServer<'a> {
         matches!(self.member.status, MemberStatus::Alive | MemberStatus::Suspect)
     }
 
+    /// Its status in Consul's API, which shows a suspect as alive.
+    pub fn serf_status(&self) -> &'static str {
+        match self.member.status {
+            MemberStatus::Alive | MemberStatus::Suspect => "alive",
+            MemberStatus::Leaving => "leaving",
+            MemberStatus::Left => "left",
+            MemberStatus::Failed => "failed",
+        }
+    }
+
     /// `host:port` of its RPC listener, which is its address in the Raft configuration.
     pub fn rpc_address(&self) -> String {
         host_port(&self.member.address, self.tags.port)

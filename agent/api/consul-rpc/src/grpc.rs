@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_backend::{Error, Throttled};
+use agent_backend::{Backend, Error, Throttled};
 use agent_rpc::ConsulConnection;
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
@@ -16,6 +16,7 @@ use h2::{Ping, PingPong, Reason, RecvStream, SendStream};
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{HeaderMap, Request, Response};
 use prost::Message;
+use shared_acl::{Access, Scope};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +27,7 @@ use super::subscription::Subscription;
 use super::{Context, STREAMS_PER_ADDRESS_MAX};
 
 const SUBSCRIBE: &str = "/subscribe.StateChangeSubscription/Subscribe";
+const TRANSFER_LEADER: &str = "/hashicorp.consul.internal.operator.OperatorService/TransferLeader";
 const LOGIN: &str = "/hashicorp.consul.acl.ACLService/Login";
 const LOGOUT: &str = "/hashicorp.consul.acl.ACLService/Logout";
 const FEATURES: &str = "/hashicorp.consul.dataplane.DataplaneService/GetSupportedDataplaneFeatures";
@@ -167,6 +169,9 @@ fn begin(mut respond: SendResponse<Bytes>) -> Result<SendStream<Bytes>, h2::Erro
 async fn answer(api: Api, request: Request<RecvStream>, respond: SendResponse<Bytes>, context: &Context) {
     let Ok(mut out) = begin(respond) else { return };
     let answered = match api {
+        Api::Internal if request.uri().path() == TRANSFER_LEADER => {
+            transfer_leader(request, &mut out, context).boxed().await
+        }
         Api::Internal => subscribe(request, &mut out, context).await,
         Api::Public(_) => answer_public(request, &mut out, context).boxed().await,
     };
@@ -183,8 +188,7 @@ async fn answer_public(
     context: &Context,
 ) -> Result<(), Status> {
     let (head, body) = request.into_parts();
-    let token = head.headers.get("x-consul-token").and_then(|value| value.to_str().ok());
-    let backend = context.backend.with_sent_token(token.unwrap_or_default());
+    let backend = backend_of(&head.headers, context);
     let response = match head.uri.path() {
         LOGIN => frame(&acl::login(backend, read(body, LOGIN_BYTES_MAX).await?).await?),
         LOGOUT => acl::logout(&backend, read(body, REQUEST_BYTES_MAX).await?).await.map(|()| frame(&()))?,
@@ -202,16 +206,40 @@ async fn answer_public(
             ));
         }
     };
+    finish(out, response).await;
+    Ok(())
+}
+
+async fn transfer_leader(
+    request: Request<RecvStream>,
+    out: &mut SendStream<Bytes>,
+    context: &Context,
+) -> Result<(), Status> {
+    let backend = backend_of(request.headers(), context);
+    // Request and response have one field each, and so are encoded like protobuf's wrapper types.
+    let id: String = read(request.into_body(), REQUEST_BYTES_MAX).await?;
+    backend.authorizer().await?.require_scope(Scope::Operator, Access::Write).map_err(Error::from)?;
+    backend.transfer_leadership(&id).await?;
+    finish(out, frame(&true)).await;
+    Ok(())
+}
+
+fn backend_of(metadata: &HeaderMap, context: &Context) -> Backend {
+    let token = metadata.get("x-consul-token").and_then(|value| value.to_str().ok());
+    context.backend.with_sent_token(token.unwrap_or_default())
+}
+
+/// Sends the only response of a call.
+async fn finish(out: &mut SendStream<Bytes>, response: Bytes) {
     if send(out, response).await.is_some() {
         let _ = out.send_trailers(HeaderMap::from_iter([(HeaderName::from_static("grpc-status"), 0.into())]));
     }
-    Ok(())
 }
 
 /// Ends without an error when the client is gone.
 async fn subscribe(request: Request<RecvStream>, out: &mut SendStream<Bytes>, context: &Context) -> Result<(), Status> {
     if request.uri().path() != SUBSCRIBE {
-        return Err(Status::Unimplemented("this server has only the subscription to the health of a service"));
+        return Err(Status::Unimplemented("this port serves only the health of services and leadership transfers"));
     }
     let request: SubscribeRequest = read(request.into_body(), REQUEST_BYTES_MAX).await?;
     let mut subscription = Subscription::new(context, request)?;

@@ -64,12 +64,17 @@ pub(super) async fn set_autopilot(_: &Context, mut incoming: Incoming) -> Answer
     Ok(encode(&apply(&incoming.backend, command).await?.unwrap_or(false)))
 }
 
-pub(super) async fn server_health(_: &Context, incoming: Incoming) -> Answered {
-    Ok(encode(&RpcHealth::from(incoming.backend.health().await?)))
+async fn health(context: &Context, incoming: &Incoming) -> Result<RpcHealth, Error> {
+    let is_stale = incoming.args.options().consistency == Consistency::Stale;
+    Ok(incoming.backend.read_health(is_stale, &context.lan).await?.into())
 }
 
-pub(super) async fn autopilot_state(_: &Context, incoming: Incoming) -> Answered {
-    Ok(encode(&RpcState::from(RpcHealth::from(incoming.backend.health().await?))))
+pub(super) async fn server_health(context: &Context, incoming: Incoming) -> Answered {
+    Ok(encode(&health(context, &incoming).await?))
+}
+
+pub(super) async fn autopilot_state(context: &Context, incoming: Incoming) -> Answered {
+    Ok(encode(&RpcState::from(health(context, &incoming).await?)))
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -1,7 +1,10 @@
 //! `/v1/operator/autopilot/…`: autopilot's configuration, and the health of the servers.
 
 use std::fmt;
+use std::time::Duration;
 
+use agent_backend::ReadOptions;
+use agent_backend::calls::catalog::CatalogNode;
 use agent_backend::calls::operator::AutopilotGet;
 use agent_store::command::{AutopilotCommand, AutopilotFields};
 use axum::http::{Method, StatusCode};
@@ -13,7 +16,7 @@ use shared_go::json as encode;
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, Struct, TEXT, field};
 
 use super::error::{Error, ErrorResponse};
-use super::request::ApiRequest;
+use super::request::{ApiRequest, ConsistencyMode};
 use super::response;
 
 /// Far above the size of any configuration.
@@ -65,10 +68,15 @@ async fn set(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     response::json(&request, &request.backend.apply(command).await?.unwrap_or(true))
 }
 
+async fn read_health(request: &ApiRequest) -> Result<OperatorHealth, Error> {
+    request.check_consistency()?;
+    let is_stale = request.consistency()? == ConsistencyMode::Stale;
+    Ok(request.backend.read_health(is_stale, &request.context.lan).await?)
+}
+
 /// Consul: status 429 if a server is unhealthy, with the same body.
 pub(super) async fn health(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    request.check_consistency()?;
-    let health = request.backend.health().await?;
+    let health = read_health(&request).await?;
     if health.healthy {
         return response::json(&request, &health);
     }
@@ -77,39 +85,50 @@ pub(super) async fn health(request: ApiRequest) -> Result<Response, ErrorRespons
 
 /// The health in the form of Consul 1.9, always with status 200.
 pub(super) async fn state(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    request.check_consistency()?;
-    let OperatorHealth { healthy, failure_tolerance, servers } = request.backend.health().await?;
-    let server = |it: &ServerHealth| {
+    let OperatorHealth { healthy, failure_tolerance, servers } = read_health(&request).await?;
+    let mut by_id = Map::new();
+    for it in &servers {
+        let meta = node_meta(&request, it).await;
         let status = raft_status(it.leader, it.voter);
         let fields = json!({
             "ID": it.id, "Name": it.name, "Address": it.address, "NodeStatus": it.serf_status, "Version": it.version,
             "LastContact": it.last_contact, "LastTerm": it.last_term, "LastIndex": it.last_index, "Healthy": it.healthy,
             "StableSince": it.stable_since, "Status": status, "NodeType": "voter",
+            "ReadReplica": false, "Meta": meta,
         });
-        (it.id.clone(), fields)
-    };
+        by_id.insert(it.id.clone(), fields);
+    }
     let state = json!({
         "Healthy": healthy,
         "FailureTolerance": failure_tolerance,
-        "Servers": servers.iter().map(server).collect::<Map<_, _>>(),
+        "OptimisticFailureTolerance": 0,
+        "Servers": by_id,
         "Leader": servers.iter().find(|it| it.leader).map_or("", |it| &it.id),
         "Voters": servers.iter().filter(|it| it.voter).map(|it| &it.id).collect::<Vec<_>>(),
     });
     response::json(&request, &state)
 }
 
-/// Converts the body to a complete configuration: missing fields get Go's zero value.
+/// Null unless the catalog has the server's node and the token may read it.
+async fn node_meta(request: &ApiRequest, server: &ServerHealth) -> Value {
+    let reply =
+        request.backend.without_retries().call(CatalogNode { node: server.name.clone() }, ReadOptions::STALE).await;
+    reply.ok().and_then(|reply| reply.answer).map_or(Value::Null, |found| json!(found.node.fields.meta))
+}
+
+/// Converts the body to a complete configuration: missing fields get Consul's defaults, not the stored values.
 fn to_fields(body: &Fields) -> Result<AutopilotFields, Error> {
     let is_negative = |name: &&&str| body.get(name).and_then(Value::as_i64).is_some_and(|nanos| nanos < 0);
     if let Some(name) = ["LastContactThreshold", "ServerStabilizationTime"].iter().find(is_negative) {
         return Err(Error::DecodeBody(format!("{name} is below zero or beyond 292 years")));
     }
+    let duration_or = |name, default| body.get(name).map_or(default, |_| body.duration(name));
     Ok(AutopilotFields {
-        cleanup_dead_servers: body.bool("CleanupDeadServers"),
-        last_contact_threshold: body.duration("LastContactThreshold"),
-        max_trailing_logs: body.number("MaxTrailingLogs"),
+        cleanup_dead_servers: body.get("CleanupDeadServers").and_then(Value::as_bool).unwrap_or(true),
+        last_contact_threshold: duration_or("LastContactThreshold", Duration::from_millis(200)),
+        max_trailing_logs: body.get("MaxTrailingLogs").and_then(Value::as_u64).unwrap_or(250),
         min_quorum: body.number("MinQuorum"),
-        server_stabilization_time: body.duration("ServerStabilizationTime"),
+        server_stabilization_time: duration_or("ServerStabilizationTime", Duration::from_secs(10)),
         redundancy_zone_tag: body.text("RedundancyZoneTag"),
         disable_upgrade_migration: body.bool("DisableUpgradeMigration"),
         upgrade_version_tag: body.text("UpgradeVersionTag"),
@@ -118,7 +137,6 @@ fn to_fields(body: &Fields) -> Result<AutopilotFields, Error> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
 
     use super::*;
 
@@ -147,9 +165,19 @@ mod tests {
             ..AutopilotFields::default()
         };
         assert_eq!(parse(full.as_bytes()), Ok(expected));
+        let defaults = AutopilotFields {
+            cleanup_dead_servers: true,
+            last_contact_threshold: Duration::from_millis(200),
+            max_trailing_logs: 250,
+            server_stabilization_time: Duration::from_secs(10),
+            ..AutopilotFields::default()
+        };
         for nothing in ["{}", "null"] {
-            assert_eq!(parse(nothing.as_bytes()), Ok(AutopilotFields::default()));
+            assert_eq!(parse(nothing.as_bytes()), Ok(defaults.clone()));
         }
+        let zeros = r#"{"CleanupDeadServers": false, "LastContactThreshold": "0s", "MaxTrailingLogs": 0,
+            "ServerStabilizationTime": 0}"#;
+        assert_eq!(parse(zeros.as_bytes()), Ok(AutopilotFields::default()));
     }
 
     #[test]

@@ -34,9 +34,6 @@ pub(super) enum Error {
     MissingPeer,
     #[error("Bad request: Must specify only one of ?id or ?address")]
     AmbiguousPeer,
-    /// The parameter, `id` or `address`, and its value.
-    #[error("{0} {1:?} was not found in the Raft configuration")]
-    UnknownPeer(&'static str, String),
     #[error("Invalid index")]
     InvalidIndex,
     #[error("Invalid wait time")]
@@ -253,7 +250,6 @@ impl Error {
             Self::ShuttingDown | Self::Registration(RegistrationError::ShuttingDown) => StatusCode::SERVICE_UNAVAILABLE,
             Self::NoMemory | Self::Registration(RegistrationError::QueueFull) => StatusCode::TOO_MANY_REQUESTS,
             Self::InvalidNumber(_)
-            | Self::UnknownPeer(..)
             | Self::MissingId(_)
             | Self::Registration(_)
             | Self::SegmentsUnsupported

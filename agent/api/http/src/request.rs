@@ -233,7 +233,7 @@ impl ApiRequest {
         shared_go::duration::parse_signed(text).map_err(|_| Error::InvalidMaxStale(text.to_owned()))
     }
 
-    fn consistency(&self) -> Result<ConsistencyMode, Error> {
+    pub(super) fn consistency(&self) -> Result<ConsistencyMode, Error> {
         let stale = !self.max_stale()?.is_zero() || self.params.has("stale");
         let consistent = self.params.has("consistent");
         if stale && consistent {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use shared_api::operator::{OperatorHealth, ServerHealth};
 use shared_events::consul_server::ConsulServer;
-use shared_events::{MemberState, MemberStatus, RaftPeer};
+use shared_events::{MemberState, RaftPeer};
 use shared_go::duration;
 use shared_time::{Moment, WallTime};
 
@@ -108,13 +108,7 @@ impl HealthHistory {
             servers.push(server);
         }
         self.0 = history;
-        let voters = servers.iter().filter(|server| server.voter).count() as u64;
-        let healthy_voters = servers.iter().filter(|server| server.voter && server.healthy).count() as u64;
-        OperatorHealth {
-            healthy: servers.iter().all(|server| server.healthy),
-            failure_tolerance: healthy_voters.saturating_sub(voters / 2 + 1),
-            servers,
-        }
+        OperatorHealth::of(servers)
     }
 
     /// Whether the server has been healthy for `server_stabilization_time`.
@@ -161,7 +155,7 @@ fn server_health(
         id: peer.id.clone(),
         name: server.map_or_else(|| peer.node.clone(), |server| server.member.name.clone()),
         address: peer.address.clone(),
-        serf_status: server.map_or("none", |server| serf_status(server.member.status)).to_owned(),
+        serf_status: server.map_or("none", |server| server.serf_status()).to_owned(),
         version: server.map_or("", |server| server.tags.version).to_owned(),
         leader: is_leader,
         last_contact: last_contact.map_or_else(|| "-1ns".to_owned(), duration::format),
@@ -170,15 +164,6 @@ fn server_health(
         healthy: is_alive && answers && keeps_up,
         voter: peer.voter,
         stable_since: ZERO_TIME.to_owned(),
-    }
-}
-
-fn serf_status(status: MemberStatus) -> &'static str {
-    match status {
-        MemberStatus::Alive | MemberStatus::Suspect => "alive",
-        MemberStatus::Leaving => "leaving",
-        MemberStatus::Left => "left",
-        MemberStatus::Failed => "failed",
     }
 }
 

@@ -72,7 +72,14 @@ impl Store {
     }
 
     pub fn usage(&self) -> ServiceUsage {
-        let kinds = ["connect-native", "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway"];
+        let kinds = [
+            "connect-native",
+            "connect-proxy",
+            "ingress-gateway",
+            "mesh-gateway",
+            "terminating-gateway",
+            "api-gateway",
+        ];
         let mut usage = ServiceUsage {
             nodes: self.catalog.nodes.len(),
             services: self.catalog.services.len(),

@@ -45,6 +45,10 @@ struct Client {
 
 impl Client {
     async fn subscribe(fixture: &Fixture, request: SubscribeRequest) -> Self {
+        Self::call(fixture, "subscribe.StateChangeSubscription/Subscribe", "", request).await
+    }
+
+    async fn call(fixture: &Fixture, method: &str, token: &str, request: impl Message) -> Self {
         let mut stream =
             TcpStream::connect(fixture.listen(PATIENCE, Certificates::default()).await).await.expect("connected");
         stream.write_all(&[8]).await.expect("sent");
@@ -52,8 +56,10 @@ impl Client {
             h2::client::Builder::new().initial_window_size(100).handshake::<_, Bytes>(stream).await.expect("a preface");
         let token = fixture.server.tasks.token();
         fixture.server.tasks.spawn("client", async move { drop(token.run_until_cancelled(connection).await) });
-        let head =
-            hyper::Request::post("http://dc1/subscribe.StateChangeSubscription/Subscribe").body(()).expect("a request");
+        let head = hyper::Request::post(format!("http://dc1/{method}"))
+            .header("x-consul-token", token)
+            .body(())
+            .expect("a request");
         let (response, mut body) = sender.send_request(head, false).expect("a stream");
         body.send_data(crate::grpc::frame(&request), true).expect("sent");
         Self { body: soon(response).await.expect("a response").into_body(), received: BytesMut::new() }
@@ -234,6 +240,17 @@ async fn arguments_are_obeyed_or_refused() {
     ] {
         let error = fixture.call(method, arguments).await.expect_err(method);
         assert!(error.contains(cause), "{method}: {error}");
+    }
+    fixture.server.end().await;
+}
+
+#[tokio::test]
+async fn a_leadership_transfer_needs_a_token_and_a_known_server() {
+    let fixture = Fixture::with_root_token().await;
+    let method = "hashicorp.consul.internal.operator.OperatorService/TransferLeader";
+    for (token, expected) in [("", "operator:write"), (ROOT, r#"id "x" was not found"#)] {
+        let status = Client::call(&fixture, method, token, "x".to_owned()).await.next().await;
+        assert!(status.contains(expected), "{status}");
     }
     fixture.server.end().await;
 }

@@ -97,12 +97,14 @@ fn usage(context: &Context) -> Vec<(Series, f64)> {
     figures.map(|(name, value)| (Series { name: name.to_owned(), labels: labels.clone() }, value as f64)).to_vec()
 }
 
-/// Autopilot's gauges. Consul: only the leader has them.
+/// Autopilot's gauges. Each server has them, so that they show the loss of the leader too.
 async fn autopilot(context: &Context) -> Vec<(Series, f64)> {
-    if !context.backend.is_leader() {
-        return Vec::new();
-    }
-    let Ok(Ok(health)) = timeout(HEALTH_TIMEOUT, context.backend.health()).await else { return Vec::new() };
+    let report = if context.backend.is_leader() {
+        timeout(HEALTH_TIMEOUT, context.backend.health()).await.ok().and_then(Result::ok)
+    } else {
+        context.backend.estimate_health(&context.lan)
+    };
+    let Some(health) = report else { return Vec::new() };
     vec![
         (Series::named("consul.autopilot.healthy"), f64::from(u8::from(health.healthy))),
         (Series::named("consul.autopilot.failure_tolerance"), health.failure_tolerance as f64),

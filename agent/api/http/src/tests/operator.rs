@@ -26,7 +26,7 @@ async fn autopilot_configuration_is_replaced_and_supports_cas() {
     assert_eq!(
         (response.body.replace(&index, "N"), response.header("x-consul-index")),
         (
-            r#"{"CleanupDeadServers":false,"LastContactThreshold":"1m10.5s","MaxTrailingLogs":7,"MinQuorum":3,"ServerStabilizationTime":"0s","RedundancyZoneTag":"","DisableUpgradeMigration":false,"UpgradeVersionTag":"","CreateIndex":N,"ModifyIndex":N}"#.to_owned(),
+            r#"{"CleanupDeadServers":true,"LastContactThreshold":"1m10.5s","MaxTrailingLogs":7,"MinQuorum":3,"ServerStabilizationTime":"10s","RedundancyZoneTag":"","DisableUpgradeMigration":false,"UpgradeVersionTag":"","CreateIndex":N,"ModifyIndex":N}"#.to_owned(),
             "-"
         )
     );

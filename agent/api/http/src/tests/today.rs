@@ -151,6 +151,7 @@ async fn connect_lists_the_proxies_and_native_instances_of_a_service() {
         [&usage["Nodes"], &usage["BillableServiceInstances"], &of_mesh["connect-proxy"], &of_mesh["connect-native"]],
         [2, 2, 1, 1]
     );
+    assert_eq!(of_mesh["api-gateway"], 0);
     assert_eq!(get(&server, "peerings").await, json!([]));
     server.shut_down().await;
 }

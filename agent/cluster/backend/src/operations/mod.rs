@@ -18,6 +18,7 @@ use crate::{AttemptError, Consistency, Error, Expected, RequestKind};
 pub mod acl;
 pub mod ca;
 mod forwarded;
+mod health_estimate;
 pub mod keyring;
 mod performing;
 pub(crate) mod prepared_query;

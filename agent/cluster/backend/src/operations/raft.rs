@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
+use agent_gossip::Gossip;
 use agent_rpc::msgpack::decode;
 use agent_store::Store;
 use futures_util::future::BoxFuture;
@@ -12,7 +13,9 @@ use shared_api::operator::{OperatorHealth, RaftConfiguration, RaftServer};
 use shared_api::server_health::RpcHealth;
 use shared_events::RaftState;
 use tokio::time::timeout;
+use uuid::Uuid;
 
+use super::health_estimate::estimate;
 use super::{read_kind, sent_as};
 use crate::consul::{ReplyError, Server, unsupported};
 use crate::operations::{Attempted, Encoding, Operation};
@@ -96,6 +99,19 @@ impl Backend {
         Box::pin(async move { self.perform(Reconfigure(operation)).await })
     }
 
+    /// Has the leader hand over to the server with this ID; to any if it is empty.
+    pub fn transfer_leadership<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let mut to = None;
+            if !id.is_empty() {
+                let is_peer = self.raft_peers(Consistency::Default).await?.peers.iter().any(|peer| peer.id == id);
+                let unknown = || Error::Refused(format!("id {id:?} was not found in the Raft configuration"));
+                to = Some(Uuid::try_parse(id).ok().filter(|_| is_peer).ok_or_else(unknown)?.as_u128());
+            }
+            self.operate(agent_raft::Operation::Transfer(to)).await.map(drop)
+        })
+    }
+
     /// Removes a server from the Raft configuration.
     pub fn remove_peer(&self, peer: PeerSelector) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move { self.perform(RemovePeer(peer)).await })
@@ -103,7 +119,31 @@ impl Backend {
 
     /// Autopilot's latest health report.
     pub fn health(&self) -> BoxFuture<'_, Result<OperatorHealth, Error>> {
-        Box::pin(async move { self.perform(ServerHealth).await })
+        Box::pin(async move { self.perform(ServerHealth { stale: false }).await })
+    }
+
+    /// Like [`Self::health`]. A stale read without a leader gets an estimate from gossip.
+    pub fn read_health<'a>(&'a self, stale: bool, lan: &'a Gossip) -> BoxFuture<'a, Result<OperatorHealth, Error>> {
+        Box::pin(async move {
+            if !stale || self.asks_consul().await {
+                return self.perform(ServerHealth { stale }).await;
+            }
+            let raft = self.raft_peers(Consistency::Stale).await?;
+            if !raft.leader.is_empty() {
+                match self.health().await {
+                    Err(error)
+                        if matches!(error.origin(), Error::NoLeader | Error::NotLeader | Error::Unreachable(_)) => {}
+                    report => return report,
+                }
+            }
+            self.authorizer().await?.require_scope(Scope::Operator, Access::Read)?;
+            Ok(estimate(RaftPeers { leader: String::new(), ..raft }, &lan.members().borrow()))
+        })
+    }
+
+    /// The health of the servers as far as this one knows it without asking the leader. None on a client.
+    pub fn estimate_health(&self, lan: &Gossip) -> Option<OperatorHealth> {
+        Some(estimate(self.local.as_ref()?.raft_peers(), &lan.members().borrow()))
     }
 
     /// Publishes the health report that [`Self::health`] returns while this server leads in `term`.
@@ -219,7 +259,10 @@ impl Operation for RemovePeer {
 }
 
 /// Autopilot's health report, which the leader makes.
-pub(crate) struct ServerHealth;
+pub(crate) struct ServerHealth {
+    /// Counts only in Consul's RPC.
+    pub(crate) stale: bool,
+}
 
 impl Operation for ServerHealth {
     type Reply = OperatorHealth;
@@ -234,7 +277,7 @@ impl Operation for ServerHealth {
     }
 
     async fn ask_consul(&self, server: &Server<'_>) -> Attempted<Self> {
-        server.ask(SERVER_HEALTH, server.caller.arguments(), decode_health).await
+        server.ask(SERVER_HEALTH, server.caller.arguments().field("AllowStale", &self.stale), decode_health).await
     }
 }
 

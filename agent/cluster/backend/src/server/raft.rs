@@ -74,7 +74,7 @@ impl LocalServer {
         self.health.send_replace(Some((term, health)));
     }
 
-    fn raft_peers(&self) -> RaftPeers {
+    pub(crate) fn raft_peers(&self) -> RaftPeers {
         let Status { raft, leader, .. } = self.status();
         let (peers, leader_id) = raft.map(|raft| (raft.peers, raft.leader_id)).unwrap_or_default();
         let leader_id = leader_id.filter(|_| !leader.is_empty());

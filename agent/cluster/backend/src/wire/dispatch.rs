@@ -68,7 +68,7 @@ impl Backend {
             Request::RaftPeers { stale } => self.operation(origin, ListPeers { stale }, Response::RaftPeers),
             Request::Operate(change) => self.operation(origin, Reconfigure(change), Response::Text),
             Request::RemovePeer(peer) => self.operation(origin, RemovePeer(peer), |()| Response::Text(String::new())),
-            Request::Health => self.operation(origin, ServerHealth, Response::Health),
+            Request::Health => self.operation(origin, ServerHealth { stale: false }, Response::Health),
             Request::RenewSession(id) => self.operation(origin, RenewSession(id), Response::Session),
             Request::OpenSnapshot { stale } => self.operation(origin, OpenSnapshot { stale }, snapshot_opened),
             Request::ReadSnapshot { id, number } => {
