@@ -135,6 +135,7 @@ pub(super) fn start(
         debug_config: agent_config::debug_config(config, &start.node_id.to_string(), agent_config::API_VERSION).into(),
         always_pretty: config.dev,
         unprintable_paths: config.http.disable_unprintable_char_filter,
+        validates_keys: !config.http.disable_kv_key_validation,
         kv_max_value_size: config.limits.kv_max_value_size,
         txn_max_request_len: config.limits.txn_max_req_len,
         limits: config.http.limits,

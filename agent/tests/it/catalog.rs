@@ -114,7 +114,11 @@ fn a_registration_that_cannot_be_changes_nothing() {
     check("{}", 500, "Must provide node");
     check(r#"{"Node": "x"}"#, 500, "Must provide address if SkipNodeUpdate is not set");
     check(r#"{"Node": "x", "Address": "1", "ID": "nope"}"#, 500, "Bad node ID: uuid string is wrong length");
-    check(r#"{"Node": "x", "Address": "1", "Service": {"ID": "a"}}"#, 500, "Must provide service name with ID");
+    check(
+        r#"{"Node": "x", "Address": "1", "Service": {"ID": "a"}}"#,
+        500,
+        "Must provide service name (Service.Service) when service ID is provided",
+    );
     check(
         r#"{"Node": "x", "Address": "1", "Service": {"Service": "a"}, "Check": {"Name": "c", "ServiceID": "b"}}"#,
         500,
@@ -241,12 +245,27 @@ fn a_definition_that_changes_answers_who_waits_for_its_hash() {
     register(1);
     let known = agent.get("/v1/agent/service/h");
     let hash = known.header("x-consul-contenthash").expect("a hash").to_owned();
-    assert_eq!(hash, "88a28e11ac873242");
+    assert_eq!(hash, "dd84c96edfd45bce");
     let waiter = {
         let agent = Arc::clone(&agent);
         thread::spawn(move || agent.get(&format!("/v1/agent/service/h?hash={hash}&wait=60s")))
     };
     register(2);
     let answer = waiter.join().expect("an answer");
-    assert_eq!(answer.header("x-consul-contenthash"), Some("f0e7b39201072589"));
+    assert_eq!(answer.header("x-consul-contenthash"), Some("a5c1f4ed72544c05"));
+}
+
+#[test]
+fn a_client_registers_its_locality_and_validates_keys_if_told_to() {
+    let dir = scratch();
+    let other = scratch();
+    let server = crate::today::server(dir.path(), &[]);
+    let settings = [r#"-hcl=locality { region = "eu" zone = "a" }"#, "-hcl=disable_kv_key_validation = false"];
+    let client = crate::today::client(other.path(), &server, &settings);
+    let locality = || server.get("/v1/catalog/node/two").json()["Node"]["Locality"].clone();
+    eventually("the locality", locality, |found| *found == json!({"Region": "eu", "Zone": "a"}));
+    for (key, status) in [("%20a", 400), ("a%20", 400), ("..%252Fa", 400), ("a%20b%252Fc..", 404)] {
+        let path = format!("/v1/kv/{key}");
+        assert_eq!([client.get(&path).status, server.get(&path).status], [status, 404], "{key}");
+    }
 }

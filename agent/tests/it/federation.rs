@@ -338,3 +338,17 @@ fn a_client_of_a_secondary_gets_its_certificate_there_and_runs_commands_from_the
     let output = succeeds(dir.path(), "exec -datacenter dc2 -wait-repl 1s -wait 5s echo hello", &environment);
     assert!(output.contains("far: hello") && output.contains("1 / 1 node(s) completed"), "{output}");
 }
+
+#[test]
+fn a_query_fails_over_to_its_targets() {
+    let dir = scratch();
+    let primary = ours(dir.path(), "dc1", None);
+    let secondary = ours(dir.path(), "dc2", Some(&primary.address));
+    let instance = json!({"Node": "n", "Address": "10.0.0.1", "Service": {"Service": "web"}});
+    as_root(&primary.http(), "PUT /v1/catalog/register", &instance);
+    let targets = json!([{"Datacenter": "unknown"}, {"Datacenter": "dc1"}]);
+    let query = json!({"Name": "q", "Service": {"Service": "web", "Failover": {"Targets": targets}}});
+    as_root(&secondary.http(), "POST /v1/query", &query);
+    let execute = || ask(&secondary.http(), ROOT, "GET /v1/query/q/execute", NONE).1;
+    eventually("the instance", execute, |found| found["Nodes"][0]["Node"]["Node"] == "n" && found["Failovers"] == 1);
+}

@@ -150,7 +150,8 @@ http("n1", "PUT /v1/catalog/register", body={})
 http("n1", "PUT /v1/catalog/register", body={"Node": "x"})
 http("n1", "PUT /v1/catalog/register", body={"Address": "10.0.0.1"})
 http("n1", "PUT /v1/catalog/register", body="{")
-http("n1", "PUT /v1/catalog/register", body={"Node": "x", "Address": "10.0.0.1", "Service": {"Port": 1}})
+nameless = {"Node": "x", "Address": "10.0.0.1", "Service": {"Port": 1}}
+http("n1", "PUT /v1/catalog/register", body=nameless, title="a service without a name")
 http("n1", "PUT /v1/catalog/register", body={"Node": "x", "Address": "10.0.0.1", "Datacenter": "nope"})
 http(
     "n1",

@@ -69,8 +69,8 @@ shell("n1", "rm -rf {data}")
 one_server()
 
 section("paths")
+http("n1", "GET /", body_ignored=True)
 for path in (
-    "/",
     "/v1",
     "/v1/",
     "/v1/nope",
@@ -81,11 +81,13 @@ for path in (
     "/v1/catalog/",
     "/v1/health/",
     "/v1/status",
-    "//v1/agent/self",
     "/v1/agent/self/",
-    "/v1/../v1/status/leader",
 ):
-    http("n1", "GET " + path, body_ignored=(path == "/"))
+    # 1.8.7 sends no text, and so no type.
+    http("n1", "GET " + path, status=404, ignore_headers=["content-type"])
+http("n1", "OPTIONS /v1/nope", status=404, ignore_headers=["content-type"])
+for path in "//v1/agent/self", "/v1/../v1/status/leader":
+    http("n1", "GET " + path)
 
 section("methods")
 for method, path in (
@@ -116,7 +118,6 @@ for method, path in (
     ("GET", "/v1/agent/check/deregister/x"),
     ("OPTIONS", "/v1/agent/self"),
     ("OPTIONS", "/v1/catalog/register"),
-    ("OPTIONS", "/v1/nope"),
     ("HEAD", "/v1/agent/self"),
     ("HEAD", "/v1/status/leader"),
     ("TRACE", "/v1/agent/self"),

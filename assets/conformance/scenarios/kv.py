@@ -153,7 +153,7 @@ http(
 )
 http("n1", "GET /v1/kv/t/c", status=404)
 http("n1", "PUT /v1/txn", body=[{"KV": {"Verb": "cas", "Key": "t/a", "Index": 1, "Value": "eA=="}}])
-http("n1", "PUT /v1/txn", body=[{"KV": {"Verb": "nope", "Key": "t/a"}}])
+http("n1", "PUT /v1/txn", body=[{"KV": {"Verb": "nope", "Key": "t/a"}}], title="an unknown verb")
 http("n1", "PUT /v1/txn", body=[{"KV": {"Verb": "set", "Key": "t/a", "Value": "!!"}}])
 http("n1", "PUT /v1/txn", body=[{}])
 http("n1", "PUT /v1/txn", body=[])

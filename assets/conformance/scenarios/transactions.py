@@ -219,7 +219,7 @@ txn(
 )
 http("n1", "GET /v1/catalog/node/ext", status=200, expect=lambda r: r.json["Services"] == {})
 txn({"Node": {"Verb": "delete", "Node": {"Node": "ext"}}}, kv("delete", "seen/ext"), status=200)
-http("n1", "GET /v1/catalog/node/ext", expect=lambda r: r.json is None)
+http("n1", "GET /v1/catalog/node/ext", expect=lambda r: r.json is None, title="the deleted node")
 
 section("nodes, services, checks that are not there")
 txn({"Node": {"Verb": "get", "Node": {"Node": "no"}}}, status=409)

@@ -73,6 +73,14 @@ pub struct NodeService {
     pub modify_index: u64,
 }
 
+impl NodeService {
+    /// Repeats the default named port as `Port`, for clients that know only that. Not for anti-entropy or archives.
+    #[must_use]
+    pub fn with_default_port(self) -> Self {
+        Self { port: self.options.default_port().map_or(self.port, i64::from), ..self }
+    }
+}
+
 /// An element of `/v1/catalog/service/…`: a service joined with its node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -106,6 +114,7 @@ pub struct ServiceNode {
 
 impl ServiceNode {
     pub fn join(node: Node, service: NodeService) -> Self {
+        let service = service.with_default_port();
         Self {
             id: node.id,
             node: node.node,

@@ -114,6 +114,10 @@ pub struct Locality {
 }
 
 impl ServiceOptions {
+    pub fn default_port(&self) -> Option<u16> {
+        self.ports.iter().find(|it| it.default).map(|it| it.port)
+    }
+
     /// The fields as a service of Consul has them.
     pub fn to_consul(&self) -> Map<String, Value> {
         match InService::serialize(self, serde_json::value::Serializer) {

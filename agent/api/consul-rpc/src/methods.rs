@@ -285,7 +285,7 @@ pub(super) async fn coordinates(context: &Context, incoming: Incoming, node: Opt
     }
     let (index, mut entries) = topology::node_coordinates(&context.lan, &context.backend).await;
     let token = incoming.backend.authorizer().await?;
-    entries.retain(|entry| node.as_ref().is_none_or(|node| entry.node == *node));
+    entries.retain(|entry| node.as_ref().is_none_or(|node| agent_store::is_same_name(&entry.node, node)));
     entries.retain(|entry| token.allows(Resource::Node, &entry.node, Access::Read));
     let known_leader = !context.backend.status().leader.is_empty();
     Ok(Meta { known_leader, ..Meta::at(index.max(1)) }.with("Coordinates", &entries))

@@ -139,15 +139,18 @@ pub(super) fn node_id_error(id: &str) -> Option<String> {
     Some(format!("encoding/hex: invalid byte: U+{bad:04X} {:?}", char::from(bad)))
 }
 
-pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError> {
-    let name = fields.text("Service");
-    let id = Some(fields.text("ID")).filter(|id| !id.is_empty()).unwrap_or_else(|| name.clone());
-    if name.is_empty() {
-        return match &*id {
-            "" => reject_in_state("failed inserting service: failed inserting service: object missing primary index"),
-            _ => reject("Must provide service name with ID"),
-        };
+/// Returns the name of a service and its ID, which is the name by default.
+pub(super) fn service_name_and_id(fields: &Fields) -> Result<(String, String), DefinitionError> {
+    match (fields.str("Service"), fields.str("ID")) {
+        ("", "") => reject("Must provide service name (Service.Service)"),
+        ("", _) => reject("Must provide service name (Service.Service) when service ID is provided"),
+        (name, "") => Ok((name.to_owned(), name.to_owned())),
+        (name, id) => Ok((name.to_owned(), id.to_owned())),
     }
+}
+
+pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError> {
+    let (name, id) = service_name_and_id(fields)?;
     // Over HTTP the decoder has refused these already. HashiCorp's clients pass them on.
     let tagged = fields.object_map("TaggedAddresses").into_iter().map(|(_, at)| at).chain(fields.objects("Ports"));
     let tagged = tagged.map(|at| at.number::<i64>("Port"));
@@ -186,6 +189,7 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceFields, DefinitionError>
         address,
         ..ServiceFields::default()
     };
+    service.drop_repeated_port();
     validate_ports(&service).map_err(|error| DefinitionError::Invalid(error.to_string()))?;
     mesh::apply(fields, "", &mut service);
     match mesh::fault(&service) {

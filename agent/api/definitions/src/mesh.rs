@@ -18,7 +18,7 @@ pub(super) static PROXY: Struct = Struct {
         aliased("LocalServicePort", &["local_service_port"], INT),
         field("Config", OPEN_MAP),
         field("Upstreams", GoType::List("structs.Upstreams", &GoType::Struct(&UPSTREAM))),
-        field("MeshGateway", GoType::Struct(&GATEWAY)),
+        aliased("MeshGateway", &["mesh_gateway"], GoType::Struct(&GATEWAY)),
         field("Expose", GoType::Struct(&EXPOSE)),
         aliased("LocalServiceSocketPath", &["local_service_socket_path"], TEXT),
         field("Mode", GoType::Text("structs.ProxyMode")),
@@ -48,7 +48,7 @@ static UPSTREAM: Struct = Struct {
         aliased("LocalBindSocketMode", &["local_bind_socket_mode"], TEXT),
         field("CentrallyConfigured", GoType::Bool),
         field("Config", OPEN_MAP),
-        field("MeshGateway", GoType::Struct(&GATEWAY)),
+        aliased("MeshGateway", &["mesh_gateway"], GoType::Struct(&GATEWAY)),
     ],
 };
 
@@ -78,7 +78,7 @@ static EXPOSED_PATH: Struct = Struct {
         field("Path", TEXT),
         aliased("LocalPathPort", &["local_path_port"], INT),
         field("Protocol", TEXT),
-        field("ParsedFromCheck", GoType::Bool),
+        aliased("ParsedFromCheck", &["parsed_from_check"], GoType::Bool),
     ],
 };
 
@@ -94,7 +94,10 @@ const CONNECT_PROXY: &str = "connect-proxy";
 /// The proxy settings as Consul's agent API shows them: only for proxies and gateways, and without empty fields of
 /// upstreams.
 pub fn agent_proxy(service: &ServiceFields) -> Option<Value> {
-    if !matches!(&*service.kind, CONNECT_PROXY | "mesh-gateway" | "terminating-gateway" | "ingress-gateway") {
+    if !matches!(
+        &*service.kind,
+        CONNECT_PROXY | "mesh-gateway" | "terminating-gateway" | "ingress-gateway" | "api-gateway"
+    ) {
         return None;
     }
     let mut proxy = serde_json::from_str(&service.proxy).unwrap_or_else(|_| default_proxy());
@@ -131,19 +134,20 @@ pub fn fault(service: &ServiceFields) -> Option<String> {
             faults.push("Proxy.DestinationServiceName must be non-empty for Connect proxy services".to_owned());
         }
         if service.port == 0 && service.options.socket_path.is_empty() {
-            faults.push("Port must be set for a Connect proxy".to_owned());
+            faults.push("Port or SocketPath must be set for a connect-proxy".to_owned());
         }
         if !service.connect.is_empty() {
             faults.push("A Proxy cannot also be Connect Native, only typical services".to_owned());
         }
         for upstream in proxy["Upstreams"].as_array().into_iter().flatten() {
             let kind = upstream["DestinationType"].as_str().unwrap_or_default();
+            let is_bound = upstream["LocalBindPort"] != 0 || upstream.get("LocalBindSocketPath").is_some();
             if !matches!(kind, "" | "service" | "prepared_query") {
                 faults.push(format!("unknown upstream destination type: {kind:?}"));
             } else if upstream["DestinationName"] == "" {
                 faults.push("upstream destination name cannot be empty".to_owned());
-            } else if upstream["LocalBindPort"] == 0 && upstream.get("LocalBindSocketPath").is_none() {
-                faults.push("upstream local bind port cannot be zero".to_owned());
+            } else if !is_bound && upstream["CentrallyConfigured"] != true {
+                faults.push("upstream local bind port or local socket path must be defined and nonzero".to_owned());
             }
         }
     }
@@ -227,7 +231,9 @@ mod tests {
         );
         check(
             json!({"Kind": "connect-proxy", "Proxy": {"DestinationServiceName": "w", "Upstreams": [{"DestinationName": "x"}]}}),
-            Some("1 error occurred:\n\t* upstream local bind port cannot be zero\n\n"),
+            Some(
+                "1 error occurred:\n\t* upstream local bind port or local socket path must be defined and nonzero\n\n",
+            ),
         );
     }
 }

@@ -153,6 +153,10 @@ fn invalid(reason: impl Into<String>) -> TxnOp {
     TxnOp::Read(TxnRead::Invalid(reason.into()))
 }
 
+fn unknown_verb(kind: &str, verb: &str) -> DefinitionError {
+    DefinitionError::Invalid(format!("unknown {kind} operation: {verb}"))
+}
+
 /// Consul: an unknown verb does not make a transaction a write.
 fn is_kv_write(verb: &str) -> bool {
     matches!(verb, "set" | "cas" | "lock" | "unlock" | "delete" | "delete-cas" | "delete-tree")
@@ -188,7 +192,7 @@ pub fn parse_kv(fields: &Fields, verb: &str, value: Bytes) -> Parsed {
                 return Ok(invalid(reason));
             }
         },
-        _ => return Ok(invalid(format!("unknown KV verb {verb:?}"))),
+        _ => return Err(unknown_verb("KV", verb)),
     };
     Ok(TxnOp::Kv(command))
 }
@@ -224,7 +228,7 @@ fn parse_node(fields: &Fields, datacenter: &str) -> Parsed {
     Ok(match (write_of(&verb), condition(&verb, &fields)) {
         (Some(Write::Set), index) => TxnOp::Node { node: Box::new(node), index },
         (Some(Write::Delete), index) => TxnOp::Deregister { what: Deregistration::Node { node: name }, index },
-        (None, _) => invalid(format!("unknown Node verb {verb:?}")),
+        (None, _) => return Err(unknown_verb("node", &verb)),
     })
 }
 
@@ -233,16 +237,11 @@ fn parse_service(fields: &Fields) -> Parsed {
     let node = fields.text("Node");
     let fields = fields.object("Service").unwrap_or_default();
     let id = fields.text("ID");
-    let name = fields.text("Service");
     if verb == GET {
         return Ok(TxnOp::Read(TxnRead::Service { node, id }));
     }
-    if name.is_empty() && !id.is_empty() {
-        return Err(DefinitionError::Invalid("Must provide service name with ID".to_owned()));
-    }
     let index = condition(&verb, &fields);
     Ok(match write_of(&verb) {
-        Some(Write::Set) if name.is_empty() => invalid("failed inserting service: object missing primary index"),
         Some(Write::Set) => {
             let service = Box::new(catalog::service(&fields)?);
             match catalog::service_meta_error(&node, &service) {
@@ -251,10 +250,11 @@ fn parse_service(fields: &Fields) -> Parsed {
             }
         }
         Some(Write::Delete) => {
-            let service_id = if id.is_empty() { name } else { id };
+            let service_id =
+                if id.is_empty() { fields.text("Service") } else { catalog::service_name_and_id(&fields)?.1 };
             TxnOp::Deregister { what: Deregistration::Service { node, service_id }, index }
         }
-        None => invalid(format!("unknown Service verb {verb:?}")),
+        None => return Err(unknown_verb("service", &verb)),
     })
 }
 
@@ -275,7 +275,7 @@ fn parse_check(fields: &Fields) -> Parsed {
             Err(error) => invalid(error.to_string()),
         },
         Some(Write::Delete) => TxnOp::Deregister { what: Deregistration::Check { node, check_id }, index },
-        None => invalid(format!("unknown Check verb {verb:?}")),
+        None => return Err(unknown_verb("check", &verb)),
     })
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use agent_backend::Status;
 use agent_filter::{Filter, MEMBER};
-use agent_gossip::{ForceLeaveOutcome, Gossip};
+use agent_gossip::{ForceLeaveError, ForceLeaveOutcome, Gossip};
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
 use serde_json::{Map, Value, json};
@@ -257,18 +257,13 @@ pub(super) async fn join(request: ApiRequest) -> Result<Response, ErrorResponse>
 pub(super) async fn force_leave(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let name = request.tail.clone();
     tracing::info!(target: "agent", node = %name, "Force leaving node");
-    let pool = if request.params.has("wan") {
-        request.context.wan.as_ref().ok_or(Error::NoWanPool)?
+    let context = &request.context;
+    let prune = request.params.has("prune");
+    let outcome = if request.params.has("wan") {
+        context.wan.as_ref().ok_or(Error::NoWanPool)?.force_leave(name.clone(), prune).await?
     } else {
-        &request.context.lan
+        force_leave_pools(context, &name, prune).await?
     };
-    let outcome = pool.force_leave(name.clone(), request.params.has("prune")).await?;
-    if let Some(wan) =
-        request.context.wan.as_ref().filter(|_| !request.params.has("wan") && outcome != ForceLeaveOutcome::StillAlive)
-    {
-        // A client is no member there.
-        let _ = wan.force_leave(format!("{name}.{}", request.context.datacenter), request.params.has("prune")).await;
-    }
     let mut response = response::empty();
     if outcome == ForceLeaveOutcome::StillAlive {
         // Consul returns success too, and may leave the member in status leaving: see compat.md.
@@ -279,6 +274,18 @@ pub(super) async fn force_leave(request: ApiRequest) -> Result<Response, ErrorRe
         }
     }
     Ok(response)
+}
+
+/// Removes a member of this datacenter from the pools that have it.
+async fn force_leave_pools(context: &Context, name: &str, prune: bool) -> Result<ForceLeaveOutcome, ForceLeaveError> {
+    let in_lan = context.lan.force_leave(name.to_owned(), prune).await;
+    let is_alive = matches!(in_lan, Ok(ForceLeaveOutcome::StillAlive));
+    let Some(wan) = context.wan.as_ref().filter(|_| !is_alive) else { return in_lan };
+    let suffix = format!(".{}", context.datacenter);
+    let is_wan_name = in_lan.is_err() && name.ends_with(&suffix);
+    let wan_name = if is_wan_name { name.to_owned() } else { format!("{name}{suffix}") };
+    let in_wan = wan.force_leave(wan_name, prune).await;
+    in_lan.or_else(|unknown| in_wan.or(Err(unknown)))
 }
 
 pub(super) async fn leave(request: ApiRequest) -> Result<Response, ErrorResponse> {

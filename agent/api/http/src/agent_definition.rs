@@ -64,10 +64,11 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceDefinition, Error> {
         options: ServiceOptions::from_consul(fields.as_map()),
         ..ServiceFields::default()
     };
+    service.drop_repeated_port();
     validate_ports(&service).map_err(|error| invalid(error.to_string()))?;
     mesh::apply(fields, "service", &mut service);
     if let Some(fault) = mesh::fault(&service) {
-        return Err(invalid(fault));
+        return Err(invalid(format!("Validation failed: {fault}")));
     }
     let checks = service_checks(fields)?;
     service.check_copies(checks.len()).map_err(|error| invalid(error.to_string()))?;

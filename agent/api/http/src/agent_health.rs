@@ -127,16 +127,15 @@ fn all_checks(request: &ApiRequest) -> Vec<CheckFields> {
 pub(super) async fn by_id(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let id = request.tail.clone();
     if id.is_empty() {
-        return Err(Error::MissingId("Bad request: Missing serviceID").into());
+        return Err(Error::MissingId("Missing serviceID").into());
     }
     request.authorizer().await?;
     let Some(service) = request.context.local.service(&id) else {
         let reason = format!("ServiceId {id} not found");
-        let unknown = match wants_text(&request) {
-            // Consul: a JSON string here, not plain text.
-            true => json!(reason),
-            false => json!({"AggregatedStatus": "critical", "Service": null, "Checks": null}),
-        };
+        if wants_text(&request) {
+            return Ok(text_response(StatusCode::NOT_FOUND, &reason));
+        }
+        let unknown = json!({"AggregatedStatus": "critical", "Service": null, "Checks": null});
         return Ok(with_status(response::json(&request, &unknown)?, StatusCode::NOT_FOUND, &reason));
     };
     request.require(Resource::Service, &service.name, Access::Read).await?;
@@ -150,7 +149,7 @@ pub(super) async fn by_id(request: ApiRequest) -> Result<Response, ErrorResponse
 pub(super) async fn by_name(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let name = request.tail.clone();
     if name.is_empty() {
-        return Err(Error::MissingId("Bad request: Missing service Name").into());
+        return Err(Error::MissingId("Missing service Name").into());
     }
     request.require(Resource::Service, &name, Access::Read).await?;
     let checks = all_checks(&request);

@@ -111,6 +111,7 @@ pub(super) fn agent_service(service: ServiceFields, datacenter: &str) -> AgentSe
     let (passing, warning) = service.weights;
     let address = |(tag, (address, port))| (tag, ServiceAddress { address, port: i64::from(port) });
     AgentService {
+        port: service.default_port(),
         proxy: mesh::agent_proxy(&service),
         connect: serde_json::from_str(&service.connect).ok(),
         kind: service.kind,
@@ -118,7 +119,6 @@ pub(super) fn agent_service(service: ServiceFields, datacenter: &str) -> AgentSe
         service: service.name,
         tags: service.tags,
         meta: service.meta,
-        port: service.port,
         address: service.address,
         tagged_addresses: service.tagged_addresses.into_iter().map(address).collect(),
         weights: Weights { passing: passing.into(), warning: warning.into() },

@@ -12,7 +12,6 @@ use axum::response::Response;
 use serde_json::{Map, Value, json};
 use shared_api::operator::{AutopilotConfiguration, OperatorHealth, ServerHealth};
 use shared_api::server_health::raft_status;
-use shared_go::json as encode;
 use shared_go::unmarshal::{Decoding, Fields, GoType, INDEX, Struct, TEXT, field};
 
 use super::error::{Error, ErrorResponse};
@@ -80,7 +79,7 @@ pub(super) async fn health(request: ApiRequest) -> Result<Response, ErrorRespons
     if health.healthy {
         return response::json(&request, &health);
     }
-    Ok(response::text(StatusCode::TOO_MANY_REQUESTS, encode::encode(&health, request.is_pretty())?))
+    Ok(response::text(StatusCode::TOO_MANY_REQUESTS, request.layout().encode(&health)?))
 }
 
 /// The health in the form of Consul 1.9, always with status 200.

@@ -10,7 +10,6 @@ use agent_filter::{NODE, SERVICE, SERVICE_NODE};
 use agent_store::query as stored;
 use axum::response::Response;
 use futures_util::FutureExt;
-use shared_acl::{Access, Resource};
 use shared_api::catalog::{Node, NodeService, NodeServices, ServiceNode};
 
 use super::catalog_read::{CatalogRead, RowRenderer};
@@ -100,17 +99,15 @@ fn render_joined(
     renderer.rows(tagged.map(|(node, service)| ServiceNode::join((&**node).into(), (&**service).into())))
 }
 
-/// Reads the node that the path names. Not cached: a missing node has an index of its own.
+/// Reads the node that the path names.
 async fn read_node(
     request: &ApiRequest,
 ) -> Result<(QueryMeta, Option<stored::NodeServices>, RowRenderer), ErrorResponse> {
     let params = request.discovery_params()?;
     let call = CatalogNode { node: request.require_tail("node name")? };
     let renderer = request.renderer(&call, params, Some(&SERVICE)).await?;
-    // A node that the token may not read keeps its index, so that a blocking query waits.
-    let is_visible = request.require(Resource::Node, &call.node, Access::Read).await.is_ok();
     let (meta, found) = request.read_catalog(call, params).await?;
-    Ok((if is_visible && found.is_none() { meta.for_missing_node() } else { meta }, found, renderer))
+    Ok((meta, found, renderer))
 }
 
 pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse> {

@@ -13,12 +13,11 @@ use agent_store::query::NodeMeta;
 use axum::response::Response;
 use futures_util::FutureExt;
 use serde::Serialize;
-use shared_go::json as encode;
 
 use super::coordinate;
 use super::error::{Error, ErrorResponse};
 use super::request::{ApiRequest, ReadParams};
-use super::response::{self, QueryMeta};
+use super::response::{self, Layout, QueryMeta};
 
 /// How the response to a read of the catalog is rendered.
 pub(super) struct CatalogRead<'a, C: Call> {
@@ -37,7 +36,7 @@ type Render<'a, T> = dyn Fn(T, &RowRenderer) -> Result<Encoded, Error> + Sync + 
 pub(super) struct RowRenderer {
     filter: Option<Filter>,
     near: Option<Distances>,
-    is_pretty: bool,
+    layout: Layout,
     /// The last response to the same request.
     last: Encoded,
 }
@@ -71,14 +70,14 @@ impl RowRenderer {
         rows: Vec<T>,
         convert: fn(&T) -> R,
     ) -> Result<Encoded, Error> {
-        let close: &[u8] = if self.is_pretty { b"\n]\n" } else { b"]" };
+        let close = self.layout.list_end();
         let encode = |row: &T| {
             let row = convert(row);
             if !self.matches(&row) {
                 return Ok::<_, Error>(Vec::new());
             }
             // As an element, it has its indentation.
-            let list = encode::encode(&[row], self.is_pretty)?;
+            let list = self.layout.encode(&[row])?;
             Ok(list[1..list.len() - close.len()].to_vec())
         };
         let list = self.last.next(rows, [b"[", b",", close], encode)?;
@@ -86,7 +85,7 @@ impl RowRenderer {
     }
 
     pub(super) fn json<T: Serialize + ?Sized>(&self, value: &T) -> Result<Encoded, Error> {
-        Ok(encode::encode(value, self.is_pretty)?.into())
+        Ok(self.layout.encode(value)?.into())
     }
 }
 
@@ -119,7 +118,7 @@ impl ApiRequest {
             Some(_) => coordinate::near(self).boxed().await,
             None => None,
         };
-        Ok(RowRenderer { filter, near, is_pretty: self.is_pretty(), last: Encoded::default() })
+        Ok(RowRenderer { filter, near, layout: self.layout(), last: Encoded::default() })
     }
 
     pub(super) async fn read_rows<C: Call>(
@@ -137,7 +136,7 @@ impl ApiRequest {
         let render_params: Vec<_> =
             self.params.pairs().iter().filter(|(name, _)| RENDER_PARAMS.contains(&name.as_str())).collect();
         let is_gzip = response::accepts_gzip(&self.headers);
-        let key = format!("{view} {call:?} {render_params:?} {} {is_gzip}", renderer.is_pretty);
+        let key = format!("{view} {call:?} {render_params:?} {:?} {is_gzip}", renderer.layout);
         let render = |answer, last: Option<&Encoded>| {
             let body = render(answer, &RowRenderer { last: last.cloned().unwrap_or_default(), ..renderer })?;
             if is_gzip {

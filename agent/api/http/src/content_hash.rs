@@ -1,5 +1,5 @@
-//! Consul's hash of a service definition, bit for bit unless it has settings of the service mesh, so that clients can
-//! use a stored hash with Consul and Quorate.
+//! The hash of a service definition. It is that of Consul 1.21, bit for bit, unless the service has named ports, a
+//! locality or settings of the service mesh.
 //!
 //! 64-bit FNV-1. A field's hash combines the hashes of its name and value. Hashes of fields and map entries are
 //! combined independently of their order, those of list elements in order.
@@ -30,10 +30,12 @@ pub(super) fn compute(service: &AgentService) -> String {
         ("CreateIndex", integer(0)),
         ("ModifyIndex", integer(0)),
         ("ContentHash", text("")),
+        ("PeerName", text("")),
         ("Proxy", mesh_settings(service.proxy.as_ref())),
         ("Connect", mesh_settings(service.connect.as_ref())),
     ];
-    let options = service.options.to_consul();
+    let mut options = service.options.to_consul();
+    options.entry("SocketPath").or_insert_with(|| "".into());
     let fields: Vec<_> = options.iter().map(|(name, value)| (name.as_str(), option(value))).chain(fields).collect();
     format!("{:x}", struct_hash("AgentService", &fields))
 }
@@ -88,24 +90,17 @@ fn map_entries<T>(map: &BTreeMap<String, T>, value: impl Fn(&T) -> u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::compute;
 
-    /// The expected hashes are from Consul 1.8.7.
+    /// The expected hash is that of Consul 1.21.4.
     #[test]
     fn hash_equals_consuls() {
-        let check = |changed: Value, expected: &str| {
-            let mut whole = json!({
-                "ID": "h", "Service": "h", "Tags": [], "Meta": {}, "Port": 1, "Address": "",
-                "Weights": {"Passing": 1, "Warning": 1}, "EnableTagOverride": false,
-            });
-            for (name, value) in changed.as_object().expect("fields") {
-                whole[name] = value.clone();
-            }
-            assert_eq!(compute(&serde_json::from_value(whole).expect("a service")), expected, "{changed}");
-        };
-        check(json!({}), "88a28e11ac873242");
-        check(json!({"Port": 2}), "f0e7b39201072589");
+        let service = json!({
+            "ID": "foo", "Service": "foo", "Tags": ["bar", "baz"], "Meta": {}, "Port": 8000, "Address": "",
+            "Weights": {"Passing": 1, "Warning": 1}, "EnableTagOverride": false,
+        });
+        assert_eq!(compute(&serde_json::from_value(service).expect("a service")), "3e352f348d44f7eb");
     }
 }

@@ -15,7 +15,7 @@ pub(super) fn omit_empty_addresses(service: &mut NodeService) {
 }
 
 pub(super) fn service(stored: &Service) -> NodeService {
-    let mut service = NodeService::from(stored);
+    let mut service = NodeService::from(stored).with_default_port();
     omit_empty_addresses(&mut service);
     service.tags.get_or_insert_default();
     service

@@ -75,7 +75,7 @@ pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse>
     require_node(&request, &request.tail, Access::Read).await?;
     let (meta, mut entries) = entries(&request, params).await.map_err(ErrorResponse::with_query_meta)?;
     require_node(&request, &request.tail, Access::Read).await?;
-    entries.retain(|entry| entry.node == request.tail && !is_other_segment(&request));
+    entries.retain(|entry| agent_store::is_same_name(&entry.node, &request.tail) && !is_other_segment(&request));
     if entries.is_empty() {
         return Ok(response::status(StatusCode::NOT_FOUND));
     }

@@ -30,9 +30,9 @@ pub(super) enum Error {
     Relay { node: String, failure: relay::Failure },
     #[error("Missing {0}")]
     Missing(&'static str),
-    #[error("Bad request: Must specify either ?id with the server's ID or ?address with IP:port of peer to remove")]
+    #[error("Must specify either ?id with the server's ID or ?address with IP:port of peer to remove")]
     MissingPeer,
-    #[error("Bad request: Must specify only one of ?id or ?address")]
+    #[error("Must specify only one of ?id or ?address")]
     AmbiguousPeer,
     #[error("Invalid index")]
     InvalidIndex,
@@ -83,7 +83,11 @@ pub(super) enum Error {
     Restore(agent_snapshots::RestoreError),
     #[error("The key is not valid UTF-8")]
     KeyNotText,
-    #[error("Bad request: Unknown log level: {0}")]
+    #[error("invalid path: an escaped \"..\" segment is path traversal")]
+    PathTraversal,
+    #[error("invalid key name: it has {0}. Rename the key, or set disable_kv_key_validation = true")]
+    InvalidKey(&'static str),
+    #[error("Unknown log level: {0}")]
     UnknownLogLevel(String),
     #[error("Network segments are not supported in this version of Consul")]
     SegmentsUnsupported,
@@ -124,14 +128,14 @@ pub(super) enum Error {
     #[error("Request decode failed: {0}")]
     DecodeBody(String),
     /// An invalid request, in Consul's words.
-    #[error("Bad request: {0}")]
+    #[error("{0}")]
     BadRequest(String),
     #[error("{path} is not forwarded to datacenter {datacenter:?}: ask an agent there, or name no datacenter")]
     NotForwarded { path: &'static str, datacenter: String },
     #[error("Failed to create boolean expression evaluator: {0}")]
     InvalidFilter(agent_filter::Error),
     /// A parameter, and the feature that it asks for.
-    #[error("Bad request: Invalid query parameter: {0:?} - {1} are a Consul Enterprise feature")]
+    #[error("Invalid query parameter: {0:?} - {1} are a Consul Enterprise feature")]
     Enterprise(&'static str, &'static str),
     /// A write to a feature of Consul that is not implemented yet.
     #[error("{0} are not supported by this agent yet")]
@@ -237,6 +241,8 @@ impl Error {
             | Self::BadRequest(_)
             | Self::NotForwarded { .. }
             | Self::KeyNotText
+            | Self::PathTraversal
+            | Self::InvalidKey(_)
             | Self::Enterprise(..)
             | Self::SegmentInWan
             | Self::UnknownLogLevel(_) => StatusCode::BAD_REQUEST,
@@ -246,6 +252,7 @@ impl Error {
             | Self::TxnTooLarge { .. }
             | Self::TxnBodyTooLarge(_)
             | Self::TxnBody(BodyError::TooManyOperations(_)) => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::UserEvent(error) if error.is_too_long() => StatusCode::PAYLOAD_TOO_LARGE,
             Self::NotImplemented(_) | Self::Peering => StatusCode::NOT_IMPLEMENTED,
             Self::ShuttingDown | Self::Registration(RegistrationError::ShuttingDown) => StatusCode::SERVICE_UNAVAILABLE,
             Self::NoMemory | Self::Registration(RegistrationError::QueueFull) => StatusCode::TOO_MANY_REQUESTS,

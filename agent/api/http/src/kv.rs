@@ -14,12 +14,16 @@ use shared_acl::{Access, Resource};
 use shared_api::kv::KvPair;
 
 use super::error::{Error, ErrorResponse};
-use super::request::{ApiRequest, ReadParams};
+use super::request::{ApiRequest, ReadParams, unescape_path};
 use super::response::{self, QueryMeta};
+use super::router::parent_segments;
 use super::{large_json, uuid_param};
 
 pub(super) async fn kv(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
+    if request.context.validates_keys {
+        validate_key(&request.tail)?;
+    }
     match request.method {
         Method::GET if request.params.has("keys") => keys(&request, params).await,
         Method::GET if request.params.has("recurse") => list(&request, params).await,
@@ -30,8 +34,22 @@ pub(super) async fn kv(request: ApiRequest) -> Result<Response, ErrorResponse> {
     }
 }
 
+fn validate_key(key: &str) -> Result<(), Error> {
+    if key.trim() != key {
+        return Err(Error::InvalidKey("leading or trailing spaces"));
+    }
+    // A proxy on the way may decode the key once more.
+    let decoded = unescape_path(key).and_then(Result::ok);
+    if decoded.is_some_and(|key| parent_segments(&key) > 0) {
+        return Err(Error::InvalidKey("an escaped \"..\" segment"));
+    }
+    Ok(())
+}
+
 async fn keys(request: &ApiRequest, params: ReadParams) -> Result<Response, ErrorResponse> {
-    let separator = request.params.get("separator").unwrap_or_default().to_owned();
+    // Consul: its first spelling still works.
+    let separator =
+        request.params.get("separator").or_else(|| request.params.get("seperator")).unwrap_or_default().to_owned();
     let reply = request.read(KvKeys { prefix: request.tail.clone(), separator }, params).await?;
     let meta = QueryMeta::new(&reply);
     let keys = reply.answer;

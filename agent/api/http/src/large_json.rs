@@ -8,7 +8,6 @@ use agent_store::query::KvEntry;
 use axum::body::{Body, Bytes};
 use axum::response::Response;
 use serde::Serialize;
-use shared_go::json::encode;
 
 use super::error::ErrorResponse;
 use super::memory_budget::Reservation;
@@ -45,8 +44,8 @@ pub(super) fn respond<I: Send + Sync + 'static, T: Serialize>(
     bytes_of: fn(&I) -> usize,
     document: impl Fn(&[I]) -> T + Send + Sync + 'static,
 ) -> Result<Response, ErrorResponse> {
-    let is_pretty = request.is_pretty();
-    let render = move |items: &[I]| encode(&document(items), is_pretty);
+    let layout = request.layout();
+    let render = move |items: &[I]| layout.encode(&document(items));
     if let Some(memory) = request.context.memory.sending.try_reserve(items.iter().map(bytes_of).sum()) {
         let whole = Reserved { json: render(&items)?, _memory: memory };
         return Ok(response::json_body(Body::from(Bytes::from_owner(whole))));
@@ -105,6 +104,7 @@ fn in_pieces<I: Send + Sync + 'static>(
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use shared_go::json::encode;
 
     use super::*;
 

@@ -129,6 +129,8 @@ pub struct Context {
     pub always_pretty: bool,
     /// `disable_http_unprintable_char_filter`: accept paths with unprintable characters.
     pub unprintable_paths: bool,
+    /// `disable_kv_key_validation` is false.
+    pub validates_keys: bool,
     pub kv_max_value_size: usize,
     /// `limits.txn_max_req_len`.
     pub txn_max_request_len: usize,

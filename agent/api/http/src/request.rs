@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use super::Context;
 use super::error::{Error, ErrorResponse};
 use super::memory_budget::{self, Reservation, Stage};
+use super::response::Layout;
 
 /// Time limit for receiving a body without any progress.
 pub(super) const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -194,8 +195,14 @@ impl ApiRequest {
         first.unwrap_or(self.peer)
     }
 
-    pub(super) fn is_pretty(&self) -> bool {
-        self.context.always_pretty || self.params.has("pretty")
+    pub(super) fn layout(&self) -> Layout {
+        if self.params.has("pretty") {
+            Layout::Pretty
+        } else if self.context.always_pretty {
+            Layout::Indented
+        } else {
+            Layout::Compact
+        }
     }
 
     /// Parses the read parameters in Consul's order, so that of several errors the same one is reported.
@@ -239,7 +246,7 @@ impl ApiRequest {
         if stale && consistent {
             return Err(Error::StaleAndConsistent);
         }
-        if self.params.has("cached") && consistent {
+        if self.is_cached() && consistent {
             return Err(Error::CachedAndConsistent);
         }
         Ok(match (stale, consistent) {

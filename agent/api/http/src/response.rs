@@ -38,6 +38,36 @@ const STORED_BYTES_MAX: u16 = 1_024;
 /// A header of gzip without a name or a time (RFC 1952), and that of a final stored block (RFC 1951).
 const STORED_HEADER: [u8; 11] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff, 1];
 
+/// The white space of a JSON body.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Layout {
+    #[default]
+    Compact,
+    /// With `-dev`. Has no final newline, since clients compare bodies with `true`.
+    Indented,
+    /// With `?pretty`: indented, and with a final newline.
+    Pretty,
+}
+
+impl Layout {
+    pub(super) fn encode<T: Serialize + ?Sized>(self, value: &T) -> serde_json::Result<Vec<u8>> {
+        let mut json = encode::encode(value, self != Self::Compact)?;
+        if self == Self::Indented {
+            json.pop();
+        }
+        Ok(json)
+    }
+
+    /// The bytes after the last element of a list.
+    pub(super) fn list_end(self) -> &'static [u8] {
+        match self {
+            Self::Compact => b"]",
+            Self::Indented => b"\n]",
+            Self::Pretty => b"\n]\n",
+        }
+    }
+}
+
 /// Consul's `QueryMeta`: the `X-Consul-…` headers about the state from which a read was answered.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QueryMeta {
@@ -90,11 +120,6 @@ impl QueryMeta {
         }
     }
 
-    /// For a node that does not exist: a blocking query with index 1 waits until it is registered.
-    pub(super) fn for_missing_node(self) -> Self {
-        Self { index: Some(1), ..self }
-    }
-
     /// For errors that have query headers: the values of an empty state.
     fn of_empty_state() -> Self {
         Self { index: Some(1), known_leader: false, last_contact_ms: 0, consistency: None, is_filtered: false }
@@ -131,7 +156,7 @@ pub(super) fn json_filtered<T: Serialize>(
 
 /// A JSON response, indented for `?pretty` and in development mode.
 pub(super) fn json<T: Serialize + ?Sized>(request: &ApiRequest, value: &T) -> Result<Response, ErrorResponse> {
-    Ok(json_body(Body::from(encode::encode(value, request.is_pretty())?)))
+    Ok(json_body(Body::from(request.layout().encode(value)?)))
 }
 
 pub(super) fn json_with_meta<T: Serialize + ?Sized>(
@@ -160,15 +185,10 @@ pub(super) fn json_bytes(meta: QueryMeta, body: Bytes, is_gzip: bool) -> Respons
     response
 }
 
-/// A JSON response with an index but no other query headers, for data outside the store.
-pub(super) fn json_with_index<T: Serialize + ?Sized>(
-    request: &ApiRequest,
-    index: u64,
-    value: &T,
-) -> Result<Response, ErrorResponse> {
-    let mut response = json(request, value)?;
+/// Adds an index but no other query headers, for data outside the store.
+pub(super) fn with_index(mut response: Response, index: u64) -> Response {
     response.headers_mut().insert(INDEX, index.into());
-    Ok(response)
+    response
 }
 
 /// Status 200 without a body.

@@ -34,6 +34,9 @@ use super::error::Error;
 use super::request::{ApiRequest, Params, unescape_path};
 use super::{Context, access, node_path, response};
 
+const UI_DISABLED: &str =
+    "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the agent configuration and restart.";
+
 /// The routes of the API and the web view.
 pub struct Routes {
     router: Router,
@@ -64,7 +67,6 @@ struct DecodedPath(String);
 
 impl Routes {
     pub fn new(ui: Option<Ui>) -> Self {
-        let not_found = async || response::status(StatusCode::NOT_FOUND);
         let mut router = Router::new().route("/v1/", any(not_found)).route("/v1/{*unknown}", any(not_found));
         for (at, endpoint) in ENDPOINTS.iter().enumerate() {
             let handler = any(move |Extension(caller): Extension<Caller>, Extension(DecodedPath(path)), request| {
@@ -78,7 +80,7 @@ impl Routes {
         let router = router.fallback(not_found);
         let Some(Ui { path, routes }) = ui else {
             return Self {
-                router: router.route("/", any(async || response::text(StatusCode::OK, "Consul Agent"))),
+                router: router.route("/", any(async || response::text(StatusCode::OK, UI_DISABLED))),
                 ui_path: None,
             };
         };
@@ -95,6 +97,15 @@ impl Routes {
     fn is_ui(&self, path: &str) -> bool {
         self.ui_path.as_ref().is_some_and(|ui| path.starts_with(ui)) && !path.starts_with("/v1/")
     }
+}
+
+async fn not_found(request: Request) -> Response {
+    let text = if request.uri().path().contains("/v1/") {
+        "Invalid URL path: not a recognized HTTP API endpoint\n"
+    } else {
+        "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n"
+    };
+    response::text(StatusCode::NOT_FOUND, text)
 }
 
 async fn compress(request: Request, next: Next) -> Response {
@@ -132,6 +143,10 @@ fn clean(path: &str) -> Cow<'_, str> {
         out.push('/');
     }
     out.into()
+}
+
+pub(super) fn parent_segments(path: &str) -> usize {
+    path.split('/').filter(|segment| *segment == "..").count()
 }
 
 fn is_printable(path: &str) -> bool {
@@ -216,6 +231,10 @@ pub(super) fn decode_path(context: &Context, request: &Request) -> ControlFlow<R
         return ControlFlow::Break(response::status(StatusCode::BAD_REQUEST));
     }
     match redirect_target(&path).filter(|_| !context.routes.is_ui(&path)) {
+        // A client that escaped a name must not be sent to another endpoint with its token.
+        Some(_) if parent_segments(&path) > parent_segments(request.uri().path()) => {
+            ControlFlow::Break(response::error(&Error::PathTraversal.into(), ""))
+        }
         Some(to) => {
             let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
             ControlFlow::Break(response::redirect(request.method(), &format!("{}{query}", url::path(&to))))
@@ -327,6 +346,10 @@ async fn call_endpoint(at: usize, request: ApiRequest, path: &str, log: &Request
     let method = &log.method;
     let endpoint = &ENDPOINTS[at];
     let method_index = endpoint.methods.iter().position(|known| known == method);
+    if *method == Method::GET && request.content_length().is_some_and(|length| length > 0) {
+        tracing::warn!(target: "agent.http", url = %log.url, from = %log.peer,
+            "GET request has a non-empty body that will be ignored: parameters belong in the query string");
+    }
     let result = if is_blocked(&request.context, path) {
         Err(Error::EndpointBlocked.into())
     } else if *method == Method::OPTIONS {

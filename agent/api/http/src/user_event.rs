@@ -8,7 +8,7 @@ use agent_user_events::{Events, ReceivedEvent};
 use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use shared_acl::{Access, Authorizer, Resource};
+use shared_acl::{Access, ReadFilter, Resource};
 use shared_api::event::UserEvent;
 use tokio::time::{Instant, timeout_at};
 
@@ -70,12 +70,12 @@ pub(super) async fn fire(mut request: ApiRequest) -> Result<Response, ErrorRespo
 }
 
 /// The events with a name, or all, that the token may read, and Consul's index of this list.
-fn list_events(events: &Events, name: Option<&str>, token: &Authorizer) -> (u64, Vec<UserEvent>) {
+fn list_events(events: &Events, name: Option<&str>, token: &ReadFilter<'_>) -> (u64, Vec<UserEvent>) {
     let matching: Vec<&ReceivedEvent> = events
         .iter()
         .map(std::convert::AsRef::as_ref)
         .filter(|received: &&ReceivedEvent| name.is_none_or(|name| received.event.name == name))
-        .filter(|received| token.allows(Resource::Event, &received.event.name, Access::Read))
+        .filter(|received| token.reads(Resource::Event, &received.event.name))
         .collect();
     let index = matching.last().map_or(1, |received| received.event.index());
     (index, matching.into_iter().map(|received| to_json(&received.event, received.ltime)).collect())
@@ -91,16 +91,18 @@ pub(super) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse>
     loop {
         // Asked again after each wait.
         let token = request.authorizer().await?;
+        let token = ReadFilter::new(&token);
         let (now, list) = list_events(&events.borrow_and_update(), name.as_deref(), &token);
+        let respond = || Ok(response::with_index(response::json_filtered(&request, &token, &list)?, now));
         // Indexes are hashes and have no order: only an equal index waits.
         if index == 0 || now != index {
-            return response::json_with_index(&request, now, &list);
+            return respond();
         }
         tokio::select! {
             changed = timeout_at(until, events.changed()) => if !matches!(changed, Ok(Ok(()))) {
-                return response::json_with_index(&request, now, &list);
+                return respond();
             },
-            () = request.stop.cancelled() => return response::json_with_index(&request, now, &list),
+            () = request.stop.cancelled() => return respond(),
         }
     }
 }
@@ -115,7 +117,7 @@ mod tests {
         for length in [600, 70_000] {
             let response = server.send("PUT /v1/event/fire/deploy", &"x".repeat(length), &[]).await;
             let text = "user event exceeds configured limit of 512 bytes before encoding";
-            assert!(response.status == 500 && response.body.contains(text), "{length} bytes: {response:?}");
+            assert!(response.status == 413 && response.body.contains(text), "{length} bytes: {response:?}");
         }
         server.shut_down().await;
     }

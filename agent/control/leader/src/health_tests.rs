@@ -1,6 +1,6 @@
 //! The health of servers, since when it is so, and the failure tolerance.
 
-use shared_events::Pool;
+use shared_events::{MemberStatus, Pool};
 
 use super::*;
 

@@ -509,6 +509,7 @@ fn http(v: &mut Values<'_>) -> Http {
         use_cache: v.bool("http_config.use_cache"),
         limits: http_limits(v),
         disable_unprintable_char_filter: v.bool("disable_http_unprintable_char_filter"),
+        disable_kv_key_validation: v.bool("disable_kv_key_validation"),
     }
 }
 

@@ -143,6 +143,7 @@ pub struct Http {
     pub allow_write_http_from: Vec<Network>,
     pub use_cache: bool,
     pub disable_unprintable_char_filter: bool,
+    pub disable_kv_key_validation: bool,
     pub limits: HttpLimits,
 }
 

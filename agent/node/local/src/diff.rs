@@ -205,6 +205,7 @@ mod tests {
             datacenter: "dc1".to_owned(),
             tagged_addresses: [("lan".to_owned(), "10.0.0.1".to_owned())].into(),
             meta: [("consul-network-segment".to_owned(), String::new())].into(),
+            locality: None,
         }
     }
 
@@ -259,6 +260,7 @@ mod tests {
         check(Some(NodeFields { address: "10.0.0.2".to_owned(), ..node() }), true);
         check(Some(NodeFields { meta: Default::default(), ..node() }), true);
         check(Some(NodeFields { tagged_addresses: Default::default(), ..node() }), true);
+        check(Some(NodeFields { locality: Some(Box::default()), ..node() }), true);
         check(Some(NodeFields { id: String::new(), ..node() }), true);
     }
 

@@ -53,6 +53,10 @@ impl Error {
     pub fn too_long() -> Self {
         Self::Fire(FireEventRefusal::TooLong.into())
     }
+
+    pub fn is_too_long(&self) -> bool {
+        matches!(self, Self::Fire(FireError::Refused(FireEventRefusal::TooLong | FireEventRefusal::TooLongEncoded)))
+    }
 }
 
 pub struct Settings {

@@ -54,8 +54,8 @@ impl Client {
         stream.write_all(&[8]).await.expect("sent");
         let (mut sender, connection) =
             h2::client::Builder::new().initial_window_size(100).handshake::<_, Bytes>(stream).await.expect("a preface");
-        let token = fixture.server.tasks.token();
-        fixture.server.tasks.spawn("client", async move { drop(token.run_until_cancelled(connection).await) });
+        let end = fixture.server.tasks.token();
+        fixture.server.tasks.spawn("client", async move { drop(end.run_until_cancelled(connection).await) });
         let head = hyper::Request::post(format!("http://dc1/{method}"))
             .header("x-consul-token", token)
             .body(())
@@ -95,6 +95,7 @@ fn words(event: Event) -> String {
             let check = &instance.checks[0];
             let interval = check.definition.as_ref().and_then(|it| it.interval.as_ref()).expect("an interval");
             assert_eq!((interval.seconds, interval.nanos, service.ports[0].port), (1, 500_000_000, 80));
+            assert_eq!(service.port, 80);
             assert!(service.indexes.is_some_and(|it| it.modify_index > 0));
             format!("{}{} {}", if update.op == 0 { '+' } else { '-' }, service.id, check.status)
         }
@@ -248,7 +249,7 @@ async fn arguments_are_obeyed_or_refused() {
 async fn a_leadership_transfer_needs_a_token_and_a_known_server() {
     let fixture = Fixture::with_root_token().await;
     let method = "hashicorp.consul.internal.operator.OperatorService/TransferLeader";
-    for (token, expected) in [("", "operator:write"), (ROOT, r#"id "x" was not found"#)] {
+    for (token, expected) in [("", "operator:write"), ("root", r#"id "x" was not found"#)] {
         let status = Client::call(&fixture, method, token, "x".to_owned()).await.next().await;
         assert!(status.contains(expected), "{status}");
     }

@@ -74,17 +74,12 @@ async fn requests_are_refused_for_their_form_first() {
     let policy = format!("PUT /v1/acl/policy/{ABSENT}");
     let token = format!("PUT /v1/acl/token/{ABSENT}");
     for (line, body, status, text) in [
-        ("PUT /v1/acl/policy", "", 400, "Bad request: Policy decoding failed: EOF"),
-        ("PUT /v1/acl/policy", "{", 400, "Bad request: Policy decoding failed: unexpected EOF"),
-        (
-            "PUT /v1/acl/role",
-            r#"{"Bogus":1}"#,
-            400,
-            r#"Bad request: Role decoding failed: json: unknown field "Bogus""#,
-        ),
-        ("PUT /v1/acl/policy", r#"{"ID":"x"}"#, 400, "Bad request: Cannot specify the ID when creating a new policy"),
-        (&policy, r#"{"ID":"x"}"#, 400, "Bad request: Policy ID in URL and payload do not match"),
-        (&token, r#"{"AccessorID":"x"}"#, 400, "Bad request: Token Accessor ID in URL and payload do not match"),
+        ("PUT /v1/acl/policy", "", 400, "Policy decoding failed: EOF"),
+        ("PUT /v1/acl/policy", "{", 400, "Policy decoding failed: unexpected EOF"),
+        ("PUT /v1/acl/role", r#"{"Bogus":1}"#, 400, r#"Role decoding failed: json: unknown field "Bogus""#),
+        ("PUT /v1/acl/policy", r#"{"ID":"x"}"#, 400, "Cannot specify the ID when creating a new policy"),
+        (&policy, r#"{"ID":"x"}"#, 400, "Policy ID in URL and payload do not match"),
+        (&token, r#"{"AccessorID":"x"}"#, 400, "Token Accessor ID in URL and payload do not match"),
         (&token, "{}", 500, &format!("Cannot find token {ABSENT:?}")),
         (&policy, r#"{"Name":"x"}"#, 500, &format!("cannot find policy {ABSENT}")),
         ("GET /v1/acl/token/x", "", 500, "failed acl token lookup: index error: UUID must be 36 characters"),
@@ -96,7 +91,7 @@ async fn requests_are_refused_for_their_form_first() {
             "ExpirationTime cannot be less than 1m0s in the future (was 10s)",
         ),
         ("GET /v1/acl/policy/name/none", "", 404, "Requested policy does not exist: ACL not found"),
-        ("GET /v1/acl/policy/", "", 400, "Bad request: Missing policy ID"),
+        ("GET /v1/acl/policy/", "", 400, "Missing policy ID"),
     ] {
         client.refused(line, body, status, text).await;
     }

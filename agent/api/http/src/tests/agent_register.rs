@@ -131,9 +131,9 @@ async fn ttl_updates_change_the_check_and_the_health_of_its_service() {
     server.check("GET /v1/agent/health/service/name/nope?format=text", 404, "ServiceName nope Not Found").await;
     let unknown = r#"{"AggregatedStatus":"critical","Service":null,"Checks":null}"#;
     server.check("GET /v1/agent/health/service/id/nope", 404, unknown).await;
-    let unknown = "\"ServiceId nope not found\"";
+    let unknown = "ServiceId nope not found";
     server.check("GET /v1/agent/health/service/id/nope?format=text", 404, unknown).await;
-    server.check("GET /v1/agent/health/service/id/", 500, "Bad request: Missing serviceID").await;
+    server.check("GET /v1/agent/health/service/id/", 500, "Missing serviceID").await;
     server.shut_down().await;
 }
 

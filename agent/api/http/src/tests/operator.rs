@@ -13,6 +13,8 @@ use shared_api::operator::OperatorHealth;
 use super::test_server::TestServer;
 use crate::{Caller, Routes, Ui};
 
+const OUTSIDE_API: &str = "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n";
+
 #[tokio::test]
 async fn autopilot_configuration_is_replaced_and_supports_cas() {
     let server = TestServer::new().await;
@@ -34,11 +36,7 @@ async fn autopilot_configuration_is_replaced_and_supports_cas() {
         ("?cas=1".to_owned(), 200, "false"),
         (format!("?cas={index}"), 200, "true"),
         (format!("?cas={index}"), 200, "false"),
-        (
-            "?cas=x".to_owned(),
-            400,
-            r#"Bad request: Error parsing cas value: strconv.ParseUint: parsing "x": invalid syntax"#,
-        ),
+        ("?cas=x".to_owned(), 400, r#"Error parsing cas value: strconv.ParseUint: parsing "x": invalid syntax"#),
     ] {
         let response = put(&query, "{}").await;
         assert_eq!((response.status, &*response.body), (status, body), "{query}");
@@ -75,16 +73,16 @@ async fn requests_below_its_path_go_to_the_web_view() {
         assert_eq!((response.status, response.header("location"), &*response.body), (301, "/ui/", to), "{path}");
     }
     server.check("GET /ui/dc1//a%2Fb", 200, "/ui/dc1//a%2Fb \"127.0.0.1:8300\"").await;
-    server.check("GET /nope", 404, "").await;
+    server.check("GET /nope", 404, OUTSIDE_API).await;
     server.shut_down().await;
 }
 
 #[tokio::test]
 async fn paths_are_routed_after_they_are_decoded() {
     let server = TestServer::new().await;
-    server.check("GET /", 200, "Consul Agent").await;
-    for path in ["/v1", "/v1/", "/v1/agent/self/", "/v1/catalog/nodesx", "/v1/acl/nothing"] {
-        server.check(&format!("GET {path}"), 404, "").await;
+    server.check("GET /v1", 404, OUTSIDE_API).await;
+    for path in ["/v1/", "/v1/agent/self/", "/v1/catalog/nodesx", "/v1/acl/nothing"] {
+        server.check(&format!("GET {path}"), 404, "Invalid URL path: not a recognized HTTP API endpoint\n").await;
     }
     server.check("GET /v1/%73tatus%2Fleader", 200, "\"127.0.0.1:8300\"").await;
     server.check("PUT /v1/%6bv/a%3F%7Bb%7D/", 200, "true").await;

@@ -23,8 +23,12 @@ async fn unprintable_paths_are_accepted_if_the_filter_is_disabled() {
 async fn invalid_requests_get_consuls_error() {
     let server = TestServer::new().await;
     for (line, status, body) in [
-        ("GET /v1/nope", 404, ""),
-        ("GET /", 200, "Consul Agent"),
+        ("GET /v1/nope", 404, "Invalid URL path: not a recognized HTTP API endpoint\n"),
+        (
+            "GET /",
+            200,
+            "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the agent configuration and restart.",
+        ),
         ("GET /v1/kv/%zz", 400, "400 Bad Request"),
         ("GET /v1/kv/%09", 400, ""),
         ("GET /v1/catalog/node/", 400, "Missing node name"),
@@ -43,19 +47,19 @@ async fn invalid_requests_get_consuls_error() {
         ),
         ("GET /v1/kv/a?cached&consistent", 400, "Cannot specify ?cached with ?consistent, conflicting semantics."),
         ("GET /v1/health/service/consul?passing=maybe", 400, "Invalid value for ?passing"),
-        ("GET /v1/agent/monitor?loglevel=off", 400, "Bad request: Unknown log level: off"),
+        ("GET /v1/agent/monitor?loglevel=off", 400, "Unknown log level: off"),
         ("GET /v1/kv/a?dc=nope", 500, "No path to datacenter"),
         ("GET /v1/operator/autopilot/configuration?dc=nope", 500, "No path to datacenter"),
-        ("PUT /v1/operator/autopilot/configuration", 400, "Bad request: Error parsing autopilot config: EOF"),
+        ("PUT /v1/operator/autopilot/configuration", 400, "Error parsing autopilot config: EOF"),
         ("POST /v1/operator/autopilot/configuration", 405, "method POST not allowed"),
         ("GET /v1/operator/autopilot/configuration", 500, "autopilot config not initialized yet"),
         ("PUT /v1/operator/autopilot/health", 405, "method PUT not allowed"),
         (
             "DELETE /v1/operator/raft/peer",
             400,
-            "Bad request: Must specify either ?id with the server's ID or ?address with IP:port of peer to remove",
+            "Must specify either ?id with the server's ID or ?address with IP:port of peer to remove",
         ),
-        ("DELETE /v1/operator/raft/peer?id=a&address=b", 400, "Bad request: Must specify only one of ?id or ?address"),
+        ("DELETE /v1/operator/raft/peer?id=a&address=b", 400, "Must specify only one of ?id or ?address"),
         ("DELETE /v1/operator/raft/peer?id=&dc=nope", 500, "No path to datacenter"),
         ("DELETE /v1/operator/raft/peer?id=", 500, "id \"\" was not found in the Raft configuration"),
         ("GET /v1/catalog/datacenters?dc=nope", 200, "[\"dc1\"]"),

@@ -256,6 +256,7 @@ impl TestServer {
             debug_config: serde_json::json!({ "Bootstrap": true }).into(),
             always_pretty: false,
             unprintable_paths: false,
+            validates_keys: false,
             kv_max_value_size: 16,
             txn_max_request_len: 1024,
             limits: Default::default(),

@@ -1,5 +1,7 @@
 //! Parameters and fields of Consul 1.9 to 2.1: each is obeyed or refused.
 
+use std::sync::Arc;
+
 use serde_json::{Value, json};
 
 use super::test_server::TestServer;
@@ -82,7 +84,7 @@ async fn ports_socket_and_locality_come_back() {
     let port = |name, port, default| json!({"Name": name, "Port": port, "Default": default});
     let ports = json!([port("http", 80, true), port("admin", 81, false)]);
     let locality = json!({"Region": "eu", "Zone": "a"});
-    let service = json!({"Service": "web", "Ports": ports, "SocketPath": "/run/web", "Locality": locality});
+    let service = json!({"Service": "web", "Tags": [], "Ports": ports, "SocketPath": "/run/web", "Locality": locality});
     let body = json!({"Node": "n", "Address": "10.0.0.1", "Service": service});
     assert_eq!(server.ask("PUT /v1/catalog/register", &body).await.0, 200);
     let found = get(&server, "health/service/web?filter=Service.Locality.Zone+==+a").await;
@@ -91,6 +93,11 @@ async fn ports_socket_and_locality_come_back() {
         "{found}"
     );
     assert_eq!(get(&server, "catalog/service/web?filter=ServicePorts.Name+==+admin").await[0]["ServicePorts"], ports);
+    assert_eq!(found[0]["Service"]["Port"], 80);
+    assert_eq!(get(&server, "catalog/service/web").await[0]["ServicePort"], 80);
+    put(&server, "catalog/register", json!({"Node": "n", "SkipNodeUpdate": true, "Service": found[0]["Service"]}))
+        .await;
+    assert_eq!(get(&server, "health/service/web").await, found);
     for (ports, reason) in [
         (json!([port("a", 80, false)]), "must be marked as Default"),
         (json!([port("a", 80, true), port("b", 81, true)]), "Only one port"),
@@ -160,12 +167,21 @@ async fn connect_lists_the_proxies_and_native_instances_of_a_service() {
 async fn a_token_learns_what_it_lacks_and_that_rows_were_left_out() {
     let server = super::access_control::server().await;
     let node = server.create_token(1 << 100, r#"node "one" { policy = "read" }"#).await;
+    let writer = r#"service "hidden" { policy = "write" } event "e" { policy = "write" }"#;
+    let writer = server.create_token(1 << 101, writer).await;
+    let check = json!({"Name": "down", "ServiceID": "hidden"});
+    let hidden = json!({"Node": "one", "SkipNodeUpdate": true, "Service": {"Service": "hidden"}, "Check": check});
+    assert_eq!(server.answer("PUT /v1/catalog/register", &hidden.to_string(), &writer).await, "true");
+    server.answer("PUT /v1/event/fire/e", "", &writer).await;
+    server.answer("GET /v1/event/list?index=1&wait=10s", "", &writer).await;
     let denial = format!("Permission denied: token with AccessorID '{node}' lacks permission 'key:write' on \"a\"");
     assert_eq!(server.answer("PUT /v1/kv/a", "", &node).await, denial);
     for (path, token, expected) in [
         ("catalog/services", &*node, "true"),
         ("agent/services", &node, "true"),
         ("kv/?recurse", &node, "true"),
+        ("health/service/hidden?passing", &node, "true"),
+        ("event/list", &node, "true"),
         ("catalog/nodes", &node, "-"),
         ("catalog/services", "", "-"),
     ] {
@@ -245,5 +261,47 @@ async fn filters_know_the_later_fields_also_where_the_json_omits_them() {
             assert_eq!(found.as_array().map(Vec::len), Some(count), "{selector} {operator}");
         }
     }
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn an_escaped_name_is_not_redirected_to_another_endpoint() {
+    let server = TestServer::new().await;
+    for path in ["kv/..%2Facl%2Ftokens", "kv/%2e%2E/agent/self", "catalog/service/a%2F..%2F..%2Fnodes"] {
+        refused(&server, &format!("GET /v1/{path}"), Value::Null, "path traversal").await;
+    }
+    server.check("PUT /v1/kv/a..b%2Fc", 200, "true").await;
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn development_mode_indents_without_a_final_newline() {
+    let mut server = TestServer::new().await;
+    Arc::get_mut(&mut server.context).expect("nobody else has it").always_pretty = true;
+    server.check("PUT /v1/kv/a", 200, "true").await;
+    for path in ["kv/?recurse", "health/service/consul?", "catalog/nodes?"] {
+        let indented = server.request(&format!("GET /v1/{path}")).await.body;
+        server.check(&format!("GET /v1/{path}&pretty"), 200, &format!("{indented}\n")).await;
+    }
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn a_transaction_may_be_as_large_as_a_value_and_takes_the_service_of_an_agent() {
+    let mut server = TestServer::new().await;
+    Arc::get_mut(&mut server.context).expect("nobody else has it").kv_max_value_size = 4_096;
+    put(&server, "txn", json!([{"KV": {"Verb": "set", "Key": "a", "Value": "A".repeat(2_000)}}])).await;
+    let service = get(&server, "agent/service/w1").await;
+    put(&server, "txn", json!([{"Service": {"Verb": "set", "Node": "one", "Service": service}}])).await;
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn other_spellings_of_names_are_found() {
+    let server = TestServer::new().await;
+    put(&server, "kv/a/b", Value::Null).await;
+    assert_eq!(get(&server, "kv/?keys&seperator=/").await, json!(["a/"]));
+    assert_eq!(get(&server, "coordinate/node/ONE").await[0]["Node"], "one");
+    put(&server, "agent/force-leave/one.dc1", Value::Null).await;
     server.shut_down().await;
 }

@@ -117,10 +117,10 @@ async fn invalid_transactions_get_consuls_error() {
     errors(
         json!([kv("SET", "a", ""), {"Node": {"Verb": "lock", "Node": {"Node": "a"}}}, {"Service": {}}, {"Check": {}}]),
         json!([
-            {"OpIndex": 0, "What": "unknown KV verb \"SET\""},
-            {"OpIndex": 1, "What": "unknown Node verb \"lock\""},
-            {"OpIndex": 2, "What": "unknown Service verb \"\""},
-            {"OpIndex": 3, "What": "unknown Check verb \"\""},
+            {"OpIndex": 0, "What": "unknown KV operation: SET"},
+            {"OpIndex": 1, "What": "unknown node operation: lock"},
+            {"OpIndex": 2, "What": "unknown service operation: "},
+            {"OpIndex": 3, "What": "unknown check operation: "},
         ]),
     )
     .await;

@@ -6,9 +6,9 @@ use super::test_server::TestServer;
 async fn reads_return_what_an_empty_consul_returns() {
     let server = TestServer::new().await;
     let no_uuid = "index error: UUID must be 36 characters";
-    let no_namespace = "Bad request: Invalid query parameter: \"ns\" - Namespaces are a Consul Enterprise feature";
+    let no_namespace = "Invalid query parameter: \"ns\" - Namespaces are a Consul Enterprise feature";
     let no_mesh = "Quorate does not support the service mesh: connect.enabled only switches its CA on";
-    let no_intention = format!("Bad request: failed intention lookup: {no_uuid}");
+    let no_intention = format!("failed intention lookup: {no_uuid}");
     for (line, status, body) in [
         ("GET /v1/config/", 200, "[]"),
         ("GET /v1/config/service-defaults", 200, "[]"),
@@ -20,7 +20,7 @@ async fn reads_return_what_an_empty_consul_returns() {
         ("GET /v1/connect/intentions/check?source=a&destination=b", 200, "{\"Allowed\":true}"),
         ("GET /v1/connect/intentions/x", 400, no_intention.as_str()),
         ("GET /v1/discovery-chain/web", 500, no_mesh),
-        ("GET /v1/discovery-chain/", 400, "Bad request: Missing chain name"),
+        ("GET /v1/discovery-chain/", 400, "Missing chain name"),
         ("GET /v1/catalog/gateway-services/x", 200, "null"),
         ("GET /v1/health/ingress/web", 200, "[]"),
         ("GET /v1/acl/tokens", 401, "ACL support disabled"),

@@ -193,7 +193,7 @@ impl Read for CatalogNode {
         Ok(readable_services(self.run(store), token))
     }
 
-    /// Consul: the reply for a node that does not exist has index 1. A query that waits from there on waits until the
+    /// Earlier agents report index 1 for a node that does not exist. A query that waits from there on waits until the
     /// node exists.
     fn has_changed(&self, store: &Store, index: u64) -> bool {
         self.index(store) > index && (index != 1 || store.node_name(&self.node).is_some())

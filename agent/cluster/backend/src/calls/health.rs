@@ -189,8 +189,10 @@ impl Read for ServiceHealth {
         self.wanted(store.service_health(&self.service, self.tag.as_deref(), &self.node_meta))
     }
 
+    /// The token comes first: otherwise the note that rows were left out would tell the health of hidden instances.
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
-        Ok(readable_instances(self.run(store), token))
+        let instances = store.service_health(&self.service, self.tag.as_deref(), &self.node_meta);
+        Ok(self.wanted(readable_instances(instances, token)))
     }
 
     fn select(instances: &mut Self::Reply, query: &ServiceQuery) {

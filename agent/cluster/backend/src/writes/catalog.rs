@@ -59,7 +59,7 @@ fn may_register(registration: &Registration, view: &Store, token: &Authorizer) -
             (id, Some(service)) if is_same_name(&service.id, id) => {}
             (id, _) => match name_of_service(found.as_ref(), id) {
                 Some(service) => token.require(Resource::Service, service, Access::Write)?,
-                None => return Ok(Decision::Refused(format!("Unknown service '{id}' for check '{}'", check.id))),
+                None => return Ok(Decision::Refused(format!("Unknown service ID '{id}' for check ID '{}'", check.id))),
             },
         }
         may_replace_check(&fields.name, &check.id, view, token)?;
@@ -76,13 +76,13 @@ impl Change for Deregistration {
             Self::Node { .. } => "",
             Self::Service { service_id, .. } => match name_of_service(found.as_ref(), service_id) {
                 Some(service) => service,
-                None => return Decision::Refused(format!("Unknown service '{service_id}'")),
+                None => return Decision::Refused(format!("Unknown service ID '{service_id}'")),
             },
             Self::Check { check_id, .. } => {
                 let checks = found.as_ref().map(|node| &*node.checks).unwrap_or_default();
                 match checks.iter().find(|check| is_same_name(&check.fields.id, check_id)) {
                     Some(check) => &check.service_name,
-                    None => return Decision::Refused(format!("Unknown check '{check_id}'")),
+                    None => return Decision::Refused(format!("Unknown check ID '{check_id}'")),
                 }
             }
         };

@@ -26,7 +26,8 @@ pub struct NodeHealth {
 impl From<&InstanceHealth> for ServiceEntry {
     fn from(instance: &InstanceHealth) -> Self {
         let checks = to_consul(&instance.checks, std::slice::from_ref(&instance.service));
-        Self { node: (&*instance.node).into(), service: (&*instance.service).into(), checks: Some(checks) }
+        let service = NodeService::from(&*instance.service).with_default_port();
+        Self { node: (&*instance.node).into(), service, checks: Some(checks) }
     }
 }
 

@@ -46,7 +46,14 @@ pub struct ServiceFields {
 impl ServiceFields {
     /// Its port, or the default one of its named ports.
     pub fn default_port(&self) -> u16 {
-        self.options.ports.iter().find(|it| it.default).map_or(self.port, |it| it.port)
+        self.options.default_port().unwrap_or(self.port)
+    }
+
+    /// Lets a client register a service as it has read it: answers repeat the default named port as `Port`.
+    pub fn drop_repeated_port(&mut self) {
+        if self.options.default_port() == Some(self.port) {
+            self.port = 0;
+        }
     }
 
     pub fn is_connect_native(&self) -> bool {

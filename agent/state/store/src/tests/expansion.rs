@@ -22,6 +22,8 @@ fn a_transaction_reads_any_amount_once_and_little_repeatedly() {
     check(&["a/", "a"], Err(TooLarge::Results));
     check(&["b/", "b/", "b/"], Err(TooLarge::Results));
     let write = TxnOp::Kv(KvCommand::Set { key: "new".to_owned(), value: value.into(), flags: 0 });
+    let or_empty = TxnOp::Read(TxnRead::GetOrEmpty { key: "b/1".to_owned() });
+    assert_eq!(replica.store.check_command(&Command::Txn(vec![or_empty; 3])), Err(TooLarge::Results));
     let get = || TxnOp::Read(TxnRead::Get { key: "new".to_owned() });
     assert_eq!(replica.store.check_command(&Command::Txn(vec![write, get(), get(), get()])), Err(TooLarge::Results));
 }
