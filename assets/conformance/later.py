@@ -13,6 +13,7 @@ class Addition:
     field: str = ""
     text: str = ""
     row: str = ""
+    removed: str = ""
     uses: int = 0
 
 
@@ -41,4 +42,9 @@ def without(additions: list[Addition], ours: Any, theirs: Any, path: str = "") -
         if addition.text and isinstance(ours, str) and ours != theirs:
             ours, count = re.subn(addition.text, "", ours)
             addition.uses += count
+    for addition in additions:
+        is_in_theirs = addition.removed and isinstance(theirs, str) and addition.removed in theirs
+        if is_in_theirs and theirs.replace(addition.removed, "") == ours:
+            addition.uses += 1
+            return theirs
     return ours

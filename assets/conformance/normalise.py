@@ -82,7 +82,7 @@ def body(value: Any, ignore: Sequence[str] = (), unordered: bool = False, key: s
         if key in INDEXES and isinstance(value, int):
             return "<index>" if value > 1 else value
         return "<number>" if key in FLOATS else value
-    if key == "Hash" and value:
+    if key in ("Hash", "ContentHash") and value:
         return "<hash>"
     return "<version>" if key in VERSIONS and VERSION.match(value) else text(value, durations=False)
 
@@ -103,6 +103,8 @@ def headers(pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
             found.setdefault(name, "<index>")
         elif name in ("x-consul-lastcontact", "age") and value.isdigit():
             found.setdefault(name, "<number>")
+        elif name == "x-consul-contenthash" and value:
+            found.setdefault(name, "<hash>")
         elif name in HEADERS:
             found.setdefault(name, value)
     return found
