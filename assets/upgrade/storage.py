@@ -174,6 +174,9 @@ def rolling(old: str, new: str, release: str | None) -> Iterator[str | None]:
         after = cluster.answers()
     missing = set(writer.acknowledged) - kept
     yield f"{len(missing)} acknowledged writes are missing" if missing else None
+    # 0.2.0 answers with port 0 beside named ports.
+    for row in before.get("one /v1/catalog/service/ported", []):
+        row["ServicePort"] = next(port["Port"] for port in row["ServicePorts"] if port["Default"])
     every_key = "one /v1/kv/?recurse"
     after[every_key] = [entry for entry in after[every_key] if not entry["Key"].startswith("roll/")]
     yield from differences(before, after)
