@@ -116,6 +116,8 @@ class Judging(unittest.TestCase):
             ([{**check, "Interval": "2s"}], [check], Verdict.DIFF),
             ("ACL not found", "token does not exist: ACL not found", Verdict.PASS),
             ("ACL not found", "no such token: ACL not found", Verdict.DIFF),
+            ("Bad request: Missing ID", "Missing ID", Verdict.PASS),
+            ("Bad request: Missing ID", "Missing name", Verdict.DIFF),
         ]:
             result = judge(Step("http"), Answer({"body": consul}), Answer({"body": quorate}), None, additions)
             self.assertEqual(result.verdict, verdict, result)

@@ -73,7 +73,7 @@ fn run(count: usize) {
     let library = shim::make(dir.path());
     let cluster = Cluster::start(lan, &library, dir, Setup::Production);
     // The number of voters stays the same.
-    let rules = r#"{"CleanupDeadServers": false, "LastContactThreshold": "2s", "MaxTrailingLogs": 250}"#;
+    let rules = r#"{"CleanupDeadServers": false, "LastContactThreshold": "2s", "ServerStabilizationTime": "0s"}"#;
     let set =
         || cluster.agents[0].ask("PUT /v1/operator/autopilot/configuration", rules, LIMIT).map(|it| it.status).ok();
     within(LIMIT, "autopilot keeps dead servers", set, |status| *status == Some(200));

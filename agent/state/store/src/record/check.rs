@@ -49,7 +49,7 @@ pub struct CheckFields {
     /// Only shown, so a registration goes without it while a server of 0.1.0 is in the cluster.
     #[serde(default, skip_serializing_if = "is_default")]
     pub timing: Option<Box<CheckTiming>>,
-    /// Sessions set its status. Not derived from `kind`: before format 5, servers stored such checks and left them alone.
+    /// Sessions set its status. Not derived from `kind`: before format 5, such checks had no effect.
     #[serde(default, skip_serializing_if = "is_default")]
     pub follows_session: bool,
 }
