@@ -23,9 +23,24 @@ pub fn is_same_secret(one: &str, other: &str) -> bool {
     one.len() == other.len() && std::hint::black_box(differing) == 0
 }
 
-/// Whether a policy, a role or an auth method may have this name.
-pub fn is_name(name: &str) -> bool {
-    (1..=128).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+/// Whether an auth method may have this name.
+pub fn is_method_name(name: &str) -> bool {
+    (1..=128).contains(&name.len()) && is_word(name)
+}
+
+pub fn is_role_name(name: &str) -> bool {
+    (1..=256).contains(&name.len()) && is_word(name)
+}
+
+/// Whether a new policy may have this name. It may have one slash, as in `team/read`.
+pub fn is_policy_name(name: &str) -> bool {
+    let (first, second) = name.split_once('/').unwrap_or((name, ""));
+    let is_reserved = name.starts_with("builtin/");
+    name.len() <= 128 && !is_reserved && !first.is_empty() && is_word(first) && is_word(second)
+}
+
+fn is_word(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
 }
 
 /// Whether a service or node with this name can be an identity, or the variable of a template.

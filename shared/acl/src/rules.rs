@@ -6,7 +6,16 @@ use serde_json::{Map, Value};
 use super::{Access, Resource, Scope};
 
 /// Rules of which the service mesh or Consul Enterprise alone make use. They are valid and have no effect.
-const WITHOUT_EFFECT: &[&str] = &["mesh", "peering", "namespace", "namespace_prefix", "partition", "partition_prefix"];
+const WITHOUT_EFFECT: &[&str] = &[
+    "mesh",
+    "peering",
+    "identity",
+    "identity_prefix",
+    "namespace",
+    "namespace_prefix",
+    "partition",
+    "partition_prefix",
+];
 
 /// The rules of one policy or identity.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -292,6 +301,7 @@ mod tests {
             &expected,
         );
         check("mesh = \"write\"", &[]);
+        check(r#"identity "a" { policy = "write" } identity_prefix "" { policy = "read" }"#, &[]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! PURE: binding rules. A claim is only ever a value: it is never read as a selector, a variable or a rule.
 
 use agent_filter::{Filter, Schema};
-use shared_acl::{Template, is_identity_name, is_name};
+use shared_acl::{Template, is_identity_name, is_policy_name, is_role_name};
 use shared_api::login::BindingRule;
 
 use super::{Claims, Kind, LoginError, Validator, jwt, kubernetes};
@@ -63,6 +63,8 @@ impl Validator {
         };
         let invalid = |name: &str| LoginError::BindName(rule.bind_type.clone(), name.to_owned());
         match binding(rule, value) {
+            // Consul: a claim cannot supply the slash, with which it would reach the policies of other teams.
+            Ok(Binding::Policy(name)) if name.contains('/') && !rule.bind_name.contains('/') => Err(invalid(&name)),
             Ok(binding) if binding.is_valid() => Ok(Some(binding)),
             Ok(binding) => Err(invalid(binding.name())),
             // A type of a later Consul, from an archive.
@@ -100,8 +102,8 @@ impl Binding {
     fn is_valid(&self) -> bool {
         match self {
             Self::Service(name) | Self::Node(name) => is_identity_name(name),
-            Self::Role(name) => is_name(name),
-            Self::Policy(name) => is_name(name.strip_prefix("builtin/").unwrap_or(name)),
+            Self::Role(name) => is_role_name(name),
+            Self::Policy(name) => is_policy_name(name.strip_prefix("builtin/").unwrap_or(name)),
             Self::TemplatedPolicy(template, name) => {
                 Template::named(template).is_some_and(|it| it.render(name).is_some())
             }

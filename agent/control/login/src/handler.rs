@@ -116,7 +116,7 @@ impl Logins {
             method.kind.clone_from(&old.kind);
         }
         // The state refuses the others, with Consul's text for the first fault.
-        if shared_acl::is_name(&method.name) && old.is_none_or(|old| old.kind == method.kind) {
+        if shared_acl::is_method_name(&method.name) && old.is_none_or(|old| old.kind == method.kind) {
             Validator::new(&method).map_err(invalid_method)?.check().await.map_err(invalid_method)?;
         } else {
             method.config = None;

@@ -35,11 +35,8 @@ const CA_CERT: Flag =
 const HOST: Flag = Flag::new("kubernetes-host", Kind::String, "Address of the Kubernetes API.");
 const JWT: Flag =
     Flag::new("kubernetes-service-account-jwt", Kind::String, "Token with which servers ask the Kubernetes API.");
-const TTL: Flag = Flag::new(
-    "max-token-ttl",
-    Kind::Duration,
-    "How long its tokens are valid, from 1m to 24h. The default is forever.",
-);
+const TTL: Flag =
+    Flag::new("max-token-ttl", Kind::Duration, "How long its tokens are valid, at least 1m. The default is forever.");
 const LOCALITY: Flag = Flag::new("token-locality", Kind::String, "local, the default, or global.");
 
 const CREATE: Command = Command {

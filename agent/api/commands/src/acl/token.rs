@@ -47,11 +47,7 @@ const CREATE: Command = Command {
     flags: &[
         Flag::new("accessor", Kind::String, "Accessor ID, a UUID. The default is a random one."),
         Flag::new("description", Kind::String, "Description of the token."),
-        Flag::new(
-            "expires-ttl",
-            Kind::Duration,
-            "How long the token is valid, from 1m to 24h. The default is forever.",
-        ),
+        Flag::new("expires-ttl", Kind::Duration, "How long the token is valid, at least 1m. The default is forever."),
         FORMAT,
         Flag::new("local", Kind::Bool, "Make the token valid in this datacenter only."),
         META,

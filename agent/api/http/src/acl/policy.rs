@@ -69,7 +69,9 @@ pub(crate) async fn policy_named(request: ApiRequest) -> Result<Response, ErrorR
     if request.tail.is_empty() {
         return Err(Error::BadRequest("Missing policy Name".to_owned()).into());
     }
-    found(&request, &read(&request, PolicyRead::Name(request.tail.clone()), params).await?)
+    // Consul: the Go client escapes the slash twice.
+    let name = request.tail.replace("%2F", "/");
+    found(&request, &read(&request, PolicyRead::Name(name), params).await?)
 }
 
 /// `/v1/acl/policies`

@@ -74,8 +74,8 @@ fn decide(authorizer: &Authorizer, question: &Fields) -> Result<Decision, Error>
     let allow = match (Scope::named(&resource), Resource::named(&resource)) {
         (Some(scope), _) => authorizer.allows_scope(scope, wanted?),
         (_, Some(resource)) => authorizer.allows(resource, &segment, wanted?),
-        // Intentions belong to the service mesh.
-        _ if resource == "intention" => wanted.map(|_| false)?,
+        // Nobody may use the service mesh or peering.
+        _ if matches!(&*resource, "intention" | "mesh" | "peering") => wanted.map(|_| false)?,
         _ => return Err(Error::BadRequest(format!("Invalid ACL resource requested: {resource:?}"))),
     };
     Ok(Decision { resource, segment, access, allow })

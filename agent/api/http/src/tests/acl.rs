@@ -127,3 +127,27 @@ async fn a_token_that_may_only_read_sees_no_secrets() {
     assert_ne!(copy["SecretID"], created["SecretID"]);
     server.shut_down().await;
 }
+
+#[tokio::test]
+async fn lifetimes_and_names_have_the_limits_of_todays_consul() {
+    let server = server().await;
+    let client = Client::bootstrap(&server).await;
+    for (line, body, status) in [
+        ("PUT /v1/acl/token", json!({"ExpirationTTL": "25h"}), 200),
+        ("PUT /v1/acl/token", json!({"ExpirationTime": "2200-01-01T00:00:00Z"}), 200),
+        ("PUT /v1/acl/policy", json!({"Name": "team/read"}), 200),
+        ("GET /v1/acl/policy/name/team/read", Value::Null, 200),
+        ("GET /v1/acl/policy/name/team%252Fread", Value::Null, 200),
+        ("PUT /v1/acl/policy", json!({"Name": "a/b/c"}), 500),
+        ("PUT /v1/acl/policy", json!({"Name": "/a"}), 500),
+        ("PUT /v1/acl/policy", json!({"Name": "builtin/a"}), 500),
+        ("PUT /v1/acl/policy", json!({"Name": "p".repeat(129)}), 500),
+        ("PUT /v1/acl/role", json!({"Name": "r".repeat(256)}), 200),
+        ("PUT /v1/acl/role", json!({"Name": "r".repeat(257)}), 500),
+        ("PUT /v1/acl/role", json!({"Name": "a/b"}), 500),
+        ("POST /v1/internal/acl/authorize", json!([{"Resource": "mesh", "Access": "read"}]), 200),
+    ] {
+        assert_eq!(client.ask(line, body.clone()).await.0, status, "{line} {body}");
+    }
+    server.shut_down().await;
+}

@@ -85,7 +85,8 @@ impl<'a> AnsweredBy<'a> {
             | AclCommand::ExpireTokens { .. }
             | AclCommand::AddBuiltin(_)
             | AclCommand::Adopt(_)
-            | AclCommand::Replicate(_) => AnsweredBy::ThisDatacenter,
+            | AclCommand::Replicate(_)
+            | AclCommand::BeyondEarlierLimits(_) => AnsweredBy::ThisDatacenter,
         }
     }
 }

@@ -66,7 +66,14 @@ impl LocalServer {
 
     /// Writes a command that needs no authorization. Fails unless this server leads.
     pub async fn write(&self, mut command: Command) -> Result<Written, AttemptError> {
-        date_tokens(&mut command, &self.store(), clock::wall());
+        let now = clock::wall();
+        date_tokens(&mut command, &self.store(), now);
+        command = match command {
+            Command::Acl(acl) if acl.exceeds_earlier_limits(now.micros()) => {
+                AclCommand::BeyondEarlierLimits(acl).into()
+            }
+            other => other,
+        };
         if self.check_servers(command.format()).is_err() {
             let common = (1..command.format()).rfind(|format| self.check_servers(*format).is_ok());
             command.drop_optional_fields(common.unwrap_or(1));

@@ -110,9 +110,11 @@ impl Change for AclCommand {
             Self::Login(command) => command.authorize(store, token),
             // Works only while there is no token that could permit it.
             Self::Bootstrap { .. } => Decision::Allowed,
-            Self::ExpireTokens { .. } | Self::AddBuiltin(_) | Self::Adopt(_) | Self::Replicate(_) => {
-                Decision::internal()
-            }
+            Self::ExpireTokens { .. }
+            | Self::AddBuiltin(_)
+            | Self::Adopt(_)
+            | Self::Replicate(_)
+            | Self::BeyondEarlierLimits(_) => Decision::internal(),
             Self::CreateToken(_)
             | Self::UpdateToken(_)
             | Self::DeleteToken { .. }
@@ -145,7 +147,11 @@ impl Change for AclCommand {
             Self::UpdateRole(draft) => (SET_ROLE, out.field("Role", &role(draft))),
             Self::DeleteRole { id } => (DELETE_ROLE, out.field("RoleID", &id.to_string())),
             Self::Bootstrap { secret, .. } => (BOOTSTRAP, out.field("BootstrapSecret", secret.as_str())),
-            Self::ExpireTokens { .. } | Self::AddBuiltin(_) | Self::Adopt(_) | Self::Replicate(_) => {
+            Self::ExpireTokens { .. }
+            | Self::AddBuiltin(_)
+            | Self::Adopt(_)
+            | Self::Replicate(_)
+            | Self::BeyondEarlierLimits(_) => {
                 return Err(unsupported("this change of access control"));
             }
         };

@@ -6,9 +6,10 @@ use shared_go::duration;
 use uuid::Uuid;
 
 use super::login::LOGIN_TOKENS_MAX;
-use super::tokens::{LIFETIME_MAX, LIFETIME_MIN, RESERVED};
+use super::tokens::{LIFETIME_MIN, RESERVED};
 
 const NAME_RULE: &str = "Only alphanumeric characters, '-' and '_' are allowed";
+const IDENTITY_RULE: &str = "Only lowercase alphanumeric characters, '-' and '_' are allowed";
 
 /// A kind of entry.
 #[derive(Clone, Copy, Debug)]
@@ -48,6 +49,13 @@ pub(super) enum AclError {
     NoName(Kind),
     #[error("Invalid {}: invalid Name. {NAME_RULE}", .0.title())]
     InvalidName(Kind),
+    #[error(
+        "Invalid Policy: invalid Name. Only alphanumeric characters, a single '/', '-' and '_' are allowed, up to 128, \
+         and neither '/' nor 'builtin/' at the start"
+    )]
+    InvalidPolicyName,
+    #[error("the leader runs an earlier release, whose limits this entry exceeds: upgrade all servers")]
+    EarlierLimits,
     #[error("Invalid {title}: A {title} with Name {name:?} already exists", title = .kind.title())]
     CreateWithUsedName { kind: Kind, name: String },
     #[error("Invalid {}: A {} with name {name:?} already exists", .kind.title(), .kind.name())]
@@ -69,28 +77,24 @@ pub(super) enum AclError {
     ServiceIdentityWithoutName(Kind),
     #[error("Service identity {0:?} cannot specify a list of datacenters on a local token")]
     LocalServiceIdentityWithDatacenters(String),
-    #[error("Service identity {0:?} has an invalid name. {NAME_RULE}")]
+    #[error("Service identity {0:?} has an invalid name. {IDENTITY_RULE}")]
     InvalidServiceIdentity(String),
     #[error("Node identity is missing the node name field on this {}", .0.name())]
     NodeIdentityWithoutName(Kind),
     #[error("Node identity is missing the datacenter field on this {}", .0.name())]
     NodeIdentityWithoutDatacenter(Kind),
-    #[error("Node identity has an invalid name. {NAME_RULE}")]
+    #[error("Node identity has an invalid name. {IDENTITY_RULE}")]
     InvalidNodeIdentity,
 
     #[error("invalid templated policy: there is no template named {0:?}")]
     UnknownTemplate(String),
     #[error("invalid templated policy {0:?}: it needs a name of lower-case letters, digits, '-' and '_'")]
     InvalidTemplateName(String),
-    #[error("invalid templated policy {0:?}: a local token cannot specify a list of datacenters")]
-    LocalTemplateWithDatacenters(String),
 
     #[error("the Type field of an Auth Method is immutable")]
     ChangeMethodType,
     #[error("MaxTokenTTL {} cannot be less than {}", duration::format(*.0), duration::format(LIFETIME_MIN))]
     MethodTtlTooShort(Duration),
-    #[error("MaxTokenTTL {} cannot be more than {}", duration::format(*.0), duration::format(LIFETIME_MAX))]
-    MethodTtlTooLong(Duration),
     #[error("Invalid Auth Method: TokenLocality should be one of 'local' or 'global'")]
     TokenLocality,
     #[error("the AuthMethod field of an Binding Rule is immutable")]
@@ -136,12 +140,6 @@ pub(super) enum AclError {
         duration::format(*.0)
     )]
     LifetimeTooShort(Duration),
-    #[error(
-        "ExpirationTime cannot be more than {} in the future (was {})",
-        duration::format(LIFETIME_MAX),
-        duration::format(*.0)
-    )]
-    LifetimeTooLong(Duration),
 
     /// Consul: for a moment, until the new leader has created the management policy.
     #[error("The ACL system is currently in legacy mode.")]

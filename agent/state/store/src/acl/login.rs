@@ -8,7 +8,7 @@ use shared_go::duration::from_nanos;
 use uuid::Uuid;
 
 use super::error::{AclError, Kind};
-use super::tokens::{LIFETIME_MAX, LIFETIME_MIN};
+use super::tokens::LIFETIME_MIN;
 use super::{Acl, Change, validate};
 use crate::command::{AclOutcome, LoginCommand};
 use crate::log_position::LogPosition;
@@ -58,11 +58,9 @@ impl Acl {
         if old.is_some_and(|old| old.kind != method.kind) {
             return Err(AclError::ChangeMethodType);
         }
-        match from_nanos(method.max_token_ttl) {
-            _ if method.max_token_ttl == 0 => {}
-            ttl if ttl < LIFETIME_MIN => return Err(AclError::MethodTtlTooShort(ttl)),
-            ttl if ttl > LIFETIME_MAX => return Err(AclError::MethodTtlTooLong(ttl)),
-            _ => {}
+        let ttl = from_nanos(method.max_token_ttl);
+        if method.max_token_ttl != 0 && ttl < LIFETIME_MIN {
+            return Err(AclError::MethodTtlTooShort(ttl));
         }
         if !["", "local", "global"].contains(&&*method.token_locality) {
             return Err(AclError::TokenLocality);

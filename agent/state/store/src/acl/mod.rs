@@ -60,8 +60,8 @@ pub(super) struct Acl {
 }
 
 impl Acl {
-    pub(super) fn apply(&mut self, at: LogPosition, command: AclCommand, changes: &mut Changes) -> Outcome {
-        let result = match command {
+    fn execute(&mut self, at: LogPosition, command: AclCommand) -> Result<Change, AclError> {
+        match command {
             AclCommand::CreateToken(draft) => self.create_token(at, draft, String::new()),
             AclCommand::UpdateToken(draft) => self.update_token(at, draft),
             AclCommand::DeleteToken { accessor } => self.delete_token(accessor),
@@ -79,8 +79,15 @@ impl Acl {
             AclCommand::Adopt(adopted) => Ok(self.adopt(adopted)),
             AclCommand::Login(command) => self.apply_login(at, command),
             AclCommand::Replicate(rows) => Ok(self.replicate(at.index, rows)),
-        };
-        let outcome = match result {
+            AclCommand::BeyondEarlierLimits(command) => self.execute(at, *command),
+        }
+    }
+
+    pub(super) fn apply(&mut self, at: LogPosition, command: AclCommand, changes: &mut Changes) -> Outcome {
+        if command.exceeds_earlier_limits(at.time) {
+            return Outcome::refused(&AclError::EarlierLimits);
+        }
+        let outcome = match self.execute(at, command) {
             Ok(Change::None) => return Outcome::Done,
             Ok(Change::Unchanged(outcome)) => return Outcome::Acl(Box::new(outcome)),
             Err(reason) => return Outcome::refused(&reason),

@@ -86,6 +86,6 @@ pub(super) fn grant(draft: AclDraft, policies: Vec<Uuid>, of: Kind, is_local: bo
         policies,
         service_identities: validate::service_identities(service_identities, of, is_local)?,
         node_identities: validate::node_identities(node_identities, of)?,
-        templated_policies: validate::templated_policies(templated_policies, is_local)?,
+        templated_policies: validate::templated_policies(templated_policies)?,
     })
 }

@@ -16,9 +16,8 @@ use crate::log_position::LogPosition;
 use crate::name::fold;
 use crate::record::{AclGrants, AclPolicyFields, AclToken, AclTokenFields, AclTokenRow, Secret};
 
-/// The least and the most time until a new token expires.
+/// The least time until a new token expires.
 pub(super) const LIFETIME_MIN: Duration = Duration::from_secs(60);
-pub(super) const LIFETIME_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// The IDs of built-in policies and tokens begin with this.
 pub(super) const RESERVED: &str = "00000000-0000-0000-0000-0000000000";
@@ -316,9 +315,6 @@ fn expiration(now: i64, draft: &AclTokenDraft) -> Result<Option<i64>, AclError> 
     };
     if lifetime < LIFETIME_MIN {
         return Err(AclError::LifetimeTooShort(lifetime));
-    }
-    if lifetime > LIFETIME_MAX {
-        return Err(AclError::LifetimeTooLong(lifetime));
     }
     Ok(Some(at))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use shared_acl::{Template, is_identity_name, is_name};
+use shared_acl::{Template, is_identity_name, is_method_name, is_policy_name, is_role_name};
 use shared_api::acl::{NodeIdentity, ServiceIdentity, TemplatedPolicy};
 
 use super::error::{AclError, Kind};
@@ -12,7 +12,11 @@ pub(super) fn name(kind: Kind, name: &str) -> Result<(), AclError> {
     if name.is_empty() {
         return Err(AclError::NoName(kind));
     }
-    if is_name(name) { Ok(()) } else { Err(AclError::InvalidName(kind)) }
+    match kind {
+        Kind::Policy => is_policy_name(name).then_some(()).ok_or(AclError::InvalidPolicyName),
+        Kind::Role => is_role_name(name).then_some(()).ok_or(AclError::InvalidName(kind)),
+        _ => is_method_name(name).then_some(()).ok_or(AclError::InvalidName(kind)),
+    }
 }
 
 /// Validates service identities, merges those of one service and sorts them by name.
@@ -65,18 +69,12 @@ pub(super) fn node_identities(identities: Vec<NodeIdentity>, of: Kind) -> Result
 }
 
 /// Validates templated policies, adds the IDs of their templates and drops repeated ones.
-pub(super) fn templated_policies(
-    mut policies: Vec<TemplatedPolicy>,
-    is_local: bool,
-) -> Result<Vec<TemplatedPolicy>, AclError> {
+pub(super) fn templated_policies(mut policies: Vec<TemplatedPolicy>) -> Result<Vec<TemplatedPolicy>, AclError> {
     for policy in &mut policies {
         let name = || policy.template_name.clone();
         let template = Template::named(&policy.template_name).ok_or_else(|| AclError::UnknownTemplate(name()))?;
         if template.render(policy.name()).is_none() {
             return Err(AclError::InvalidTemplateName(name()));
-        }
-        if is_local && !policy.datacenters.is_empty() {
-            return Err(AclError::LocalTemplateWithDatacenters(name()));
         }
         policy.template_id = template.id();
         policy.template_variables.take_if(|_| !template.needs_name());

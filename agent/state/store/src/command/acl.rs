@@ -57,6 +57,36 @@ pub enum AclCommand {
     Login(LoginCommand),
     /// Proposed by the leader of a secondary datacenter.
     Replicate(Replicated),
+    /// The leader wraps a command that [`Self::exceeds_earlier_limits`]. A bare one stays refused, since it comes from
+    /// the log of a release that has refused it.
+    BeyondEarlierLimits(Box<Self>),
+}
+
+impl AclCommand {
+    /// Whether only servers from format 5 on accept it. `now` is in microseconds.
+    pub fn exceeds_earlier_limits(&self, now: i64) -> bool {
+        const DAY_MICROS: i64 = 24 * 3_600 * 1_000_000;
+        const ROLE_NAME_BYTES_MAX: usize = 128;
+        let has_local_template_with_datacenters = |draft: &AclTokenDraft| {
+            draft.is_local && draft.grants.templated_policies.iter().any(|policy| !policy.datacenters.is_empty())
+        };
+        match self {
+            Self::CreateToken(draft) | Self::Login(LoginCommand::CreateToken { draft, .. }) => {
+                let now = draft.now.unwrap_or(now);
+                let lifetime = draft.expires_at.map_or(draft.ttl / 1_000, |at| at.saturating_sub(now));
+                lifetime > DAY_MICROS || has_local_template_with_datacenters(draft)
+            }
+            Self::UpdateToken(draft) => has_local_template_with_datacenters(draft),
+            Self::Login(LoginCommand::SetMethod(method)) => method.max_token_ttl > DAY_MICROS * 1_000,
+            Self::CreatePolicy(policy) | Self::UpdatePolicy(policy) => {
+                policy.name.contains('/') && shared_acl::is_policy_name(&policy.name)
+            }
+            Self::CreateRole(role) | Self::UpdateRole(role) => {
+                role.name.len() > ROLE_NAME_BYTES_MAX && shared_acl::is_role_name(&role.name)
+            }
+            _ => false,
+        }
+    }
 }
 
 /// Rows of the primary datacenter, which are taken as they are, or the IDs of those that it has deleted.

@@ -56,6 +56,7 @@ pub enum Command {
 ///    policies, the read-only policy, the CA, and the replication of ACLs.
 /// 5. Restores and deletions of auth methods that keep a secondary's copy of the primary's ACLs.
 ///    The locality of a node, checks that follow a session, and the failover targets of a prepared query.
+///    Tokens that last more than a day, policies with a slash, and roles with long names.
 pub const FORMAT: u32 = 5;
 
 impl Command {
@@ -149,7 +150,9 @@ fn of_service(service: &ServiceFields) -> u32 {
 
 fn of_acl(command: &AclCommand) -> u32 {
     let is_later = match command {
-        AclCommand::Login(LoginCommand::DeleteMethodInSecondary { .. }) => return 5,
+        AclCommand::Login(LoginCommand::DeleteMethodInSecondary { .. }) | AclCommand::BeyondEarlierLimits(_) => {
+            return 5;
+        }
         AclCommand::CreateToken(draft) | AclCommand::UpdateToken(draft) => {
             !draft.spelling.is_empty() || draft.now.is_some() || !draft.grants.templated_policies.is_empty()
         }

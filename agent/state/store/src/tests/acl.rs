@@ -1,11 +1,13 @@
 //! Access control: refusals with Consul's texts, what a token may do, and commands for random logs.
 
 use proptest::prelude::*;
-use shared_api::acl::{NodeIdentity, ServiceIdentity};
+use shared_api::acl::{NodeIdentity, ServiceIdentity, TemplatedPolicy};
+use shared_api::login::AuthMethod;
 use uuid::Uuid;
 
 use super::super::command::{
     AclBuiltin, AclCommand, AclDraft, AclOutcome, AclPolicyFields, AclReference, AclRoleDraft, AclTokenDraft,
+    LoginCommand,
 };
 use super::super::query::{AclIdentity, AclTokenRow};
 use super::reads::Read;
@@ -78,6 +80,34 @@ fn refused(command: AclCommand, expected: &str) {
 }
 
 #[test]
+fn what_an_earlier_release_refused_stays_refused_in_its_log_and_otherwise_needs_the_fifth_format() {
+    let method = AuthMethod { name: "m".into(), max_token_ttl: 24 * HOUR + 1, ..AuthMethod::default() };
+    let mut local = AclTokenDraft { is_local: true, ..token(2, &[], &[]) };
+    let dns =
+        TemplatedPolicy { template_name: "builtin/dns".into(), datacenters: vec!["a".into()], ..Default::default() };
+    local.grants.templated_policies.push(dns);
+    for command in [
+        AclCommand::CreateToken(AclTokenDraft { ttl: 25 * HOUR, ..token(2, &[], &[]) }),
+        AclCommand::CreateToken(AclTokenDraft { expires_at: Some(1 << 56), ..token(2, &[], &[]) }),
+        AclCommand::CreateToken(local),
+        AclCommand::Login(LoginCommand::SetMethod(method)),
+        AclCommand::CreatePolicy(policy(3, "team/read")),
+        AclCommand::UpdatePolicy(policy(1, "team/")),
+        AclCommand::CreateRole(role(2, &"r".repeat(256), &[])),
+        AclCommand::UpdateRole(role(1, &"r".repeat(129), &[])),
+    ] {
+        let earlier = "the leader runs an earlier release, whose limits this entry exceeds: upgrade all servers";
+        refused(command.clone(), earlier);
+        let mut replica = cluster();
+        let (outcome, _) = replica.apply(AclCommand::BeyondEarlierLimits(Box::new(command)).into());
+        assert!(matches!(outcome, Outcome::Acl(_)), "{outcome:?}");
+        assert_eq!(replica.store.format(), 5);
+    }
+    let one_day = AclTokenDraft { ttl: 24 * HOUR, ..token(2, &[], &[]) };
+    assert!(!AclCommand::CreateToken(one_day).exceeds_earlier_limits(0));
+}
+
+#[test]
 fn invalid_tokens_are_refused_with_consuls_text() {
     let new = |edit: fn(&mut AclTokenDraft)| {
         let mut draft = token(9, &[], &[]);
@@ -95,17 +125,16 @@ fn invalid_tokens_are_refused_with_consuls_text() {
     refused(new(|t| t.grants.policies = named(&["x"])), "No such ACL policy with name \"x\"");
     refused(new(|t| t.roles = vec![AclReference::Id(id(9))]), &format!("No such ACL role with ID \"{}\"", id(9)));
     refused(new(|t| t.ttl = 10_000_000_000), "ExpirationTime cannot be less than 1m0s in the future (was 10s)");
-    refused(new(|t| t.ttl = 48 * HOUR), "ExpirationTime cannot be more than 24h0m0s in the future (was 48h0m0s)");
     refused(new(|t| t.ttl = -HOUR), "Token Expiration TTL '-1h0m0s' should be > 0");
     refused(new(|t| t.expires_at = Some(0)), "ExpirationTime cannot be before CreateTime");
     refused(
-        new(|t| (t.ttl, t.expires_at) = (HOUR, Some(HOUR))),
+        new(|t| (t.ttl, t.expires_at) = (HOUR, Some(HOUR / 1_000))),
         "Token Expiration TTL and Expiration Time cannot both be set",
     );
     let service = |name: &str| vec![ServiceIdentity { service: name.to_owned(), datacenters: vec!["dc1".to_owned()] }];
     let mut draft = token(9, &[], &[]);
     draft.grants.service_identities = service("Bad Name");
-    let reason = "has an invalid name. Only alphanumeric characters, '-' and '_' are allowed";
+    let reason = "has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed";
     refused(AclCommand::CreateToken(draft.clone()), &format!("Service identity \"Bad Name\" {reason}"));
     draft.grants.service_identities = service("db");
     draft.is_local = true;
@@ -141,8 +170,10 @@ fn changes_that_a_token_or_policy_does_not_permit_are_refused() {
     );
     refused(AclCommand::CreatePolicy(policy(9, "")), "Invalid Policy: no Name is set");
     let name = "invalid Name. Only alphanumeric characters, '-' and '_' are allowed";
-    refused(AclCommand::CreatePolicy(policy(9, "a b")), &format!("Invalid Policy: {name}"));
-    refused(AclCommand::CreateRole(role(9, &"x".repeat(129), &[])), &format!("Invalid Role: {name}"));
+    let of_policy = "Invalid Policy: invalid Name. Only alphanumeric characters, a single '/', '-' and '_' are allowed, \
+                     up to 128, and neither '/' nor 'builtin/' at the start";
+    refused(AclCommand::CreatePolicy(policy(9, "a b")), of_policy);
+    refused(AclCommand::CreateRole(role(9, &"x".repeat(257), &[])), &format!("Invalid Role: {name}"));
     refused(AclCommand::CreatePolicy(policy(9, "ONE")), "Invalid Policy: A Policy with Name \"ONE\" already exists");
     refused(AclCommand::UpdatePolicy(policy(1, "two")), "Invalid Policy: A policy with name \"two\" already exists");
     refused(AclCommand::UpdatePolicy(policy(9, "x")), &format!("cannot find policy {}", id(9)));
