@@ -113,6 +113,11 @@ fn why_agrees_with_the_agent_and_lists_have_no_secret() {
     }
     let (_, text) = agent.run(&["tokens", "--json"]);
     assert!(text.contains(accessor) && text.contains("role:reader") && !text.contains(TOKEN), "{text}");
+    let secret = token["SecretID"].as_str().expect("a secret");
+    for arguments in [["tokens", "--json"], ["doctor", "--json"], ["report", "-"]] {
+        let (code, text) = agent.run(&arguments);
+        assert!(code.is_some() && !text.contains(secret), "{arguments:?}: {text}");
+    }
 }
 
 #[test]

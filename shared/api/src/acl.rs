@@ -115,7 +115,7 @@ pub struct Token {
     pub id: Option<String>,
     #[serde(rename = "AccessorID")]
     pub accessor_id: String,
-    /// None in lists.
+    /// None in the lists of Consul before 1.10.
     #[serde(rename = "SecretID", skip_serializing_if = "Option::is_none")]
     pub secret_id: Option<String>,
     pub description: String,

@@ -33,6 +33,16 @@ pub(super) fn start(dir: &TempDir) -> Agent {
     agent
 }
 
+#[test]
+fn the_list_of_tokens_has_no_secret() {
+    let dir = scratch();
+    let agent = start(&dir);
+    let cookie = format!("Cookie: quorate-token={MASTER}\r\n");
+    let answer = http_request_with(&agent.http(), "GET /ui/dc1/acls/tokens", &cookie, "", Duration::from_secs(60));
+    let list = answer.expect("the page").body;
+    assert!(list.contains("Anonymous Token") && !list.contains(MASTER), "{list}");
+}
+
 fn sign_in(browser: &Browser, secret: &str) {
     browser.fill("#secret", secret);
     browser.click("form:has(#secret) button");

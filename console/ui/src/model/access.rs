@@ -8,7 +8,7 @@ use shared_api::session::Session;
 use super::panes::Pane;
 use super::table_state::TableState;
 
-/// A row of `/v1/acl/tokens`. It has no field for the secret, which some versions list.
+/// A row of `/v1/acl/tokens`. It has no field for the secret, which the agent lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TokenRow {

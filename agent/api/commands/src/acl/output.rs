@@ -248,10 +248,6 @@ pub(super) fn token_text(token: &Token, has_meta: bool) -> String {
     if let Some(Time(at)) = &token.expiration_time {
         lines.add("Expiration Time:", time(at));
     }
-    if token.secret_id.is_none() {
-        // Tokens of before Consul 1.4 do not exist.
-        lines.add("Legacy:", false);
-    }
     if has_meta {
         lines.meta(&token.hash, token.create_index, token.modify_index);
     }

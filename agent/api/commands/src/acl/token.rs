@@ -80,7 +80,7 @@ const LIST: Command = Command {
     path: "acl token list",
     synopsis: "Lists tokens",
     arguments: "[options]",
-    description: "  Lists all tokens without their secrets.",
+    description: "  Lists all tokens. Their secrets are hidden without acl:write.",
     flags: &[FORMAT, META],
     target: Target::Servers,
     run: |call| {

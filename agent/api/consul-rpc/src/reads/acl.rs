@@ -42,9 +42,7 @@ pub(crate) async fn token_list(_: &Context, mut incoming: Incoming) -> Answered 
     let (meta, tokens) =
         incoming.read_current(TokenList { is_local, ..TokenList::with_filters(&policy, &role, &auth_method)? }).await?;
     let restored = incoming.unseen_restore_index().await?;
-    // A list has no secrets.
-    let stub =
-        |row: &AclTokenRow| Token { secret_id: None, modify_index: row.token.modify_index.max(restored), ..row.into() };
+    let stub = |row: &AclTokenRow| Token { modify_index: row.token.modify_index.max(restored), ..row.into() };
     let is_wanted = |token: &Token| service_name.is_empty() || has_service_identity(token, &service_name);
     Ok(meta.with("Tokens", &tokens.iter().map(stub).filter(is_wanted).collect::<Vec<_>>()))
 }

@@ -132,7 +132,7 @@ pub(crate) async fn tokens(request: ApiRequest) -> Result<Response, ErrorRespons
         }
     };
     let reply = read(&request, call, params).await?;
-    let mut body: Vec<_> = reply.answer.iter().map(|row| Token { secret_id: None, ..row.into() }).collect();
+    let mut body: Vec<_> = reply.answer.iter().map(Token::from).collect();
     if let Some(service) = request.params.non_empty("servicename") {
         body.retain(|token| has_service_identity(token, service));
     }

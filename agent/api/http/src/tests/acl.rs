@@ -115,7 +115,10 @@ async fn a_token_that_may_only_read_sees_no_secrets() {
     assert_eq!(auditor.ask(&path, Value::Null).await.1["SecretID"], "<hidden>");
     assert_eq!(auditor.ask("GET /v1/acl/token/self", Value::Null).await.1, created);
     let (_, list) = auditor.ask("GET /v1/acl/tokens", Value::Null).await;
-    assert!(list.as_array().is_some_and(|list| list.len() == 3 && list.iter().all(|one| one["SecretID"].is_null())));
+    assert!(
+        list.as_array().is_some_and(|list| list.len() == 3 && list.iter().all(|one| one["SecretID"] == "<hidden>"))
+    );
+    assert_eq!(client.ask("GET /v1/acl/tokens?servicename=db", Value::Null).await.1, json!([created]));
     let clone = path.replace("GET", "PUT") + "/clone";
     let denial = format!(
         "Permission denied: token with AccessorID '{}' lacks permission 'acl:write'",

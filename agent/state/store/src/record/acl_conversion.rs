@@ -76,7 +76,7 @@ impl From<&AclTokenRow> for Token {
         let fields = &row.token.fields;
         Self {
             accessor_id: fields.accessor_id(),
-            secret_id: Some(fields.secret.as_str().to_owned()),
+            secret_id: Some(fields.secret.as_str().to_owned()).filter(|secret| !secret.is_empty()),
             description: fields.description.clone(),
             policies: to_consul(&row.policies),
             roles: to_consul(&row.roles),
