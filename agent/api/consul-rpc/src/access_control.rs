@@ -42,7 +42,7 @@ async fn own_token(context: &Context, incoming: &Incoming) -> Result<(Meta, AclT
     let options = incoming.args.without_blocking();
     let reply = incoming.backend.call(TokenRead::Secret(incoming.args.token.clone()), options).await?;
     let meta = Meta::new(&reply);
-    let own = reply.answer.ok_or(Error::AclNotFound)?;
+    let own = reply.answer.ok_or(Error::UNKNOWN_TOKEN)?;
     let mut roles = Vec::new();
     for role in &own.roles {
         roles.extend(context.backend.call(RoleRead::Id(role.id), options).await?.answer);

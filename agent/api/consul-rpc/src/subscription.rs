@@ -125,7 +125,7 @@ impl Subscription {
     /// A client goes on serving its instances after any status but ABORTED. It learns the cause when it subscribes again.
     fn status_of(&self, error: Error) -> Status {
         let has_instances = self.resumes || self.sent.is_some();
-        let is_denied = matches!(error.origin(), Error::AclNotFound | Error::PermissionDenied(_));
+        let is_denied = matches!(error.origin(), Error::AclNotFound(_) | Error::PermissionDenied(_));
         if has_instances && is_denied { Status::Aborted } else { error.into() }
     }
 }

@@ -282,7 +282,7 @@ impl Error {
     /// Whether the token is unknown, or may not do this.
     pub(super) fn is_refused_token(&self) -> bool {
         let Self::Backend(error) = self else { return false };
-        matches!(error.origin(), agent_backend::Error::PermissionDenied(_) | agent_backend::Error::AclNotFound)
+        matches!(error.origin(), agent_backend::Error::PermissionDenied(_) | agent_backend::Error::AclNotFound(_))
     }
 
     /// Whether Consul logs this error.
@@ -294,7 +294,7 @@ impl Error {
 
 fn backend_status(error: &agent_backend::Error) -> StatusCode {
     match error.origin() {
-        agent_backend::Error::PermissionDenied(_) | agent_backend::Error::AclNotFound => StatusCode::FORBIDDEN,
+        agent_backend::Error::PermissionDenied(_) | agent_backend::Error::AclNotFound(_) => StatusCode::FORBIDDEN,
         agent_backend::Error::Throttled(Throttled::Elsewhere | Throttled::Signing) => StatusCode::TOO_MANY_REQUESTS,
         agent_backend::Error::Throttled(Throttled::Later) => StatusCode::SERVICE_UNAVAILABLE,
         _ if error.is_too_many_requests() => StatusCode::TOO_MANY_REQUESTS,

@@ -365,16 +365,16 @@ impl ApiRequest {
 
     /// Receives and parses the body.
     pub(super) async fn take_fields(&mut self, bytes_max: usize, target: &'static Struct) -> Result<Fields, Error> {
-        let body = self.take_json(bytes_max).await.map_err(|error| match error {
-            Error::ValueTooLarge { .. } | Error::BodyTooLarge(_) => Error::DefinitionTooLarge(bytes_max),
-            other => other,
-        })?;
+        let body = self.take_json(bytes_max).await?;
         Ok(unmarshal::parse(&body, target)?)
     }
 
     /// Like [`Self::take_body`], for a body that will be decoded.
     pub(super) async fn take_json(&mut self, limit: usize) -> Result<Bytes, Error> {
-        let body = self.take_body(limit).await?;
+        let body = self.take_body(limit).await.map_err(|error| match error {
+            Error::ValueTooLarge { .. } | Error::BodyTooLarge(_) => Error::DefinitionTooLarge(limit),
+            other => other,
+        })?;
         self.reserved[1] = self.context.memory.decoding.reserve(memory_budget::decoded_bytes(&body)).await?;
         Ok(body)
     }

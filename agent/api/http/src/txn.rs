@@ -29,10 +29,11 @@ struct TxnResponse {
 pub(super) async fn txn(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     // Consul: the larger limit counts, since that of values once was the only one.
     let limit = request.context.txn_max_request_len.max(request.context.kv_max_value_size);
-    let body = request.take_json(limit).await.map_err(|error| match error {
-        Error::ValueTooLarge { length, limit } => Error::TxnTooLarge { length, limit },
-        Error::BodyTooLarge(limit) => Error::TxnBodyTooLarge(limit),
-        other => other,
+    let length = request.content_length();
+    let body = request.take_json(limit).await.map_err(|error| match (error, length) {
+        (Error::DefinitionTooLarge(_), Some(length)) => Error::TxnTooLarge { length, limit },
+        (Error::DefinitionTooLarge(_), None) => Error::TxnBodyTooLarge(limit),
+        (other, _) => other,
     })?;
     let transaction = txn::parse(&body, request.backend.datacenter())?;
     drop(body);

@@ -54,7 +54,7 @@ pub(super) async fn fire(mut request: ApiRequest) -> Result<Response, ErrorRespo
     request.check_servers()?;
     request.require(Resource::Event, &event.name, Access::Write).await.map_err(|error| match error {
         // Consul: status 500, and unlike a missing right it names the agents that it passed.
-        Error::Backend(error @ agent_backend::Error::AclNotFound) => {
+        Error::Backend(error @ agent_backend::Error::AclNotFound(_)) => {
             request.as_leader_error(Error::RejectedByServer(error.to_string()))
         }
         error => error,

@@ -51,7 +51,7 @@ impl Failure {
         match self {
             Self::NotFound(text) => (t!("Not found"), text.clone()),
             Self::Denied(hidden) => (t!("Not allowed"), hidden.words().to_owned()),
-            Self::Backend(error) if matches!(error.origin(), agent_backend::Error::AclNotFound) => {
+            Self::Backend(error) if matches!(error.origin(), agent_backend::Error::AclNotFound(_)) => {
                 (t!("Not allowed"), t!("Nobody knows your token: it was deleted or has expired.").to_owned())
             }
             Self::Backend(error) if is_refusal(error) => {
@@ -72,5 +72,5 @@ impl Failure {
 
 /// Whether a server refused the token.
 fn is_refusal(error: &agent_backend::Error) -> bool {
-    matches!(error.origin(), agent_backend::Error::PermissionDenied(_) | agent_backend::Error::AclNotFound)
+    matches!(error.origin(), agent_backend::Error::PermissionDenied(_) | agent_backend::Error::AclNotFound(_))
 }

@@ -9,6 +9,7 @@ use shared_acl::Denial;
 pub(crate) const HOPS_MAX: u8 = 3;
 
 pub const ACL_DISABLED: &str = "ACL support disabled";
+pub(crate) const ACL_NOT_FOUND: &str = "ACL not found";
 pub const QUERY_NOT_FOUND: &str = "Query not found";
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -38,8 +39,9 @@ pub enum Error {
     #[error(transparent)]
     PermissionDenied(#[from] Denial),
     /// Nobody knows the token, or it has expired. Nothing changed.
-    #[error("ACL not found")]
-    AclNotFound,
+    /// Has the whole text if that says more than `ACL not found`.
+    #[error("{}", .0.as_deref().unwrap_or(ACL_NOT_FOUND))]
+    AclNotFound(Option<Box<str>>),
     /// This client has sent as many requests as it may (`limits.rpc_rate`). Nothing changed.
     #[error("RPC rate limit exceeded")]
     RateExceeded,
@@ -55,6 +57,17 @@ pub enum Error {
 }
 
 impl Error {
+    pub const UNKNOWN_TOKEN: Self = Self::AclNotFound(None);
+
+    pub(crate) fn not_bootstrapped() -> Self {
+        let cause = "ACL system must be bootstrapped before making any requests that require authorization";
+        Self::AclNotFound(Some(format!("{cause}: {ACL_NOT_FOUND}").into()))
+    }
+
+    pub fn unknown_auth_method(name: &str) -> Self {
+        Self::AclNotFound(Some(format!("{ACL_NOT_FOUND}: auth method {name:?} not found").into()))
+    }
+
     /// Whether a limit on requests was reached.
     pub fn is_too_many_requests(&self) -> bool {
         matches!(self.origin(), Self::TooManyWaiting(_) | Self::RateExceeded)

@@ -160,8 +160,8 @@ impl Logins {
             let text = format!("a BearerToken may have {BEARER_TOKEN_BYTES_MAX} bytes, and Meta {META_BYTES_MAX}");
             return Err(AttemptError::refused(text));
         }
-        let method =
-            server.store().auth_method(&login.auth_method).ok_or(AttemptError::Permanent(Error::AclNotFound))?;
+        let method = server.store().auth_method(&login.auth_method);
+        let method = method.ok_or_else(|| AttemptError::Permanent(Error::unknown_auth_method(&login.auth_method)))?;
         let validator = self.validator(&server.store(), &method)?;
         let claims = validator.verify(&login.bearer_token).await.map_err(AttemptError::refused)?;
         let store = server.store();

@@ -40,7 +40,7 @@ pub fn login(backend: &Backend, login: Login) -> BoxFuture<'_, Result<AclTokenRo
 /// Deletes the token of the backend, if a login has created it.
 pub async fn logout(backend: &Backend) -> Result<(), Error> {
     match &*backend.secret() {
-        "" => Err(Error::AclNotFound),
+        "" => Err(Error::UNKNOWN_TOKEN),
         secret => backend.write(LoginCommand::Logout { secret: secret.into() }.into()).await.map(drop),
     }
 }

@@ -141,7 +141,7 @@ async fn write_step(backend: &Backend, step: RestoreCommand) -> Result<(), Error
             | Error::NoPath
             | Error::TooManyWaiting(_)
             | Error::PermissionDenied(_)
-            | Error::AclNotFound
+            | Error::AclNotFound(_)
             | Error::Remote(_) => false,
         };
         if !may_succeed || clock::now() >= until {

@@ -237,7 +237,7 @@ impl Syncer {
                 self.expects_tokens = true;
                 LEADERLESS_RETRY_INTERVAL
             }
-            Error::AclNotFound if std::mem::take(&mut self.expects_tokens) => LEADERLESS_RETRY_INTERVAL,
+            Error::AclNotFound(_) if std::mem::take(&mut self.expects_tokens) => LEADERLESS_RETRY_INTERVAL,
             _ => self.stagger(RETRY_INTERVAL),
         }
     }
@@ -254,7 +254,7 @@ fn entry_of(write: &CatalogWrite) -> &EntryId {
 }
 
 fn is_denied(error: &Error) -> bool {
-    matches!(error.origin(), Error::PermissionDenied(_) | Error::AclNotFound)
+    matches!(error.origin(), Error::PermissionDenied(_) | Error::AclNotFound(_))
 }
 
 fn log_blocked(entry: &EntryId, is_removal: bool, node_id: &str, accessor: &str) {

@@ -54,7 +54,7 @@ pub(crate) async fn login(backend: Backend, request: LoginRequest) -> Result<Log
     refuse_enterprise(&[&namespace, &partition])?;
     let login = Login { auth_method: auth_method.clone(), bearer_token, meta };
     let row = agent_login::login(&backend, login).await.map_err(|error| match error.origin() {
-        Error::AclNotFound => Status::UnknownAuthMethod(auth_method),
+        Error::AclNotFound(_) => Status::UnknownAuthMethod(auth_method),
         Error::Refused(_) => Status::Unauthenticated(error),
         _ => status_of(error),
     })?;
@@ -71,7 +71,7 @@ pub(crate) async fn logout(backend: &Backend, request: LogoutRequest) -> Result<
         return Err(Status::InvalidArgument("token is required"));
     }
     match agent_login::logout(&backend).boxed().await {
-        Err(error) if !matches!(error.origin(), Error::AclNotFound) => Err(status_of(error)),
+        Err(error) if !matches!(error.origin(), Error::AclNotFound(_)) => Err(status_of(error)),
         _ => Ok(()),
     }
 }

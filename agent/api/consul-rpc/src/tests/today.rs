@@ -132,8 +132,10 @@ async fn a_subscription_gets_only_what_its_token_may_read_or_a_reason() {
     register(&fixture, "a", "passing").await;
     fixture.enable_access_control(DefaultPolicy::Deny);
     let of_peer = Some(Subject { key: "web".into(), peer_name: "east".into(), ..Subject::default() });
+    let unknown =
+        "2 ACL system must be bootstrapped before making any requests that require authorization: ACL not found";
     for (request, expected) in [
-        (SubscribeRequest { token: "unknown".into(), ..web() }, "2 ACL not found"),
+        (SubscribeRequest { token: "unknown".into(), ..web() }, unknown),
         (SubscribeRequest { datacenter: "dc2".into(), ..web() }, "2 No path to datacenter"),
         (SubscribeRequest { topic: 3, ..web() }, "12 the service mesh is not supported"),
         (SubscribeRequest { subject: of_peer, ..web() }, "12 cluster peering is not supported"),

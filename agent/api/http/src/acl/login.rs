@@ -1,24 +1,29 @@
 //! Auth methods, binding rules, login and logout.
 
-use agent_backend::Reply;
+use std::sync::Arc;
+
 use agent_backend::calls::login::{MethodList, MethodRead, RuleList, RuleRead};
 use agent_definitions::acl;
 use agent_definitions::service_schema::ENTERPRISE;
 use agent_store::command::{AclCommand, LoginCommand};
-use axum::http::Method;
+use axum::http::{Method, StatusCode};
 use axum::response::Response;
-use serde::Serialize;
 use shared_api::acl::Token;
 use shared_api::login::{AuthMethod, BindingRule, Login};
 use shared_go::unmarshal::{Decoding, GoType, INDEX, Struct, TEXT, TEXT_MAP, field, parse};
 
-use super::{TEMPLATE_VARIABLES, check_tail, delete, id, read, read_body, read_by_id, require_write, save};
+use super::{TEMPLATE_VARIABLES, check_tail, delete, id, one, read, read_body, read_by_id, require_write, save};
 use crate::error::{Error, ErrorResponse};
 use crate::request::ApiRequest;
 use crate::response::{self, QueryMeta};
 
 /// A login needs no token. This is above the limits of its fields.
 const LOGIN_BYTES_MAX: usize = 128 << 10;
+
+const MISSING_METHOD: (StatusCode, &str) =
+    (StatusCode::NOT_FOUND, "Requested auth method does not exist: ACL not found");
+const MISSING_RULE: (StatusCode, &str) =
+    (StatusCode::NOT_FOUND, "Requested binding rule does not exist: ACL not found");
 
 static AUTH_METHOD: Struct = Struct {
     name: "",
@@ -81,7 +86,10 @@ pub(crate) async fn auth_method(mut request: ApiRequest) -> Result<Response, Err
             response::json(&request, &save(&request, || Ok(method)).await?)
         }
         _ if name.is_empty() => Err(Error::BadRequest("Missing auth method name".to_owned()).into()),
-        Method::GET => found(&request, &read(&request, MethodRead(name), request.read_params()?).await?),
+        Method::GET => {
+            let reply = read(&request, MethodRead(name), request.read_params()?).await?;
+            one(&request, &reply, MISSING_METHOD, Arc::clone)
+        }
         _ => delete(&request, AclCommand::Login(LoginCommand::DeleteMethod { name })).await,
     }
 }
@@ -96,7 +104,7 @@ pub(crate) async fn auth_methods(request: ApiRequest) -> Result<Response, ErrorR
 pub(crate) async fn binding_rule(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     const KIND: &str = "binding rule";
     match request.method {
-        Method::GET => found(&request, &read_by_id(&request, KIND, RuleRead).await?),
+        Method::GET => one(&request, &read_by_id(&request, KIND, RuleRead).await?, MISSING_RULE, Arc::clone),
         Method::DELETE => {
             check_tail(&request, KIND)?;
             require_write(&request).await?;
@@ -120,13 +128,6 @@ pub(crate) async fn binding_rules(request: ApiRequest) -> Result<Response, Error
     response::json_with_meta(&request, QueryMeta::new(&reply), &reply.answer)
 }
 
-fn found(request: &ApiRequest, reply: &Reply<Option<impl Serialize>>) -> Result<Response, ErrorResponse> {
-    match &reply.answer {
-        Some(entry) => response::json_with_meta(request, QueryMeta::new(reply), entry),
-        None => Ok(response::not_found(QueryMeta::new(reply))),
-    }
-}
-
 /// `/v1/acl/login`
 pub(crate) async fn login(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     let body = request.take_json(LOGIN_BYTES_MAX).await?;
@@ -137,6 +138,9 @@ pub(crate) async fn login(mut request: ApiRequest) -> Result<Response, ErrorResp
 
 /// `/v1/acl/logout`
 pub(crate) async fn logout(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    if request.backend.secret().is_empty() {
+        return Ok(response::text(StatusCode::UNAUTHORIZED, "Supplied token does not exist"));
+    }
     agent_login::logout(&request.backend).await?;
     response::json(&request, &true)
 }

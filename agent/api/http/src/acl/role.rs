@@ -11,7 +11,7 @@ use shared_api::acl::Role;
 use shared_go::unmarshal::{Decoding, INDEX, Struct, TEXT, field};
 
 use super::{
-    LINKS, NODE_IDENTITIES, SERVICE_IDENTITIES, TEMPLATED_POLICIES, check_tail, delete, id, read, read_body,
+    LINKS, NODE_IDENTITIES, SERVICE_IDENTITIES, TEMPLATED_POLICIES, check_tail, delete, id, one, read, read_body,
     read_by_id, require_write, save,
 };
 use crate::error::{Error, ErrorResponse};
@@ -77,10 +77,7 @@ pub(crate) async fn roles(request: ApiRequest) -> Result<Response, ErrorResponse
     response::json_with_meta(&request, QueryMeta::new(&reply), &body)
 }
 
-/// Consul: a role that does not exist is 404, a token or policy 403.
 fn found(request: &ApiRequest, reply: &Reply<Option<AclRoleRow>>) -> Result<Response, ErrorResponse> {
-    match &reply.answer {
-        Some(role) => response::json_with_meta(request, QueryMeta::new(reply), &Role::from(role)),
-        None => Ok(response::status(StatusCode::NOT_FOUND)),
-    }
+    let missing = (StatusCode::NOT_FOUND, "Requested role does not exist: ACL not found");
+    one(request, reply, missing, |role| Role::from(role))
 }

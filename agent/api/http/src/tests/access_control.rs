@@ -380,7 +380,8 @@ async fn each_endpoint_asks_for_its_permissions() {
         }
         let token = server.create_token(number, rules).await;
         let mut answer = server.answer(line, body, &token).await;
-        assert!(!is_refused(&answer), "{line} with {rules}: {answer}");
+        let is_missing = answer.starts_with("Requested ");
+        assert!(is_missing || !is_refused(&answer), "{line} with {rules}: {answer}");
         let Filtered(text) = without else { continue };
         // A user event arrives a moment after it was fired.
         for _ in 0..500 {
@@ -434,6 +435,7 @@ const ORDER: &[(&str, &str, &str, &str)] = &[
 #[tokio::test]
 async fn an_unknown_token_is_refused_when_consul_refuses_it() {
     let server = server().await;
+    assert_eq!(server.send("PUT /v1/acl/bootstrap", "", &[]).await.status, 200);
     for (line, body, unknown, none) in ORDER {
         for (token, expected) in [("nobody-knows", unknown), ("", none)] {
             let response = server.send(line, body, &[("x-consul-token", token)]).await;
@@ -447,6 +449,7 @@ async fn an_unknown_token_is_refused_when_consul_refuses_it() {
 #[tokio::test]
 async fn a_blocking_query_ends_with_an_error_once_its_token_is_gone() {
     let server = server().await;
+    assert_eq!(server.send("PUT /v1/acl/bootstrap", "", &[]).await.status, 200);
     let token = server.create_token(5000, r#"key "a" { policy = "read" }"#).await;
     let index =
         server.send("GET /v1/kv/a", "", &[("x-consul-token", &token)]).await.header("x-consul-index").to_owned();

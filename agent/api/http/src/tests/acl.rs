@@ -154,3 +154,22 @@ async fn lifetimes_and_names_have_the_limits_of_todays_consul() {
     }
     server.shut_down().await;
 }
+
+#[tokio::test]
+async fn a_refusal_names_what_is_missing_or_too_large() {
+    let server = server().await;
+    let stranger = Client { server: &server, token: "unknown".to_owned() };
+    let early = "ACL system must be bootstrapped before making any requests that require authorization: ACL not found";
+    stranger.refused("GET /v1/acl/tokens", "", 403, early).await;
+    let client = Client::bootstrap(&server).await;
+    stranger.refused("GET /v1/acl/tokens", "", 403, "ACL not found").await;
+    for kind in ["role", "auth method", "binding rule"] {
+        let line = format!("GET /v1/acl/{}/{ABSENT}", kind.replace(' ', "-"));
+        client.refused(&line, "", 404, &format!("Requested {kind} does not exist: ACL not found")).await;
+    }
+    let anonymous = Client { server: &server, token: String::new() };
+    anonymous.refused("POST /v1/acl/logout", "", 401, "Supplied token does not exist").await;
+    let too_large = "Request body too large, max size: 131072 bytes";
+    anonymous.refused("POST /v1/acl/login", " ".repeat(131_073), 413, too_large).await;
+    server.shut_down().await;
+}

@@ -24,7 +24,7 @@ pub(super) async fn page(request: PageRequest) -> PageResult {
             _ if secret.is_empty() => request.say(|| t!("The token is missing.")).to_owned(),
             Ok(()) => return Ok(Reply::Token { to, secret: secret.to_owned() }),
             Err(error) => match error.origin() {
-                Error::AclNotFound => request.say(|| t!("Nobody knows this token: it may have expired.")).to_owned(),
+                Error::AclNotFound(_) => request.say(|| t!("Nobody knows this token: it may have expired.")).to_owned(),
                 other => request.say(|| t!("The token could not be checked: {error}.", error = other)),
             },
         };

@@ -222,7 +222,7 @@ impl Backend {
         Box::pin(async move {
             let call = self.access.call(&self.forwarded_token(), self.datacenter());
             match self.call(call, ReadOptions::STALE).await {
-                Ok(reply) => Ok(self.access.compile(&*reply.answer.ok_or(Error::AclNotFound)?)),
+                Ok(reply) => Ok(self.access.compile(&*reply.answer.ok_or(Error::UNKNOWN_TOKEN)?)),
                 Err(error) if error.to_string().ends_with(ACL_DISABLED) => Ok(self.access.unrestricted()),
                 Err(error) => Err(error),
             }

@@ -145,7 +145,7 @@ impl Known {
 
     fn authorizer(&self, now: WallTime) -> Result<Arc<Authorizer>, Error> {
         match self.identity.expires_at {
-            Some(at) if at <= now.micros() => Err(Error::AclNotFound),
+            Some(at) if at <= now.micros() => Err(Error::UNKNOWN_TOKEN),
             _ => Ok(Arc::clone(&self.authorizer)),
         }
     }
@@ -266,10 +266,14 @@ impl AccessControl {
         (!known.is_empty() && shared_acl::is_same_secret(known, secret)).then(|| Arc::clone(&self.0.of_agent))
     }
 
-    /// The public ID of a token that was resolved before.
+    /// The public ID of a token that was resolved before, as the log shows it.
     pub(crate) fn accessor(&self, secret: &str) -> String {
         let remembered = self.0.remembered.lock();
-        remembered.tokens.peek(&digest(secret)).map_or_else(String::new, |known| known.identity.accessor.to_string())
+        match remembered.tokens.peek(&digest(secret)).map(|known| known.identity.accessor) {
+            Some(ANONYMOUS_TOKEN) => "anonymous token".to_owned(),
+            Some(accessor) => accessor.to_string(),
+            None => String::new(),
+        }
     }
 
     pub(crate) fn follow(&self, primary: Primary) {
@@ -301,12 +305,15 @@ impl AccessControl {
             other => other.cloned(),
         };
         if self.primary().is_some_and(|primary| !primary.is_copied(view)) {
-            return Err(Error::AclNotFound);
+            return Err(Error::UNKNOWN_TOKEN);
         }
         let found = self.call(secret, &self.0.datacenter).run(view);
         // A server without the state does not know what the anonymous token is denied. Consul refuses too.
         let fallback = || anonymous_without_policies(secret).filter(|_| !view.is_new());
-        let identity = found.or_else(fallback).ok_or(Error::AclNotFound)?;
+        let Some(identity) = found.or_else(fallback) else {
+            let awaits_bootstrap = view.acl_bootstrap_index() == 0 && !view.is_new() && self.primary().is_none();
+            return Err(if awaits_bootstrap { Error::not_bootstrapped() } else { Error::UNKNOWN_TOKEN });
+        };
         let known = Known::new(identity, before, settings.default_policy, valid);
         let authorizer = known.authorizer(now);
         self.0.remembered.lock().tokens.put(key, known);
@@ -343,7 +350,7 @@ impl AccessControl {
                 (Lookup::Down, _, None) if backend.servers.connections().lacks_certificate() => {
                     Err(Denial::with_cause(NO_CERTIFICATE).into())
                 }
-                (Lookup::Down, _, None) => Err(Error::AclNotFound),
+                (Lookup::Down, _, None) => Err(Error::UNKNOWN_TOKEN),
                 (Lookup::Failed(error), _, None) => Err(error),
             }
         })
@@ -377,7 +384,7 @@ impl AccessControl {
         let answer = timeout(ANSWER_TIME_MAX, ask_each(backend, &self.call(secret, &self.0.datacenter))).await;
         let identity = match answer.unwrap_or(Err(Error::NoServers)) {
             Ok(identity) => identity.or_else(|| anonymous_without_policies(secret)),
-            Err(error) if matches!(error.origin(), Error::AclNotFound) => None,
+            Err(error) if matches!(error.origin(), Error::AclNotFound(_)) => None,
             // The client's own limit does not mean that the servers are down.
             Err(Error::RateExceeded) => return Lookup::Decided(Err(Error::RateExceeded)),
             Err(Error::NoServers) => {
@@ -392,7 +399,7 @@ impl AccessControl {
         let until = Valid::Until(clock::now() + settings.ttl);
         let before = self.0.remembered.lock().tokens.peek(&digest(secret)).cloned();
         let known = identity.map(|identity| Known::new(identity, before, settings.default_policy, until));
-        let authorizer = known.as_ref().map_or(Err(Error::AclNotFound), |known| known.authorizer(clock::wall()));
+        let authorizer = known.as_ref().map_or(Err(Error::UNKNOWN_TOKEN), |known| known.authorizer(clock::wall()));
         let mut remembered = self.0.remembered.lock();
         remembered.retry_at = None;
         match known {
@@ -455,11 +462,11 @@ mod tests {
             let tokens = AgentTokens::new(&shared_acl::AclTokens::default());
             let access = AccessControl::new(Some(settings), tokens, "one", "dc1", &Tasks::new());
             let mut state = Store::default();
-            assert!(matches!(access.resolve(&state, ""), Err(Error::AclNotFound)), "a server without the state");
+            assert!(matches!(access.resolve(&state, ""), Err(Error::AclNotFound(_))), "a server without the state");
             state.apply(1, WallTime::from_micros(1), crate::testing::set("a", "b"));
             let token = access.resolve(&state, "").expect("no token").expect("access control");
             assert_eq!(token.allows(Resource::Key, "a", Access::Write), expected, "{default:?}");
-            assert!(matches!(access.resolve(&state, "unknown"), Err(Error::AclNotFound)));
+            assert!(matches!(access.resolve(&state, "unknown"), Err(Error::AclNotFound(_))));
         }
     }
 
@@ -467,7 +474,7 @@ mod tests {
     fn a_token_is_unknown_from_its_expiration_on() {
         let known = known("", Some(5), None);
         assert!(known.authorizer(WallTime::from_micros(4)).is_ok());
-        assert!(matches!(known.authorizer(WallTime::from_micros(5)), Err(Error::AclNotFound)));
+        assert!(matches!(known.authorizer(WallTime::from_micros(5)), Err(Error::AclNotFound(_))));
     }
 
     #[test]

@@ -193,13 +193,14 @@ async fn a_server_judges_what_a_client_forwards() {
     let denial = format!("Permission denied: token with AccessorID '{ID}' lacks permission 'key:write' on \"b\"");
     assert_eq!(write(TOKEN, "b").await, format!("rpc error making call: {denial}"));
     assert!(write("", "a/b").await.starts_with("rpc error making call: Permission denied: anonymous token lacks"));
-    assert_eq!(write("nobody", "a/b").await, "rpc error making call: ACL not found");
+    let unknown = format!("rpc error making call: {}", Error::not_bootstrapped());
+    assert_eq!(write("nobody", "a/b").await, unknown);
     // The token that only the agent knows has no permissions elsewhere.
-    assert_eq!(write("master", "a/b").await, "rpc error making call: ACL not found");
+    assert_eq!(write("master", "a/b").await, unknown);
     // An agent has no more permissions than its token.
     assert!(client.write(set("a/b", "v")).await.is_err());
     cluster.server.backend.write(AclCommand::DeleteToken { accessor: ID }.into()).await.expect("written");
-    assert_eq!(write(TOKEN, "a/b").await, "rpc error making call: ACL not found");
+    assert_eq!(write(TOKEN, "a/b").await, unknown);
     cluster.server.end().await;
 }
 
@@ -260,7 +261,7 @@ async fn a_template_delegates_its_token_only_for_what_it_selects() {
         let found = match client.executing(&query, name).call(ServiceHealth::of(service), ReadOptions::default()).await
         {
             Ok(reply) => reply.answer,
-            Err(error) if matches!(error.origin(), Error::AclNotFound) => Vec::new(),
+            Err(error) if matches!(error.origin(), Error::AclNotFound(_)) => Vec::new(),
             other => panic!("{other:?}"),
         };
         assert_eq!(found.iter().map(|one| &one.service.fields.id).collect::<Vec<_>>(), expected, "{name} {service}");

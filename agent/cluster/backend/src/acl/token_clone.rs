@@ -12,7 +12,7 @@ impl Backend {
     /// description too.
     pub async fn draft_of_clone(&self, accessor: Uuid, description: String) -> Result<AclTokenDraft, Error> {
         let original = self.call(TokenRead::Accessor(accessor), ReadOptions::default()).await?.answer;
-        let original = original.ok_or(Error::AclNotFound)?;
+        let original = original.ok_or(Error::UNKNOWN_TOKEN)?;
         let of = &original.token.fields;
         if !of.auth_method.is_empty() {
             return Err(Error::Refused("Cannot clone a token created from an auth method".to_owned()));

@@ -3,6 +3,7 @@
 use agent_rpc::{Error as CallError, RefusalCode, Unsent};
 use shared_acl::Denial;
 
+use crate::error::ACL_NOT_FOUND;
 use crate::{AttemptError, Error, Throttled};
 
 /// Consul's servers put this before an error for each agent that it passed.
@@ -39,7 +40,7 @@ pub(crate) fn classify_remote_error(error: Error) -> AttemptError {
         | Error::RateExceeded
         | Error::Throttled(_)
         | Error::PermissionDenied(_)
-        | Error::AclNotFound
+        | Error::AclNotFound(_)
         | Error::Remote(_) => AttemptError::Permanent(error),
     }
 }
@@ -60,7 +61,7 @@ pub(crate) fn classify_consul_error(text: &str) -> AttemptError {
         _ if let Some(denial) = Denial::parse(reason) => denial.into(),
         _ if let Some(throttled) = Throttled::parse(reason) => throttled.into(),
         // Since Consul 1.15 a cause comes before it.
-        _ if reason.contains("ACL not found") => Error::AclNotFound,
+        _ if reason.contains(ACL_NOT_FOUND) => Error::AclNotFound(Some(reason.into())),
         // The server could not reach the leader, or did not begin the write.
         _ if has(&["rpc error getting client", "timed out enqueuing operation", "leadership transfer in progress"]) => {
             return AttemptError::NotApplied(Error::Unreachable(reason.to_owned()).passed(hops));
@@ -105,7 +106,7 @@ mod tests {
         check("leadership lost while committing log", "maybe applied", &once("leadership lost while committing log"));
         check("Permission denied", "permanent", &once("Permission denied"));
         check("Permission denied: Missing key:write", "permanent", &once("Permission denied: Missing key:write"));
-        check("token does not exist: ACL not found", "permanent", &once("ACL not found"));
+        check("token does not exist: ACL not found", "permanent", &once("token does not exist: ACL not found"));
         check("Must provide node", "permanent", &once("Must provide node"));
     }
 }

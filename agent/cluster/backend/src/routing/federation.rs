@@ -216,7 +216,7 @@ impl Backend {
         };
         match answered_by {
             AnsweredBy::Secret(secret) if datacenter.is_some() && self.is_local_token(secret) => {
-                Err(Error::AclNotFound)
+                Err(Error::UNKNOWN_TOKEN)
             }
             _ => Ok(datacenter),
         }

@@ -124,7 +124,7 @@ pub(crate) enum Response {
     Failed {
         hops: u8,
         error: WireError,
-        /// The cause of a denial.
+        /// The cause of a denial, or the longer text of `AclNotFound`.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         cause: String,
         /// Beside its text in `error`, which earlier releases read.
@@ -272,7 +272,11 @@ impl From<Error> for Response {
             error = *inner;
         }
         let throttled = if let Error::Throttled(throttled) = error { Some(throttled) } else { None };
-        let cause = if let Error::PermissionDenied(denial) = &error { denial.cause() } else { "" }.to_owned();
+        let cause = match &error {
+            Error::PermissionDenied(denial) => denial.cause().to_owned(),
+            Error::AclNotFound(Some(text)) => text.to_string(),
+            _ => String::new(),
+        };
         let error = match error {
             Error::NoLeader => WireError::NoLeader,
             Error::NoServers => WireError::NoServers,
@@ -282,7 +286,7 @@ impl From<Error> for Response {
             Error::NoPath | Error::Throttled(_) => WireError::Refused(error.to_string()),
             Error::TooManyWaiting(limit) => WireError::TooManyWaiting(u64::try_from(limit).unwrap_or(u64::MAX)),
             Error::PermissionDenied(_) => WireError::PermissionDenied,
-            Error::AclNotFound => WireError::AclNotFound,
+            Error::AclNotFound(_) => WireError::AclNotFound,
             // The loop above unwrapped every `Remote`. Only clients have a limit, and they answer no requests.
             Error::Unreachable(_) | Error::RateExceeded | Error::Remote(_) => WireError::Unreachable(error.to_string()),
         };
@@ -301,7 +305,7 @@ fn remote_error(hops: u8, error: WireError, cause: &str) -> Error {
         WireError::TooManyWaiting(limit) => Error::TooManyWaiting(usize::try_from(limit).unwrap_or(usize::MAX)),
         WireError::Unreachable(text) => Error::Unreachable(text),
         WireError::PermissionDenied => Denial::with_cause(cause).into(),
-        WireError::AclNotFound => Error::AclNotFound,
+        WireError::AclNotFound => Error::AclNotFound((!cause.is_empty()).then(|| cause.into())),
     };
     error.passed(hops)
 }

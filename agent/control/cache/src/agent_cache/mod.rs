@@ -99,7 +99,7 @@ impl Slot {
 
     /// Whether the entry may still be served after its request has failed with this error.
     fn survives(&self, error: &Error) -> bool {
-        !self.needs_servers && !matches!(error.origin(), Error::AclNotFound | Error::PermissionDenied(_))
+        !self.needs_servers && !matches!(error.origin(), Error::AclNotFound(_) | Error::PermissionDenied(_))
     }
 }
 
