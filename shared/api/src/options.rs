@@ -64,23 +64,33 @@ impl Options {
 
     /// One text counts as a list of it.
     pub fn texts(&self, key: &'static str) -> Result<Vec<String>, OptionError> {
-        let list = |value: &Value| {
-            value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().map(scalar).collect()
-        };
+        let list = |value: &Value| items(value).iter().map(scalar).collect();
         Ok(self.read(key, "a list of strings", list)?.unwrap_or_default())
     }
 
+    /// A list of maps counts as their union: HCL's blocks, and an empty map of PHP or Lua, come as one.
     pub fn map(&self, key: &'static str) -> Result<BTreeMap<String, String>, OptionError> {
-        let map =
-            |value: &Value| value.as_object()?.iter().map(|(key, value)| Some((key.clone(), scalar(value)?))).collect();
+        let map = |value: &Value| {
+            let maps: Vec<_> = items(value).iter().map(Value::as_object).collect::<Option<_>>()?;
+            maps.into_iter().flatten().map(|(key, value)| Some((key.clone(), scalar(value)?))).collect()
+        };
         Ok(self.read(key, "a map of strings", map)?.unwrap_or_default())
     }
 }
 
-/// The text of a string, a number or a boolean.
+fn items(value: &Value) -> &[Value] {
+    match value {
+        Value::Array(list) => list,
+        Value::Object(map) if map.is_empty() => &[],
+        one => std::slice::from_ref(one),
+    }
+}
+
+/// The text of a string, a number or a boolean. A whole number has no fraction, however it was written.
 pub fn scalar(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
+        Value::Number(number) if number.is_f64() => number.as_f64().map(|number| number.to_string()),
         Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
         _ => None,
     }

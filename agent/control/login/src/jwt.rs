@@ -192,7 +192,9 @@ impl Jwt {
             Ok(mapped)
         };
         let values = map(&self.values, "string", |value| scalar(value).map(Value::from))?;
-        let lists = map(&self.lists, "string list", |value| one_or_many(value).iter().map(scalar).collect())?;
+        let lists = map(&self.lists, "string list", |value| {
+            one_or_many(value).iter().filter(|item| *item != "").map(scalar).collect()
+        })?;
         Ok(json!({"value": values, "list": lists}))
     }
 }

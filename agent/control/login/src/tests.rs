@@ -259,3 +259,25 @@ async fn a_damaged_key_is_refused_when_its_method_is_written() {
         assert_eq!(refusal(&stored, &issuer.sign(json!({}))).await, "");
     }
 }
+
+#[tokio::test]
+async fn mappings_and_claims_are_read_as_loosely_as_by_consul() {
+    let issuer = Issuer::new("a");
+    let empty = json!({"JWTValidationPubKeys": issuer.pem(), "ListClaimMappings": [], "BoundAudiences": {}});
+    assert!(validator("jwt", &empty).is_ok());
+    let values = json!([{"id": "id"}, {"half": "half"}]);
+    let config =
+        json!({"JWTValidationPubKeys": issuer.pem(), "ClaimMappings": values, "ListClaimMappings": {"l": "l"}});
+    let token = issuer.sign(json!({"id": 1_234_567_890.0, "half": 1.5, "l": ["", 2e3]}));
+    let claims = validator("jwt", &config).expect("valid").verify(&token).await.expect("verified");
+    assert_eq!(claims.0, json!({"value": {"id": "1234567890", "half": "1.5"}, "list": {"l": ["2000"]}}));
+}
+
+#[test]
+fn the_slash_of_a_policy_comes_from_the_rule_and_never_from_a_claim() {
+    let validator = validator("jwt", &json!({"JWTValidationPubKeys": CA, "ClaimMappings": {"a": "a"}})).expect("valid");
+    let bind = |name, claim| validator.bind(&rule("", "policy", name), &Claims(json!({"value": {"a": claim}}))).ok();
+    assert_eq!(bind("team/${value.a}", "read"), Some(Some(Binding::Policy("team/read".into()))));
+    assert_eq!(bind("${value.a}", "team/read"), None);
+    assert_eq!(bind("${value.a}", "builtin/global-read-only"), None);
+}
