@@ -71,6 +71,9 @@ pub(super) async fn roots(request: ApiRequest) -> Result<Response, ErrorResponse
 
 /// `/v1/agent/connect/ca/roots`
 pub(super) async fn cached_roots(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    if !request.context.use_cache {
+        return roots(request).await;
+    }
     cached(&request, request.context.leaf_certificates.roots(&request.backend, request.read_params()?.to_options()))
         .await
 }

@@ -222,7 +222,6 @@ impl Signer {
 
     /// Signs the CA of a secondary datacenter, which may sign only leaves.
     pub fn sign_intermediate(&self, text: &str, now: WallTime) -> Result<String, Error> {
-        const LIFETIME: std::time::Duration = std::time::Duration::from_secs(8_760 * 3_600);
         self.check_validity(now)?;
         let der = CertificateSigningRequestDer::from_pem_slice(text.as_bytes()).map_err(|_| Error::Request)?;
         let parsed = SigningRequest::parse(&der).ok_or(Error::Request)?;
@@ -235,7 +234,7 @@ impl Signer {
             return Err(Error::RequestSignature);
         }
         let name = format!("sec-{:08x}.consul.ca.{:.8}.consul", uuid::Uuid::new_v4().as_fields().0, self.trust_domain);
-        let mut params = draft(&name, public_key, backdated(now), LIFETIME);
+        let mut params = draft(&name, public_key, backdated(now), self.settings.intermediate_ttl);
         params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Constrained(0));
         params.key_usages =
             vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

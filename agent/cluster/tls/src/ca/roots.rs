@@ -186,7 +186,7 @@ fn describe(der: &[u8], root: &Certificate<'_>, text: String, cluster_id: &str) 
     };
     Ok(Root {
         id: hex(digest(&SHA1_FOR_LEGACY_USE_ONLY, der).as_ref()),
-        name: "Consul CA Root Cert".to_owned(),
+        name: "Consul CA Primary Cert".to_owned(),
         serial_number: root.serial().iter().fold(0, |low, digit| low << 8 | u64::from(*digit)),
         signing_key_id: hex(&identifier_of(root)),
         external_trust_domain: cluster_id.to_owned(),

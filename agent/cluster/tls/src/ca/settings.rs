@@ -22,6 +22,7 @@ pub struct Settings {
     pub pause: Duration,
     pub(super) leaf_ttl: Duration,
     pub(super) root_ttl: Duration,
+    pub(super) intermediate_ttl: Duration,
     pub(super) source: Source,
     pub(super) cross_signs: bool,
 }
@@ -62,14 +63,24 @@ impl Settings {
         };
         let rate = options.number("CSRMaxPerSecond")?.unwrap_or(50.0);
         let pause = if rate > 0.0 { Duration::from_secs_f64(rate.recip().min(3_600.0)) } else { Duration::ZERO };
-        Ok(Self { pause, leaf_ttl, root_ttl, source, cross_signs: !options.flag("DisableCrossSigning")? })
+        // Limited instead of refused: earlier releases stored any value.
+        let intermediate_ttl = options.duration("IntermediateCertTTL").ok().flatten().map_or(YEAR, from_nanos);
+        let intermediate_ttl = intermediate_ttl.clamp(3 * leaf_ttl, 100 * YEAR);
+        Ok(Self {
+            pause,
+            leaf_ttl,
+            root_ttl,
+            intermediate_ttl,
+            source,
+            cross_signs: !options.flag("DisableCrossSigning")?,
+        })
     }
 }
 
 /// The configuration of a new CA, from `connect.ca_provider` and `connect.ca_config`.
 pub fn initial_configuration(provider: &str, mut given: Options) -> Configuration {
     let cluster_id = given.0.remove("cluster_id").and_then(|id| Some(id.as_str()?.to_owned())).unwrap_or_default();
-    let defaults = [("IntermediateCertTTL", "8760h"), ("LeafCertTTL", "72h"), ("RotationPeriod", "2160h")];
+    let defaults = [("IntermediateCertTTL", "8760h"), ("LeafCertTTL", "72h"), ("RootCertTTL", "87600h")];
     let defaults = defaults.map(|(key, value)| (key.to_owned(), value.into()));
     let name = |key: String| option_name(&key).map_or(key, str::to_owned);
     let config = defaults.into_iter().chain(given.0.into_iter().map(|(key, value)| (name(key), value))).collect();

@@ -171,3 +171,16 @@ fn an_expired_root_signs_nothing_and_is_replaced_by_the_same_configuration() {
     let new = configure(Some(&expired), expired.config.clone().shown(), NOW).expect("rotated");
     assert!(is_trusted(&sign(&new, &web(&new), &[]).expect("signed"), &new));
 }
+
+#[test]
+fn the_ca_of_a_secondary_lasts_as_configured() {
+    let authority = configure(None, config(json!({"intermediate_cert_ttl": "300h"})), NOW).expect("a CA");
+    let mut params = rcgen::CertificateParams::default();
+    let uri = format!("spiffe://{}", authority.trust_domain());
+    params.subject_alt_names.push(rcgen::SanType::URI(uri.try_into().expect("ASCII")));
+    let request = params.serialize_request(&rcgen::KeyPair::generate().expect("a key")).and_then(|it| it.pem());
+    let signed = Signer::new(&authority).and_then(|signer| signer.sign_intermediate(&request?, NOW)).expect("signed");
+    let der = CertificateDer::from_pem_slice(signed.as_bytes()).expect("PEM");
+    let [from, until] = shared_x509::Certificate::parse(&der).expect("a certificate").validity();
+    assert_eq!(until.micros() - from.micros(), 300 * 3_600_000_000);
+}
