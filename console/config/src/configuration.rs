@@ -16,6 +16,7 @@ use console_ui::model::{Model, Preferences, lists};
 use console_ui::msg::Source;
 use serde::Deserialize;
 use shared_client::Settings;
+use shared_client::input::{SETTINGS_BYTES_MAX, read_file};
 use shared_cluster::mark::Mark;
 use shared_text::encoding;
 use toml::Spanned;
@@ -169,7 +170,7 @@ impl Configuration {
     /// Reads the file at `path`, or the user's. Only a file that was named must exist.
     pub fn load(path: Option<&Path>) -> Result<Self> {
         let Some(place) = path.map(Path::to_owned).or_else(default_path) else { return Ok(Self::default()) };
-        let text = match std::fs::read(&place) {
+        let text = match read_file(&place, SETTINGS_BYTES_MAX) {
             Ok(bytes) => encoding::decode(bytes).map_err(FileError::Encoding),
             Err(error) if error.kind() == ErrorKind::NotFound && path.is_none() => return Ok(Self::default()),
             Err(error) if path.is_some() => return Err(eyre!("read {}: {error}", place.display())),

@@ -10,6 +10,7 @@ use console_ui::msg::Msg;
 use regex_lite::{Captures, Regex};
 use serde_json::Value;
 use shared_client::Settings;
+use shared_client::input::{SETTINGS_BYTES_MAX, read_file};
 use shared_events::{Body, LockEvent, UserEvent};
 
 const HIDDEN: &str = "<hidden>";
@@ -27,8 +28,8 @@ impl Redactor {
     pub fn new(agents: &[Settings]) -> Self {
         let mut known: Vec<String> = Vec::new();
         for agent in agents {
-            let file = agent.token_file.as_ref().and_then(|path| std::fs::read_to_string(path).ok());
-            known.extend(file.map(|content| content.trim().to_owned()));
+            let file = agent.token_file.as_ref().and_then(|path| read_file(path, SETTINGS_BYTES_MAX).ok());
+            known.extend(file.map(|content| String::from_utf8_lossy(&content).trim().to_owned()));
             known.extend(agent.token.clone());
             known.extend(agent.basic_auth.clone().map(|(_, password)| password));
         }

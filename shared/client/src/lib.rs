@@ -7,6 +7,7 @@
 
 pub mod blocking;
 mod error;
+pub mod input;
 mod large_json;
 mod scope;
 mod settings;

@@ -11,6 +11,7 @@ use shared_go::os::OpenError;
 use shared_go::strconv::to_bool;
 use shared_text::encoding;
 
+use super::input::{SETTINGS_BYTES_MAX, read_file};
 use super::{Error, FileError, ssh};
 
 /// The most entries of a directory of CA certificates, with those of its subdirectories.
@@ -194,9 +195,13 @@ impl Settings {
 /// The files of a directory of CA certificates, sorted. Of its subdirectories only files with certificates count:
 /// `/etc/ssl/certs` has a key store of Java there. Links to directories are not followed.
 pub fn ca_files(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
+    // Consul: the path may name one file.
+    if directory.is_file() {
+        return Ok(vec![directory.to_owned()]);
+    }
     let has_certificate = |path: &Path| {
-        path.metadata().is_ok_and(|file| file.len() <= CA_BYTES_MAX)
-            && std::fs::read(path).is_ok_and(|pem| memchr::memmem::find(&pem, b"-----BEGIN CERTIFICATE-----").is_some())
+        read_file(path, CA_BYTES_MAX)
+            .is_ok_and(|pem| memchr::memmem::find(&pem, b"-----BEGIN CERTIFICATE-----").is_some())
     };
     let mut open = vec![std::fs::read_dir(directory)?];
     let mut files = Vec::new();
@@ -221,7 +226,7 @@ pub fn ca_files(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, FileError> {
-    let mut content = std::fs::read(path).map_err(|e| OpenError::new(path, e))?;
+    let mut content = read_file(path, SETTINGS_BYTES_MAX).map_err(|e| OpenError::new(path, e))?;
     encoding::strip_mark(&mut content);
     Ok(content)
 }

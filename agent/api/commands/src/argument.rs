@@ -1,8 +1,13 @@
 //! Arguments whose data may come from elsewhere.
 
-use std::io::{self, Read};
+use std::io;
+use std::path::Path;
 
+use shared_client::input::{read_file, read_stream};
 use shared_go::os::OpenError;
+
+/// Above the largest value of a key in base64.
+const BYTES_MAX: u64 = 128 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LoadError {
@@ -20,13 +25,15 @@ pub(super) fn load_text(argument: &str, context: &str) -> Result<String, super::
 
 /// Reads the data of an argument: `@FILE`, `-` for standard input, or the text itself.
 pub(super) fn load(argument: &str) -> Result<Vec<u8>, LoadError> {
+    load_up_to(argument, BYTES_MAX)
+}
+
+pub(super) fn load_up_to(argument: &str, bytes_max: u64) -> Result<Vec<u8>, LoadError> {
     if let Some(path) = argument.strip_prefix('@') {
-        return std::fs::read(path).map_err(|cause| LoadError::File(OpenError::new(path, cause)));
+        return read_file(Path::new(path), bytes_max).map_err(|cause| LoadError::File(OpenError::new(path, cause)));
     }
     if argument == "-" {
-        let mut data = Vec::new();
-        let read = io::stdin().lock().read_to_end(&mut data);
-        return read.map(|_| data).map_err(LoadError::Stdin);
+        return read_stream(io::stdin().lock(), bytes_max).map_err(LoadError::Stdin);
     }
     Ok(argument.as_bytes().to_vec())
 }

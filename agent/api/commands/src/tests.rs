@@ -78,6 +78,36 @@ fn a_file_without_services_is_refused() {
 }
 
 #[test]
+fn a_huge_file_is_refused_by_its_size() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    file.as_file().set_len(3 << 30).expect("a sparse file");
+    for (path, arguments) in [
+        ("kv put", "k @FILE"),
+        ("kv import", "@FILE"),
+        ("acl bootstrap", "FILE"),
+        ("acl policy create", "-name=p -rules=@FILE"),
+        ("connect ca set-config", "-config-file=FILE"),
+        ("login", "-method=m -token-sink-file=t -bearer-token-file=FILE"),
+        ("tls cert create", "-client -ca=FILE"),
+        ("info", "-token-file=FILE"),
+        ("info", "-ca-file=FILE"),
+        ("info", "-ca-path=FILE"),
+    ] {
+        let mut output = Output::default();
+        visit_all(COMMANDS, &mut |entry, _| {
+            if let Entry::Command(command) = entry
+                && command.path == path
+            {
+                let address = if command.target == Target::Offline { "" } else { "-http-addr=127.0.0.1:1" };
+                output =
+                    run(command, &format!("{address} {arguments}").replace("FILE", &file.path().to_string_lossy()));
+            }
+        });
+        assert!(output.stderr.contains("it is larger than the limit of"), "{path}: {output:?}");
+    }
+}
+
+#[test]
 fn generated_keys_have_32_bytes_and_differ() {
     let keys = [run(&offline::KEYGEN, ""), run(&offline::KEYGEN, "")];
     assert!(keys.iter().all(|key| key.stdout.len() == 45 && key.stdout.ends_with(b"=\n")), "{keys:?}");

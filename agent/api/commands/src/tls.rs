@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use agent_tls::pki::{self, Pair, Request, Role, Validity};
+use shared_client::input::{SETTINGS_BYTES_MAX, read_file};
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
 
@@ -166,7 +167,7 @@ fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), Output>
     };
     let ca = or_default("ca", format!("{domain}-agent-ca.pem"));
     let ca_key = or_default("key", format!("{domain}-agent-ca-key.pem"));
-    let read = |path: &str| std::fs::read(path).map_err(|cause| OpenError::new(path, cause));
+    let read = |path: &str| read_file(Path::new(path), SETTINGS_BYTES_MAX).map_err(|cause| OpenError::new(path, cause));
     let ca_pem = read(&ca).map_err(|error| Output::failure(format!("Error reading CA: {error}")))?;
     let ca_key_pem = read(&ca_key).map_err(|error| Output::failure(format!("Error reading CA key: {error}")))?;
     if role == Role::Server {

@@ -5,7 +5,6 @@
 mod answers;
 
 use std::collections::BTreeSet;
-use std::io::Read;
 use std::time::Duration;
 
 use agent_runtime::clock;
@@ -102,9 +101,7 @@ fn job(call: &Call) -> Result<Job, Output> {
         if !has_shell {
             return Err(Output::failure("Cannot configure -shell=false when reading from stdin"));
         }
-        let mut script = Vec::new();
-        let read = std::io::stdin().lock().read_to_end(&mut script);
-        read.map_err(|error| Output::failure(format!("Failed to read stdin: {error}")))?;
+        let script = crate::argument::load("-").map_err(Output::from_error)?;
         job.script = STANDARD.encode(script);
     } else if has_shell {
         job.command = words.join(" ");

@@ -7,8 +7,8 @@ use serde_json::{Map, Value};
 use shared_go::base64::decode;
 use shared_go::flags::{Flag, Kind};
 
-use super::super::{Call, Command, Output, Target};
-use super::write::{check_key, put_request, read};
+use super::super::{Call, Command, Output, Target, argument};
+use super::write::{check_key, put_request};
 use super::{get_recursively, without_slash};
 
 pub(super) const EXPORT: Command = Command {
@@ -33,6 +33,9 @@ pub(super) const IMPORT: Command = Command {
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(import(call).await) }),
 };
+
+/// Twice the largest response that `kv export` reads.
+const IMPORT_BYTES_MAX: u64 = 1 << 30;
 
 /// An exported key.
 #[derive(Default, Serialize, Deserialize)]
@@ -106,7 +109,9 @@ async fn import(call: &Call) -> Result<Output, Output> {
     let data = match call.flags.rest() {
         [] => return Err(Output::failure("Error! Missing DATA argument")),
         [data] if data.is_empty() => return Err(Output::failure("Error! Empty DATA argument")),
-        [data] => read(data)?,
+        [data] => {
+            argument::load_up_to(data, IMPORT_BYTES_MAX).map_err(|error| Output::failure(format!("Error! {error}")))?
+        }
         more => return Err(Output::failure(format!("Error! Too many arguments (expected 1, got {})", more.len()))),
     };
     let client = call.client()?;

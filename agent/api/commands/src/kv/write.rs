@@ -103,6 +103,6 @@ async fn is_written(request: Request<'_>) -> Result<bool, Error> {
 }
 
 /// Reads the data of an argument: `@FILE`, `-` for standard input, or the text itself.
-pub(super) fn read(argument: &str) -> Result<Vec<u8>, Output> {
+fn read(argument: &str) -> Result<Vec<u8>, Output> {
     argument::load(argument).map_err(|error| Output::failure(format!("Error! {error}")))
 }

@@ -1,0 +1,41 @@
+//! Reads the files and streams that a user names, up to a limit: a wrong name must not exhaust the memory.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::path::Path;
+
+/// Far above a token, a configuration, or the bundle of all public CAs.
+pub const SETTINGS_BYTES_MAX: u64 = 16 << 20;
+
+/// Refuses a larger file before it reads any of it.
+pub fn read_file(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let file = File::open(path)?;
+    if file.metadata()?.len() > bytes_max {
+        return Err(too_large(bytes_max));
+    }
+    read_stream(file, bytes_max)
+}
+
+pub fn read_stream(stream: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let mut data = Vec::new();
+    let mut limited = stream.take(bytes_max);
+    limited.read_to_end(&mut data)?;
+    // Apart from the data, whose buffer would double for one more byte.
+    let has_more = limited.limit() == 0 && limited.into_inner().read(&mut [0])? > 0;
+    if has_more { Err(too_large(bytes_max)) } else { Ok(data) }
+}
+
+fn too_large(bytes_max: u64) -> io::Error {
+    io::Error::new(ErrorKind::FileTooLarge, format!("it is larger than the limit of {} MiB", bytes_max >> 20))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_may_reach_the_limit_but_not_exceed_it() {
+        assert_eq!(read_stream(&b"abc"[..], 3).expect("it fits"), b"abc");
+        assert_eq!(read_stream(io::repeat(0), 3).expect_err("endless").kind(), ErrorKind::FileTooLarge);
+    }
+}
