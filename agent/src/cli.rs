@@ -10,8 +10,24 @@ use agent_commands::{COMMANDS, Entry, Output, is_connection_flag, list, print, p
 /// The exit code for an unknown command, as in shells and in Consul.
 const UNKNOWN_COMMAND: u8 = 127;
 
-/// Commands of Consul that are not implemented.
-const UNSUPPORTED: &[&str] = &["config", "debug", "intention", "peering", "resource", "troubleshoot"];
+const MESH: &str = "the service mesh";
+
+/// The commands of Consul that are out of scope, and what each is for.
+const UNSUPPORTED: &[(&str, &str)] = &[
+    ("config", MESH),
+    ("connect envoy", MESH),
+    ("connect expose", MESH),
+    ("connect proxy", MESH),
+    ("connect redirect-traffic", MESH),
+    ("debug", "Go's profiler"),
+    ("intention", MESH),
+    ("peering", "cluster peering"),
+    ("resource", MESH),
+    ("services export", "cluster peering"),
+    ("services exported-services", "cluster peering"),
+    ("troubleshoot proxy", MESH),
+    ("troubleshoot upstreams", MESH),
+];
 
 /// Consul's text.
 const FLAGS_FIRST: &str =
@@ -66,13 +82,13 @@ fn parse<'a>(program: &str, words: &'a [String]) -> Choice<'a> {
         "-v" | "-version" | "--version" => return Choice::Output(Output::success(version_text())),
         word if is_connection_flag(word) => return Choice::Output(Output::failure(FLAGS_FIRST)),
         word if word.starts_with('-') => return agent(words),
-        word if UNSUPPORTED.contains(&word) => {
-            let text = format!(
-                "The command {word:?} of Consul is not implemented yet. Run \"{program} --help\" for a list of commands."
-            );
-            return Choice::Output(if wants_help { Output::success(text + "\n") } else { Output::failure(text) });
-        }
         _ => {}
+    }
+    let is_called =
+        |path: &str| path.split(' ').enumerate().all(|(at, name)| words.get(at).is_some_and(|it| it == name));
+    if let Some((path, feature)) = UNSUPPORTED.iter().find(|(path, _)| is_called(path)) {
+        let text = format!("The command {path:?} of Consul is for {feature}, which Quorate does not support.");
+        return Choice::Output(if wants_help { Output::success(text + "\n") } else { Output::failure(text) });
     }
     let mut known = COMMANDS;
     let mut group = None;
@@ -184,12 +200,12 @@ mod tests {
 
     #[test]
     fn an_unsupported_command_of_consul_is_reported() {
-        let text =
-            r#"The command "intention" of Consul is not implemented yet. Run "agent --help" for a list of commands."#;
+        let text = r#"The command "intention" of Consul is for the service mesh, which Quorate does not support."#;
+        check("connect envoy -x", &format!("1 {}", text.replace("intention", "connect envoy")));
         check("intention -deny x", &format!("1 {text}"));
         check("intention -h", &format!("0 {text}"));
         check("--help intention", &format!("0 {text}"));
-        assert!(UNSUPPORTED.iter().all(|name| COMMANDS.iter().all(|command| command.name() != *name)));
+        assert!(UNSUPPORTED.iter().all(|(name, _)| COMMANDS.iter().all(|command| command.name() != *name)));
     }
 
     #[test]

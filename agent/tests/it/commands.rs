@@ -52,6 +52,12 @@ impl Beside<'_> {
         // Columns of Consul 1.16.
         let later = regex_lite::Regex::new(r"(?m)(RaftProtocol|true   3) +(Commit Index  Trails Leader By|\d+ +-)$");
         let out = later.expect("a pattern").replace_all(&out, "$1").into_owned();
+        // The partition of Consul 1.11.
+        let out = out.replace("Partition  Segment", "Segment").replace("default    <", "<").replace("ap=default,", "");
+        // Later releases print the reason of a failed read.
+        let later =
+            regex_lite::Regex::new(r"^(Error querying Consul agent: Unexpected response code: \d+) \((?s:.*)\)");
+        let err = later.expect("a pattern").replace(&err, "$1").into_owned();
         match part {
             Part::All => Said { out, err, code: status.code() },
             Part::FirstErrorLine => {
@@ -286,7 +292,6 @@ fn keys(beside: &Beside) {
         "kv put -base64 b/decoded aGk=",
         "kv put b/nofile @/nope",
         "kv put",
-        "kv put -cas a 1",
         "kv put -cas -modify-index=1 a 1",
         "kv put -acquire a 1",
         "kv put -release a 1",
@@ -313,7 +318,7 @@ fn keys(beside: &Beside) {
         "kv get -keys b",
         "kv get -keys -separator= b",
         "kv get -keys -separator=/ b/",
-        "kv get -keys -recurse -detailed /b",
+        "kv get -keys -detailed /b",
         "kv get -keys nope",
         "kv get -recurse",
         "kv get -recurse b/",

@@ -58,5 +58,6 @@ mod systemd;
 mod takeover;
 mod tls;
 mod today;
+mod today_commands;
 mod watches;
 mod web;

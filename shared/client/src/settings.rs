@@ -141,12 +141,7 @@ impl Settings {
 
     /// The host of `tls_server_name`. Consul: it may have a port.
     pub(super) fn server_name(&self) -> Option<&str> {
-        let name = self.tls_server_name.as_deref()?;
-        let host = match name.rsplit_once(':') {
-            Some((host, _)) if !host.contains(':') || host.ends_with(']') => host,
-            _ => name,
-        };
-        Some(host.trim_matches(['[', ']']))
+        self.tls_server_name.as_deref().map(without_port)
     }
 
     /// The token to send: from the token file if that has one.
@@ -190,6 +185,15 @@ impl Settings {
             _ => Err(Error::IncompleteClientCertificate),
         }
     }
+}
+
+/// The host of `HOST` or `HOST:PORT`, without the brackets of IPv6.
+pub fn without_port(name: &str) -> &str {
+    let host = match name.rsplit_once(':') {
+        Some((host, _)) if !host.contains(':') || host.ends_with(']') => host,
+        _ => name,
+    };
+    host.trim_matches(['[', ']'])
 }
 
 /// The files of a directory of CA certificates, sorted. Of its subdirectories only files with certificates count:

@@ -71,7 +71,11 @@ async fn state(call: &Call) -> Result<Output, Output> {
     let is_json = format::is_json(call)?;
     let client = call.client_or("Error initializing client")?;
     let request = call.scoped(client.get("/v1/operator/autopilot/state"));
-    let state: Value = request.json().await.map_err(failure("Error querying Autopilot state"))?;
+    let mut state: Value = request.json().await.map_err(failure("Error querying Autopilot state"))?;
+    // Consul: only Enterprise sends it, and the command prints it always.
+    if let Some(fields) = state.as_object_mut() {
+        fields.entry("OptimisticFailureTolerance").or_insert(0.into());
+    }
     if is_json {
         return format::json(&state);
     }
@@ -82,7 +86,8 @@ async fn state(call: &Call) -> Result<Output, Output> {
             |label: &&str| format!("{indent}{:width$}{}\n", format!("{label}:"), shown(&of[label.replace(' ', "")]));
         labels.iter().map(line).collect()
     };
-    let mut text = lines(&state, &["Healthy", "Failure Tolerance", "Leader"], "", 30) + "Voters:\n";
+    let mut text = lines(&state, &["Healthy", "Failure Tolerance", "Optimistic Failure Tolerance", "Leader"], "", 30)
+        + "Voters:\n";
     text.extend(state["Voters"].as_array().into_iter().flatten().map(|id| format!("   {}\n", shown(id))));
     text += "Servers:\n";
     let labels = [
@@ -99,6 +104,10 @@ async fn state(call: &Call) -> Result<Output, Output> {
     ];
     for (id, server) in state["Servers"].as_object().into_iter().flatten() {
         text += &format!("   {id}\n{}", lines(server, &labels, "      ", 17));
+        if let Some(meta) = server["Meta"].as_object().filter(|meta| !meta.is_empty()) {
+            text += "      Meta\n";
+            text.extend(meta.iter().map(|(key, value)| format!("         {key:?}: {value}\n")));
+        }
     }
     Ok(Output::success(text))
 }

@@ -8,7 +8,7 @@ use shared_client::Request;
 use shared_go::flags::{Flag, Kind};
 
 use super::members::pairs;
-use super::{Call, Command, Entry, Group, Output, Target, failure, table};
+use super::{Call, Command, Entry, Group, Output, Target, argument, failure, table};
 
 pub(super) const GROUP: Group = Group {
     path: "catalog",
@@ -27,7 +27,7 @@ const DATACENTERS: Command = Command {
     arguments: "[options]",
     description: "  Lists all known datacenters, the nearest first.",
     flags: &[],
-    target: Target::Agent,
+    target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(datacenters(call).await) }),
 };
 
@@ -43,7 +43,7 @@ const NODES: Command = Command {
             The nodes with certain metadata:\n\n      $ {program} catalog nodes -node-meta=\"rack=a1\"",
     flags: &[
         Flag::new("detailed", Kind::Bool, "Show full IDs, tagged addresses and metadata."),
-        Flag::new("filter", Kind::String, "Filter expression for nodes."),
+        Flag::new("filter", Kind::String, "Filter expression for nodes, or @FILE, or - for standard input."),
         Flag::new("near", Kind::String, "Sort by round-trip time from this node. _agent is that of the agent."),
         NODE_META,
         Flag::new("service", Kind::String, "Only nodes with this service.").value("name"),
@@ -103,9 +103,11 @@ async fn nodes(call: &Call) -> Result<Output, Output> {
     call.no_arguments()?;
     let client = call.client()?;
     let some = |name: &str| Some(call.flags.text(name)).filter(|text| !text.is_empty()).map(str::to_owned);
+    let filter =
+        some("filter").map(|text| argument::load_text(&text, "Could not process filter argument")).transpose()?;
     let ask = |path: &str| {
         let request = call.scoped(with_meta(client.get(path), call));
-        request.query_some("near", some("near")).query_some("filter", some("filter"))
+        request.query_some("near", some("near")).query_some("filter", filter.as_ref())
     };
     let nodes = match some("service") {
         None => ask("/v1/catalog/nodes").json::<Vec<Node>>().await.map_err(failure("Error listing nodes"))?,

@@ -88,6 +88,10 @@ fn override_settings(mut settings: Settings, flags: &Parsed) -> Settings {
     if let Some(address) = text("http-addr") {
         settings.address = address;
     }
+    // The file of the environment would override the flag.
+    if text("token").is_some() {
+        settings.token_file = None;
+    }
     settings.token = text("token").or(settings.token);
     settings.token_file = path("token-file").or(settings.token_file);
     settings.ca_file = path("ca-file").or(settings.ca_file);

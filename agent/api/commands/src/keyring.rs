@@ -14,8 +14,8 @@ pub(super) const KEYRING: Command = Command {
     description: "  Lists and changes the gossip encryption keys of the LAN and the WAN pool. To\n  \
             replace the key of a running cluster, install the new key, use it, and then\n  \
             remove the old one.\n\n  \
-            The agent must be a server. Exits with 0 if all members carried out the\n  \
-            request, and with 1 if one failed or did not answer.",
+            Exits with 0 if all members carried out the request, and with 1 if one failed\n  \
+            or did not answer.",
     flags: &[
         Flag::new("install", Kind::String, "Add this key to the keyring of all members."),
         Flag::new("list", Kind::Bool, "List all keys and the number of members that have them."),

@@ -35,6 +35,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod troubleshoot;
 mod usage;
 mod watch;
 
@@ -121,6 +122,7 @@ pub static COMMANDS: &[Entry] = &[
     Entry::Group(&services::GROUP),
     Entry::Group(&snapshot::GROUP),
     Entry::Group(&tls::GROUP),
+    Entry::Group(&troubleshoot::GROUP),
     Entry::Command(&offline::VALIDATE),
     Entry::Command(&offline::VERSION_COMMAND),
     Entry::Command(&watch::WATCH),

@@ -1,6 +1,8 @@
 //! The commands `login` and `logout`.
 
 use std::collections::BTreeMap;
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use agent_runtime::atomic_file;
@@ -53,13 +55,17 @@ async fn login(call: &Call) -> Result<Output, Output> {
     let meta: Option<BTreeMap<_, _>> = call.flags.list("meta").iter().map(pair).collect();
     let meta = meta.ok_or_else(|| Output::failure("Missing \"=\" value in argument of -meta"))?;
     let client = call.client()?;
+    let unwritable =
+        |cause| Output::failure(format!("Error writing token to file sink: {}", OpenError::new(sink, cause)));
+    // Before the login, whose token would be lost.
+    if let Some(folder) = Path::new(sink).parent() {
+        DirBuilder::new().recursive(true).mode(0o755).create(folder).map_err(unwritable)?;
+    }
     let request = call.scoped_to_datacenter(client.post("/v1/acl/login"));
     let request = request.json_body(&Login { auth_method: method.to_owned(), bearer_token, meta });
     let token: Token = request.json().await.map_err(failure("Error logging in"))?;
     let written = atomic_file::replace(Path::new(sink), token.secret_id.unwrap_or_default().as_bytes());
-    written.map_err(|cause| {
-        Output::failure(format!("Error writing token to file sink: {}", OpenError::new(sink, cause)))
-    })?;
+    written.map_err(unwritable)?;
     Ok(Output::default())
 }
 

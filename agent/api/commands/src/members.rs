@@ -66,6 +66,7 @@ async fn members(call: &Call) -> Result<Output, Output> {
         return Err(Output { code: 2, ..Output::default() });
     }
     for member in &mut members {
+        member.tags.entry("ap".to_owned()).or_insert_with(|| "default".to_owned());
         let segment = member.tags.entry("segment".to_owned()).or_default();
         if segment.is_empty() {
             *segment = "<default>".to_owned();
@@ -93,7 +94,8 @@ fn status_name(status: u8) -> &'static str {
 }
 
 fn summary(members: &[AgentMember]) -> String {
-    let mut rows = vec![table::row(["Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Segment"])];
+    let mut rows =
+        vec![table::row(["Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Partition", "Segment"])];
     for member in members {
         let tag = |name: &str| member.tags.get(name).map_or("", String::as_str);
         let kind = match tag("role") {
@@ -108,8 +110,18 @@ fn summary(members: &[AgentMember]) -> String {
             build => build.split(':').next().unwrap_or(build),
         };
         rows.push(match kind {
-            "unknown" => table::row([&member.name, &address, status, kind, "", "", "", ""]),
-            _ => table::row([&member.name, &address, status, kind, build, tag("vsn"), tag("dc"), tag("segment")]),
+            "unknown" => table::row([&member.name, &address, status, kind, "", "", "", "", ""]),
+            _ => table::row([
+                &member.name,
+                &address,
+                status,
+                kind,
+                build,
+                tag("vsn"),
+                tag("dc"),
+                tag("ap"),
+                tag("segment"),
+            ]),
         });
     }
     table::columns(&rows)

@@ -66,7 +66,8 @@ type Coordinates = (Option<Coordinate>, Option<Coordinate>);
 async fn lan_coordinates(client: &Client, first: &str, second: &str) -> Result<Coordinates, Output> {
     let request = client.get("/v1/coordinate/nodes");
     let entries: Vec<CoordinateEntry> = request.json().await.map_err(failure("Error getting coordinates"))?;
-    let coordinate = |name: &str| entries.iter().find(|entry| entry.node == name).map(|entry| entry.coord);
+    let coordinate =
+        |name: &str| entries.iter().find(|entry| entry.node.eq_ignore_ascii_case(name)).map(|entry| entry.coord);
     Ok((coordinate(first), coordinate(second)))
 }
 
@@ -78,7 +79,10 @@ async fn wan_coordinates(client: &Client, first: &str, second: &str) -> Result<C
     let all: Vec<DatacenterCoordinates> = request.json().await.map_err(failure("Error getting coordinates"))?;
     let coordinate = |(node, datacenter): (&str, &str)| {
         let in_datacenter = all.iter().filter(|entry| entry.datacenter == datacenter);
-        in_datacenter.flat_map(|entry| &entry.coordinates).find(|entry| entry.node == node).map(|entry| entry.coord)
+        in_datacenter
+            .flat_map(|entry| &entry.coordinates)
+            .find(|entry| entry.node.eq_ignore_ascii_case(node))
+            .map(|entry| entry.coord)
     };
     Ok((coordinate(first), coordinate(second)))
 }

@@ -97,7 +97,7 @@ fn init(call: &Call) -> Result<Output, Output> {
     let servers = call.flags.text("servers").parse().ok().filter(|count| (1..=SERVERS_MAX).contains(count));
     let servers: u32 = servers.ok_or_else(|| Output::failure(format!("-servers must be from 1 to {SERVERS_MAX}")))?;
     let validity = tls::validity(call)?;
-    let ca = pki::create_ca(None, Validity { days: CA_DAYS, ..validity })
+    let ca = pki::create_ca(pki::CaOptions::default(), Validity { days: CA_DAYS, ..validity })
         .map_err(|error| Output::failure(format!("Error creating the CA: {error}")))?;
     let config_dir = quotable(call, "config-dir")?.trim_end_matches('/');
     let mut warnings = Vec::new();

@@ -44,6 +44,7 @@ pub(super) const REGISTER: Command = Command {
         Flag::new("meta", Kind::Pairs, "Metadata of the service. Can be repeated.").value("key=value"),
         Flag::new("name", Kind::String, "Name of the service. Cannot be combined with files."),
         Flag::new("port", Kind::Int, "Port of the service."),
+        Flag::new("socket", Kind::String, "Path of its Unix socket, instead of an address and a port."),
         Flag::new("tag", Kind::List, "Tag of the service. Can be repeated."),
         Flag::new("tagged-address", Kind::Pairs, "Address of the service with a tag. Can be repeated.")
             .value("tag=host:port"),
@@ -69,7 +70,7 @@ async fn deregister(call: &Call) -> Result<Output, Output> {
     let client = call.client()?;
     let mut done = String::new();
     for id in ids {
-        let context = format!("Error registering service {id:?}");
+        let context = format!("Error deregistering service {id:?}");
         let response = client.put(&format!("/v1/agent/service/deregister/{id}")).send().await;
         response.map_err(|error| with_progress(&done, failure(&context)(error)))?;
         done += &format!("Deregistered service: {id}\n");
@@ -134,14 +135,15 @@ fn body_from_flags(call: &Call, name: &str) -> Result<Value, Output> {
     let flags = &call.flags;
     let mut addresses = Map::new();
     for (tag, address) in pairs(flags.list("tagged-address")) {
-        let (host, port) = address.rsplit_once(':').unwrap_or((&address, "0"));
+        let is_bare_ip = address.parse::<std::net::IpAddr>().is_ok();
+        let (host, port) = address.rsplit_once(':').filter(|_| !is_bare_ip).unwrap_or((&address, "0"));
         let Ok(port) = port.parse::<u16>() else {
             return Err(Output::failure(format!("Error: the tagged address {tag:?} has no port: {address}")));
         };
         addresses.insert(tag, json!({"Address": host.trim_matches(['[', ']']), "Port": port}));
     }
     let meta: Map<_, _> = pairs(flags.list("meta")).into_iter().map(|(k, v)| (k, Value::String(v))).collect();
-    Ok(json!({
+    let mut body = json!({
         "ID": flags.text("id"),
         "Name": name,
         "Kind": flags.text("kind"),
@@ -150,7 +152,12 @@ fn body_from_flags(call: &Call, name: &str) -> Result<Value, Output> {
         "Tags": flags.list("tag"),
         "Meta": meta,
         "TaggedAddresses": addresses,
-    }))
+    });
+    // Earlier agents refuse the field.
+    if let Some(path) = flags.given_text("socket") {
+        body["SocketPath"] = path.into();
+    }
+    Ok(body)
 }
 
 /// The request body for a service.

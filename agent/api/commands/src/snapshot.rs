@@ -1,11 +1,11 @@
 //! The group `snapshot`, with `save`, `restore` and `unpack`. `snapshot_contents` has the commands that read a file.
 
 use std::fs::File;
-use std::io::{BufReader, Write};
+use std::io::{BufReader, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use agent_archive::Contents;
+use agent_archive::{Contents, StateError};
 use agent_datadir::Unpacked;
 use agent_runtime::atomic_file::PRIVATE;
 use serde_json::Value;
@@ -98,10 +98,13 @@ pub(super) fn open(path: &Path) -> Result<File, Output> {
 }
 
 pub(super) fn verify(file: File) -> Result<(Metadata, Contents), Output> {
-    let read = shared_snapshot::read(BufReader::new(file), u64::MAX >> 1, |input| {
-        agent_archive::convert(input, &Contents::default(), |_| Ok(()))
-    });
+    let read = shared_snapshot::read(BufReader::new(file), u64::MAX >> 1, convert);
     read.map_err(|error| Output::failure(format!("Error verifying snapshot: {error}")))
+}
+
+/// Converts a state as a restore would, and keeps only the summary.
+pub(super) fn convert(state: &mut dyn Read) -> Result<Contents, StateError> {
+    agent_archive::convert(state, &Contents::default(), |_| Ok(()))
 }
 
 async fn restore(call: &Call) -> Result<Output, Output> {

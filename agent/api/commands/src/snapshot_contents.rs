@@ -1,15 +1,18 @@
 //! The commands `snapshot inspect` and `snapshot decode`, which show what a file contains.
 
 use std::collections::BTreeMap;
-use std::io::{BufReader, ErrorKind};
+use std::io::{BufReader, ErrorKind, Read};
 use std::path::Path;
 
-use agent_archive::{Record, StateError, StateReader};
+use agent_archive::{Contents, Record, StateError, StateReader};
 use serde::Serialize;
 use serde_json::json;
+use shared_client::input::{SETTINGS_BYTES_MAX, read_file};
 use shared_go::flags::{Flag, Kind};
+use shared_go::os::OpenError;
+use shared_snapshot::Metadata;
 
-use super::snapshot::{file_argument, open, verify};
+use super::snapshot::{convert, file_argument, open, verify};
 use super::{Call, Command, Output, Target, format, print, table};
 
 pub(super) const DECODE: Command = Command {
@@ -27,7 +30,8 @@ pub(super) const INSPECT: Command = Command {
     synopsis: "Verifies a snapshot and prints its metadata",
     arguments: "[options] FILE",
     description: "  Verifies the whole file and prints the index of its state, and the number and\n  \
-            size of its records by type.\n\n      \
+            size of its records by type. FILE may also be a state.bin in the data\n  \
+            directory of HashiCorp's server.\n\n      \
             $ {program} snapshot inspect backup.snap",
     flags: &[
         format::FLAG,
@@ -39,22 +43,51 @@ pub(super) const INSPECT: Command = Command {
     run: |call| Box::pin(async move { Output::from_result(inspect(call)) }),
 };
 
+/// Whether it is the bare state of a Raft snapshot of HashiCorp's server, with its `meta.json` beside it.
+fn is_bare_state(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.eq_ignore_ascii_case("state.bin"))
+}
+
+fn unreadable(error: impl std::fmt::Display) -> Output {
+    Output::failure(format!("Error reading snapshot: {error}"))
+}
+
+fn describe(path: &Path) -> Result<(Metadata, Contents), Output> {
+    let file = open(path)?;
+    if !is_bare_state(path) {
+        return verify(file);
+    }
+    let beside = path.with_file_name("meta.json");
+    let text = read_file(&beside, SETTINGS_BYTES_MAX).map_err(|cause| unreadable(OpenError::new(&beside, cause)))?;
+    let meta: Metadata =
+        serde_json::from_slice(&text).map_err(|error| unreadable(format!("{}: {error}", beside.display())))?;
+    let contents = convert(&mut BufReader::new(file)).map_err(unreadable)?;
+    if contents.size != meta.size {
+        return Err(unreadable(format!("state.bin has {} bytes, and meta.json says {}", contents.size, meta.size)));
+    }
+    Ok((meta, contents))
+}
+
 /// Calls `visit` with each record, the name of its type and its size.
 fn read_records(path: &Path, mut visit: impl FnMut(Record, String, usize)) -> Result<(), Output> {
-    let read = shared_snapshot::read(BufReader::new(open(path)?), u64::MAX >> 1, |input| {
+    let mut read_state = |input: &mut dyn Read| {
         let mut reader = StateReader::new(input)?;
         while let Some(record) = reader.next_record()? {
             visit(record, reader.type_name(), 1 + reader.value().len());
         }
         Ok::<_, StateError>(())
-    });
-    read.map(drop).map_err(|error| Output::failure(format!("Error reading snapshot: {error}")))
+    };
+    let mut file = BufReader::new(open(path)?);
+    if is_bare_state(path) {
+        return read_state(&mut file).map_err(unreadable);
+    }
+    shared_snapshot::read(file, u64::MAX >> 1, read_state).map(drop).map_err(unreadable)
 }
 
 fn decode(call: &Call) -> Result<Output, Output> {
     let path = file_argument(call)?;
-    verify(open(path)?)?;
-    let mut printed = Ok(());
+    let (meta, _) = describe(path)?;
+    let mut printed = print(format!("{}\n", json!({"Type": "SnapshotHeader", "Data": meta})).as_bytes());
     read_records(path, |record, name, _| {
         if printed.is_ok() {
             printed = print(format!("{}\n", json!({"Type": name, "Data": record.to_json()})).as_bytes());
@@ -105,7 +138,7 @@ fn inspect(call: &Call) -> Result<Output, Output> {
     let depth = usize::try_from(flags.given_int("kvdepth").unwrap_or(2)).ok().filter(|depth| *depth > 0);
     let depth = depth.ok_or_else(|| Output::failure("-kvdepth must be at least 1"))?;
     let has_keys = flags.is_on("kvdetails") || flags.is_given("kvdepth") || flags.is_given("kvfilter");
-    let (meta, contents) = verify(open(path)?)?;
+    let (meta, contents) = describe(path)?;
     let mut types = Tally::default();
     let mut folders = Tally::default();
     read_records(path, |record, name, bytes| {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use agent_tls::pki::{self, Pair, Request, Role, Validity};
+use agent_tls::pki::{self, CaOptions, Pair, Request, Role, Validity};
 use shared_client::input::{SETTINGS_BYTES_MAX, read_file};
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
@@ -55,6 +55,12 @@ const CA_CREATE: Command = Command {
             Kind::List,
             "With -name-constraint: a further domain that certificates may have. Can be repeated.",
         ),
+        Flag::new(
+            "cluster-id",
+            Kind::String,
+            "Adds the URI spiffe://ID.DOMAIN, for use as the root of the built-in CA.",
+        ),
+        Flag::new("common-name", Kind::String, "Common name. The default is Consul Agent CA with a random number."),
         Flag::new("days", Kind::Int, "Days for which the CA certificate is valid.").default("1825"),
         Flag::new("domain", Kind::String, "Domain of the cluster.").default("consul"),
         Flag::new(
@@ -134,7 +140,12 @@ fn create_ca(call: &Call) -> Result<Output, Output> {
         let further = call.flags.list("additional-name-constraint").iter().cloned();
         further.chain([domain.to_owned(), "localhost".to_owned()]).collect::<Vec<_>>()
     });
-    let pair = pki::create_ca(domains.as_deref(), validity)
+    let common_name = call.flags.given_text("common-name").filter(|name| !name.is_empty()).map(str::to_owned);
+    let trust_domain = match call.flags.text("cluster-id") {
+        "" => None,
+        _ => Some(format!("{}.{domain}", label(call, "cluster-id")?).to_lowercase()),
+    };
+    let pair = pki::create_ca(CaOptions { common_name, domains, trust_domain }, validity)
         .map_err(|error| Output::failure(format!("Error creating the CA: {error}")))?;
     save(&pair, Path::new(&certificate), Path::new(&key)).map_err(Output::from_error)?;
     Ok(Output::success(format!("==> Saved {certificate}\n==> Saved {key}\n")))
@@ -175,7 +186,7 @@ fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), Output>
     }
     *shown += &format!("==> Using {ca} and {ca_key}\n");
     let name = format!("{kind}.{dc}.{domain}");
-    let mut dns_names = call.flags.list("additional-dnsname").to_vec();
+    let mut dns_names = filled(call, "additional-dnsname").map(str::to_owned).collect::<Vec<_>>();
     dns_names.extend(node.map(|node| format!("{node}.{name}")));
     let request = Request { role, name, dns_names, addresses: addresses(call)? };
     let pair = pki::sign(&ca_pem, &ca_key_pem, &request, validity(call)?)
@@ -186,11 +197,16 @@ fn try_create_certificate(call: &Call, shown: &mut String) -> Result<(), Output>
     Ok(())
 }
 
+/// The values of a flag. Consul: blanks around them, and empty ones, are dropped.
+fn filled<'a>(call: &'a Call, flag: &str) -> impl Iterator<Item = &'a str> {
+    call.flags.list(flag).iter().map(|text| text.trim()).filter(|text| !text.is_empty())
+}
+
 fn addresses(call: &Call) -> Result<Vec<IpAddr>, Output> {
-    let parse = |text: &String| {
+    let parse = |text: &str| {
         text.parse().map_err(|_| Output::failure(format!("-additional-ipaddress: {text:?} is no IP address")))
     };
-    call.flags.list("additional-ipaddress").iter().map(parse).collect()
+    filled(call, "additional-ipaddress").map(parse).collect()
 }
 
 /// The next names that no file has, for a certificate and its key.
@@ -205,7 +221,6 @@ fn free_names(prefix: &str) -> Result<(String, String), Output> {
 
 /// Writes both files. Neither may exist.
 pub(super) fn save(pair: &Pair, certificate: &Path, key: &Path) -> Result<(), OpenError> {
-    // Consul: everybody on the host may read the key.
     write_new(key, &pair.key, 0o600)?;
     write_new(certificate, &pair.certificate, 0o644)
 }

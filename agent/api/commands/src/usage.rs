@@ -43,8 +43,8 @@ async fn instances(call: &Call) -> Result<Output, Output> {
         return Err(Output::failure("Cannot specify both -billable and -connect flags"));
     }
     let client = call.client_or("Error initializing client")?;
-    let is_global = call.flags.is_on("all-datacenters").then_some("true");
-    let request = call.scoped(client.get("/v1/operator/usage")).query_some("global", is_global);
+    let is_global = call.flags.is_on("all-datacenters");
+    let request = call.scoped(client.get("/v1/operator/usage")).query_some("global", is_global.then_some("true"));
     let Usage { usage } = request.json().await.map_err(failure("Error fetching usage information"))?;
     let total = |count: fn(&ServiceUsage) -> usize| usage.values().map(count).sum::<usize>();
     let mut sections = Vec::new();
@@ -53,18 +53,35 @@ async fn instances(call: &Call) -> Result<Output, Output> {
         for (datacenter, it) in &usage {
             text += &format!("{datacenter} Billable Service Instances: {}\n", it.billable_service_instances);
         }
-        let counts = [total(|it| it.services), total(|it| it.service_instances)].map(|count| count.to_string());
-        let services = table::columns(&[table::row(["Services", "Service instances"]), counts]);
-        sections.extend([text, format!("Billable Services\n{services}"), format!("Nodes: {}\n", total(|it| it.nodes))]);
+        let mut services = vec![table::row(["Datacenter", "Services", "Service instances"])];
+        let mut nodes = vec![table::row(["Datacenter", "Count"])];
+        for (datacenter, it) in &usage {
+            services.push([datacenter.clone(), it.services.to_string(), it.billable_service_instances.to_string()]);
+            nodes.push([datacenter.clone(), it.nodes.to_string()]);
+        }
+        let totals = [total(|it| it.services), total(|it| it.billable_service_instances)].map(|sum| sum.to_string());
+        nodes.extend([table::row(["", ""]), table::row(["Total", &total(|it| it.nodes).to_string()])]);
+        sections.push(text);
+        sections.push(format!("Billable Services\n{}", counts(services, totals, is_global)));
+        sections.push(format!("Nodes\n{}", table::columns(&nodes)));
     }
     if !is_billable {
-        let mut kinds = BTreeMap::<&str, usize>::new();
-        for (kind, count) in usage.values().flat_map(|it| &it.connect_service_instances) {
-            *kinds.entry(kind).or_default() += count;
+        let mut rows = vec![table::row(["Datacenter", "Type", "Service instances"])];
+        for (datacenter, it) in &usage {
+            let kinds = it.connect_service_instances.iter();
+            rows.extend(kinds.map(|(kind, count)| table::row([datacenter, kind, &count.to_string()])));
         }
-        let mut rows = vec![table::row(["Type", "Service instances"])];
-        rows.extend(kinds.iter().map(|(kind, count)| table::row([kind, &count.to_string()])));
-        sections.push(format!("Connect Services\n{}", table::columns(&rows)));
+        let totals = [String::new(), total(|it| it.connect_service_instances.values().sum()).to_string()];
+        sections.push(format!("Connect Services\n{}", counts(rows, totals, is_global)));
     }
     Ok(Output::success(sections.join("\n")))
+}
+
+/// A table that has its first column, the datacenter, and the totals only if `is_global`.
+fn counts(mut rows: Vec<[String; 3]>, [first, second]: [String; 2], is_global: bool) -> String {
+    if !is_global {
+        return table::columns(&rows.into_iter().map(|[_, rest @ ..]| rest).collect::<Vec<_>>());
+    }
+    rows.extend([table::row([""; 3]), ["Total".to_owned(), first, second]]);
+    table::columns(&rows)
 }

@@ -60,7 +60,12 @@ enum ReadError {
 async fn watch(call: &Call) -> Result<Output, Output> {
     let plan = plan(call)?;
     let client = call.client()?;
-    let _: Value = client.get("/v1/agent/self").json().await.map_err(failure("Error querying Consul agent"))?;
+    // Needs no permission. The watch waits for an agent that has no servers yet.
+    if let Err(error) = client.get("/v1/status/leader").send().await
+        && error.status() != Some(500)
+    {
+        return Err(failure("Error querying Consul agent")(error));
+    }
     let words = call.flags.rest();
     let mut signals = Signals::listen()?;
     let mut progress = Progress::default();

@@ -54,6 +54,16 @@ pub struct Request {
     pub addresses: Vec<IpAddr>,
 }
 
+/// The optional parts of a new CA.
+#[derive(Clone, Debug, Default)]
+pub struct CaOptions {
+    pub common_name: Option<String>,
+    /// It can only sign certificates for names below these.
+    pub domains: Option<Vec<String>>,
+    /// `CLUSTER_ID.DOMAIN`, for its SPIFFE ID.
+    pub trust_domain: Option<String>,
+}
+
 /// From now on, for a number of days.
 #[derive(Clone, Copy, Debug)]
 pub struct Validity {
@@ -77,15 +87,18 @@ pub enum Error {
     Invalid(#[from] rcgen::Error),
 }
 
-/// Makes a CA. If `domains` are given, it can only sign certificates for names below them.
-pub fn create_ca(domains: Option<&[String]>, validity: Validity) -> Result<Pair, Error> {
+pub fn create_ca(options: CaOptions, validity: Validity) -> Result<Pair, Error> {
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-    let mut params = params(&format!("Consul Agent CA {}", uuid::Uuid::new_v4().simple()), &key, validity);
+    let name = options.common_name.unwrap_or_else(|| format!("Consul Agent CA {}", uuid::Uuid::new_v4().simple()));
+    let mut params = params(&name, &key, validity);
+    if let Some(domain) = options.trust_domain {
+        params.subject_alt_names.push(SanType::URI(format!("spiffe://{domain}").try_into()?));
+    }
     params.use_authority_key_identifier_extension = true;
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    params.name_constraints = domains.map(|domains| NameConstraints {
-        permitted_subtrees: domains.iter().cloned().map(GeneralSubtree::DnsName).collect(),
+    params.name_constraints = options.domains.map(|domains| NameConstraints {
+        permitted_subtrees: domains.into_iter().map(GeneralSubtree::DnsName).collect(),
         excluded_subtrees: Vec::new(),
     });
     let certificate = params.self_signed(&key)?.pem();
@@ -254,7 +267,7 @@ mod tests {
 
     #[test]
     fn a_signed_certificate_is_valid_for_its_names() {
-        let ca = create_ca(None, NOW).expect("a CA");
+        let ca = create_ca(CaOptions::default(), NOW).expect("a CA");
         let mut wanted = request(Role::Server, "server.dc1.consul");
         wanted.dns_names.push("api.example.com".to_owned());
         let ca_pem = ca.certificate.as_bytes();
@@ -273,7 +286,8 @@ mod tests {
 
     #[test]
     fn a_constrained_ca_signs_for_its_domains_alone() {
-        let ca = create_ca(Some(&["consul".to_owned(), "localhost".to_owned()]), NOW).expect("made");
+        let domains = Some(vec!["consul".to_owned(), "localhost".to_owned()]);
+        let ca = create_ca(CaOptions { domains, ..CaOptions::default() }, NOW).expect("made");
         let sign = |name| sign(ca.certificate.as_bytes(), ca.key.as_bytes(), &request(Role::Server, name), NOW);
         assert!(verify(&ca, &sign("server.dc1.consul").expect("signed"), "server.dc1.consul"));
         let error = sign("server.dc1.example").expect_err("another domain").to_string();
@@ -282,8 +296,8 @@ mod tests {
 
     #[test]
     fn only_a_ca_with_its_key_can_sign() {
-        let one = create_ca(None, NOW).expect("one");
-        let two = create_ca(None, NOW).expect("two");
+        let one = create_ca(CaOptions::default(), NOW).expect("one");
+        let two = create_ca(CaOptions::default(), NOW).expect("two");
         let wanted = request(Role::Client, "client.dc1.consul");
         let check = |certificate: &str, key: &str, now: Validity, expected: &str| {
             let error = sign(certificate.as_bytes(), key.as_bytes(), &wanted, now).expect_err(expected);

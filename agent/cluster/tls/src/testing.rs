@@ -20,7 +20,7 @@ impl Files {
     #[expect(clippy::new_without_default, reason = "it makes a CA and files")]
     pub fn new() -> Self {
         let validity = Validity { now: agent_runtime::clock::wall(), days: 30 };
-        let ca = pki::create_ca(None, validity).expect("a CA");
+        let ca = pki::create_ca(pki::CaOptions::default(), validity).expect("a CA");
         let files = Self { directory: tempfile::tempdir().expect("a directory"), ca };
         files.write("ca.pem", files.ca.certificate.as_bytes());
         files

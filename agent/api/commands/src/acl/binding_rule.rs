@@ -117,6 +117,7 @@ async fn find(call: &Call) -> Result<Value, Output> {
 async fn save(call: &Call, old: BindingRule, context: &str) -> Result<Output, Output> {
     let format = Format::of(call)?;
     let bind_vars = match call.flags.list("bind-vars") {
+        [] if call.flags.given_text("bind-type").is_some_and(|kind| kind != "templated-policy") => None,
         [] => old.bind_vars,
         given => Some(TemplateVariables { name: super::template::variable(given, '=', "bind-vars")? }),
     };
@@ -185,7 +186,7 @@ fn lines(mut lines: Lines, rule: &BindingRule, has_meta: bool) -> String {
     lines.add("Description:", &rule.description);
     lines.add("BindType:", &rule.bind_type);
     lines.add("BindName:", &rule.bind_name);
-    lines.list("BindVars", rule.bind_vars.as_slice(), |variables| format!("Name: {}", variables.name));
+    lines.list("BindVars", rule.bind_vars.as_slice(), |variables| format!("- Name: {}", variables.name));
     lines.add("Selector:", &rule.selector);
     if has_meta {
         lines.indexes(rule.create_index, rule.modify_index);

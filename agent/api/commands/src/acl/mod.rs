@@ -64,10 +64,10 @@ const SET_AGENT_TOKEN: Command = Command {
             for the services and checks of files that have none\n    \
             dns            for DNS queries\n    \
             recovery       or master: known to this agent alone, valid without servers\n    \
-            replication    has no effect, since there is no other datacenter\n\n  \
-            The agent forgets it with its process unless acl.enable_token_persistence\n  is set.",
+            replication    to copy the ACLs of the primary datacenter\n\n  \
+            The agent forgets it with its process unless acl.enable_token_persistence\n  is set. TOKEN may be @FILE, or - for standard input.",
     flags: &[],
-    target: Target::Agent,
+    target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(set_agent_token(call).await) }),
 };
 
@@ -119,8 +119,9 @@ async fn set_agent_token(call: &Call) -> Result<Output, Output> {
         "default" | "agent" | "config_file_service_registration" | "dns" | "replication" => kind,
         _ => return Err(Output::failure("Unknown token type")),
     };
+    let token = argument::load_text(token, "Error reading the token")?;
     let client = call.client()?;
-    let request = client.put(&format!("/v1/agent/token/{name}")).json_body(&json!({ "Token": token }));
+    let request = client.put(&format!("/v1/agent/token/{name}")).json_body(&json!({ "Token": token.trim() }));
     request.send().await.map_err(failure(&format!("Failed to set ACL token {kind:?}")))?;
     Ok(Output::success(format!("ACL token {kind:?} set successfully\n")))
 }

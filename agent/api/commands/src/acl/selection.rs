@@ -8,7 +8,12 @@ use shared_go::flags::{self, Flag};
 use crate::{Call, Output};
 
 const ID_LENGTH: usize = 36;
-const ANONYMOUS_TOKEN: &str = "00000000-0000-0000-0000-000000000002";
+/// The names that may stand for an ID.
+const BUILT_IN: [(Kind, &str, &str); 3] = [
+    (Kind::Token, "anonymous", "00000000-0000-0000-0000-000000000002"),
+    (Kind::Policy, "global-management", "00000000-0000-0000-0000-000000000001"),
+    (Kind::Policy, "builtin/global-read-only", "00000000-0000-0000-0000-000000000002"),
+];
 
 pub(super) const TOKEN_ID: Flag = Flag::new("id", flags::Kind::String, "The earlier name of -accessor-id.");
 pub(super) const ACCESSOR_ID: Flag =
@@ -72,8 +77,8 @@ pub(super) enum SelectionError {
 
 /// Returns the whole ID for its beginning.
 async fn complete_id(call: &Call, client: &Client, kind: Kind, start: &str) -> Result<String, SelectionError> {
-    if kind == Kind::Token && start == "anonymous" {
-        return Ok(ANONYMOUS_TOKEN.to_owned());
+    if let Some((.., id)) = BUILT_IN.iter().find(|(of, name, _)| *of == kind && *name == start) {
+        return Ok((*id).to_owned());
     }
     if start.len() == ID_LENGTH {
         return Ok(start.to_owned());
@@ -91,7 +96,10 @@ async fn complete_id(call: &Call, client: &Client, kind: Kind, start: &str) -> R
 async fn id_of_name(call: &Call, client: &Client, kind: Kind, name: &str) -> Result<String, SelectionError> {
     let (path, field) = kind.list();
     let found: Vec<Value> = call.scoped(client.get(path)).json().await?;
-    let found = found.iter().find(|one| one["Name"].as_str() == Some(name)).and_then(|one| one[field].as_str());
+    let found = found
+        .iter()
+        .find(|one| one["Name"].as_str().is_some_and(|it| it.eq_ignore_ascii_case(name)))
+        .and_then(|one| one[field].as_str());
     found.map(str::to_owned).ok_or_else(|| SelectionError::UnknownName { kind: kind.name(), name: name.to_owned() })
 }
 
@@ -115,7 +123,7 @@ pub(super) fn require_id_or_name(call: &Call) -> Result<(), Output> {
 /// The value of `-name` for a new policy or role.
 pub(super) fn new_name(call: &Call) -> Result<&str, Output> {
     match call.flags.text("name") {
-        "" => Err(Output::failure(format!("Missing require '-name' flag\n{}", call.help()))),
+        "" => Err(Output::failure(format!("Missing required '-name' flag\n{}", call.help()))),
         name => Ok(name),
     }
 }

@@ -37,7 +37,7 @@ const PREVIEW: Command = Command {
     arguments: "-name NAME [options]",
     description: "  Shows the policy that a template makes of its variable:\n\n      \
             $ {program} acl templated-policy preview -name builtin/node -var name:web-1",
-    flags: &[FORMAT, NAME, VAR],
+    flags: &[Flag::new("file", Kind::String, "File with one templated policy, instead of -name."), FORMAT, NAME, VAR],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(preview(call).await) }),
 };
@@ -47,7 +47,7 @@ const READ: Command = Command {
     synopsis: "Shows a template",
     arguments: "-name NAME [options]",
     description: "  Shows a template and its variables.",
-    flags: &[FORMAT, Flag::new("meta", Kind::Bool, "Also show its rules."), NAME],
+    flags: &[FORMAT, Flag::new("meta", Kind::Bool, "Also show its schema and rules."), NAME],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(read(call).await) }),
 };
@@ -83,6 +83,9 @@ async fn read(call: &Call) -> Result<Output, Output> {
     lines.add("Description:", &template.description);
     lines.add("Input variables:", if template.schema.is_empty() { "None" } else { "name, which is required" });
     if call.flags.is_on("meta") {
+        if !template.schema.is_empty() {
+            lines.text += &format!("Schema:\n{}\n\n", template.schema);
+        }
         lines.text += &format!("Raw Template:\n{}", template.template);
     }
     Ok(Output::success(lines.text))
@@ -90,9 +93,12 @@ async fn read(call: &Call) -> Result<Output, Output> {
 
 async fn preview(call: &Call) -> Result<Output, Output> {
     let format = Format::of(call)?;
-    let name = call.required("name")?;
+    let [policy] = &from_flags(call, "name", "file")?[..] else {
+        return Err(Output::failure("Specify one templated policy, by -name or -file"));
+    };
+    let name = &policy.template_name;
     let client = call.client()?;
-    let body = json!({"Name": variable(call.flags.list("var"), ':', "var")?});
+    let body = json!({"Name": policy.name()});
     let request =
         call.scoped_to_datacenter(client.post(&format!("/v1/acl/templated-policy/preview/{name}"))).json_body(&body);
     format.print(
@@ -114,16 +120,20 @@ pub(super) fn variable(given: &[String], separator: char, flag: &str) -> Result<
 
 /// The templated policies of the flags `PREFIXtemplated-policy`, `-var` and `PREFIXtemplated-policy-file`.
 pub(super) fn given(call: &Call, prefix: &str) -> Result<Vec<TemplatedPolicy>, Output> {
+    from_flags(call, &format!("{prefix}templated-policy"), &format!("{prefix}templated-policy-file"))
+}
+
+fn from_flags(call: &Call, name_flag: &str, file_flag: &str) -> Result<Vec<TemplatedPolicy>, Output> {
     let policy = |template: &str, name: &str| TemplatedPolicy {
         template_name: template.to_owned(),
         template_variables: (!name.is_empty()).then(|| TemplateVariables { name: name.to_owned() }),
         ..TemplatedPolicy::default()
     };
     let mut all = Vec::new();
-    if let Some(template) = call.flags.given_text(&format!("{prefix}templated-policy")) {
+    if let Some(template) = call.flags.given_text(name_flag) {
         all.push(policy(template, &variable(call.flags.list("var"), ':', "var")?));
     }
-    let Some(file) = call.flags.given_text(&format!("{prefix}templated-policy-file")) else { return Ok(all) };
+    let Some(file) = call.flags.given_text(file_flag) else { return Ok(all) };
     let text = argument::load_text(&format!("@{file}"), "Error reading the templated policies")?;
     let parsed =
         if text.trim_start().starts_with('{') { shared_hcl::parse_json(&text) } else { shared_hcl::parse(&text) };

@@ -69,7 +69,7 @@ const CREATE: Command = Command {
 const DELETE: Command = Command {
     path: "acl token delete",
     synopsis: "Deletes a token",
-    arguments: "[options] -id TOKEN",
+    arguments: "[options] -accessor-id TOKEN",
     description: "  Deletes a token. Agents may accept it for another 30 seconds (acl.token_ttl).",
     flags: &[ACCESSOR_ID, TOKEN_ID],
     target: Target::Servers,
@@ -95,7 +95,7 @@ const LIST: Command = Command {
 const READ: Command = Command {
     path: "acl token read",
     synopsis: "Shows a token",
-    arguments: "[options] -id TOKEN",
+    arguments: "[options] -accessor-id TOKEN",
     description: "  Shows a token with its secret.",
     flags: &[
         Flag::new("expanded", Kind::Bool, "Also show its roles, and the rules of all its policies."),
@@ -133,7 +133,7 @@ async fn create(call: &Call) -> Result<Output, Output> {
 
 async fn clone(call: &Call) -> Result<Output, Output> {
     if given_id(call).is_empty() {
-        return Err(Output::failure("Cannot update a token without specifying the -id parameter"));
+        return Err(Output::failure("Cannot update a token without specifying the -accessor-id parameter"));
     }
     let format = Format::of(call)?;
     let client = call.client()?;
@@ -146,7 +146,7 @@ async fn clone(call: &Call) -> Result<Output, Output> {
 
 async fn delete(call: &Call) -> Result<Output, Output> {
     if given_id(call).is_empty() {
-        return Err(Output::failure("Must specify the -id parameter"));
+        return Err(Output::failure("Must specify the -accessor-id parameter"));
     }
     requests::delete(call, Of::Token).await
 }
@@ -154,7 +154,7 @@ async fn delete(call: &Call) -> Result<Output, Output> {
 async fn read(call: &Call) -> Result<Output, Output> {
     let is_self = call.flags.is_on("self");
     if !is_self && given_id(call).is_empty() {
-        return Err(Output::failure("Must specify the -id parameter"));
+        return Err(Output::failure("Must specify the -accessor-id parameter"));
     }
     let format = Format::of(call)?;
     let client = call.client()?;

@@ -19,8 +19,8 @@ pub(super) const UPDATE: Command = Command {
     path: "acl token update",
     synopsis: "Changes a token",
     arguments: "[options]",
-    description: "  Replaces the policies, roles and identities of a token by the given ones. The\n  \
-            -append flags add them instead. Without any of these flags they all stay.",
+    description: "  Replaces the policies or the roles of a token by the given ones, and with\n  \
+            them its identities. The -append flags add instead, and keep the rest.",
     flags: &[
         Flag::new("append-node-identity", Kind::List, "As -node-identity, in addition to the present ones."),
         Flag::new("append-policy-id", Kind::List, "As -policy-id, in addition to the present ones."),
@@ -61,20 +61,23 @@ const KINDS: [(&str, &[&str]); 4] = [
     ("merge-node-identities", &["node-identity"]),
 ];
 
-/// Whether the token keeps its grants of each of the [`KINDS`]. Consul before 1.15 drops all kinds that are not merged.
+/// Whether the token keeps its grants of each of the [`KINDS`]. Consul: a replacement drops the identities too.
 fn kept(call: &Call) -> Result<[bool; 4], Output> {
     let appends = |flags: &[&str]| flags.iter().any(|flag| has_any(call, &[&format!("append-{flag}")]));
     if let Some((_, flags)) = KINDS.iter().find(|(_, flags)| appends(flags) && has_any(call, flags)) {
         return Err(Output::failure(format!("Cannot combine -{0} and -append-{0}: use one of them", flags[0])));
     }
-    let keeps_others =
+    let keeps_identities =
         KINDS.iter().any(|(_, flags)| appends(flags)) || KINDS.iter().all(|(_, flags)| !has_any(call, flags));
-    Ok(KINDS.map(|(merge, flags)| call.flags.is_on(merge) || keeps_others && !has_any(call, flags)))
+    Ok(KINDS.map(|(merge, flags)| {
+        let is_kept_unless_given = keeps_identities || matches!(merge, "merge-policies" | "merge-roles");
+        call.flags.is_on(merge) || is_kept_unless_given && !has_any(call, flags)
+    }))
 }
 
 async fn update(call: &Call) -> Result<Output, Output> {
     if given_id(call).is_empty() {
-        return Err(Output::failure("Cannot update a token without specifying the -id parameter"));
+        return Err(Output::failure("Cannot update a token without specifying the -accessor-id parameter"));
     }
     let format = Format::of(call)?;
     let client = call.client()?;

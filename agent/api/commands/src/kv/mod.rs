@@ -40,7 +40,7 @@ const GET: Command = Command {
         Flag::new("base64", Kind::Bool, "Print values in base64."),
         Flag::new("detailed", Kind::Bool, "Also print the metadata of a key, such as its ModifyIndex and flags."),
         Flag::new("keys", Kind::Bool, "Print the names of all keys with the prefix, up to the next separator."),
-        Flag::new("recurse", Kind::Bool, "Print all keys with the prefix, and their values."),
+        Flag::new("recurse", Kind::Bool, "Print all keys with the prefix, and their values unless -keys is given."),
         Flag::new("separator", Kind::String, "Separator at which -keys cuts names. Empty: print full names.")
             .default("/"),
     ],
@@ -48,9 +48,9 @@ const GET: Command = Command {
     run: |call| Box::pin(async move { Output::from_result(get(call).await) }),
 };
 
-const CAS: Flag =
-    Flag::new("cas", Kind::Bool, "Check-and-set: do nothing if the key has changed. Needs -modify-index.");
-const MODIFY_INDEX: Flag = Flag::new("modify-index", Kind::Uint, "ModifyIndex that the key must have for -cas.");
+const CAS: Flag = Flag::new("cas", Kind::Bool, "Check-and-set: do nothing if the key has changed since -modify-index.");
+const MODIFY_INDEX: Flag =
+    Flag::new("modify-index", Kind::Uint, "ModifyIndex that the key must have for -cas. In kv put, 0 means a new key.");
 
 const DELETE: Command = Command {
     path: "kv delete",
@@ -68,12 +68,8 @@ fn without_slash(key: &str) -> &str {
     key.strip_prefix('/').unwrap_or(key)
 }
 
-/// The output for a failed read. Like Consul's client, it has the status code but not the text of the response.
 fn read_failure(error: Error) -> Output {
-    match error.status() {
-        Some(code) => Output::failure(format!("Error querying Consul agent: Unexpected response code: {code}")),
-        None => Output::failure(format!("Error querying Consul agent: {error}")),
-    }
+    failure("Error querying Consul agent")(error)
 }
 
 /// Returns all keys with a prefix. There may be none.
@@ -91,7 +87,7 @@ async fn get(call: &Call) -> Result<Output, Output> {
     }
     let client = call.client()?;
     let path = format!("/v1/kv/{key}");
-    if is_keys {
+    if is_keys && !is_recurse {
         let separator = Some(call.flags.text("separator")).filter(|text| !text.is_empty());
         let separator = if call.flags.given_text("separator") == Some("") { None } else { separator };
         let request = call.scoped(client.get(&path).query("keys", "").query_some("separator", separator));
@@ -118,6 +114,8 @@ fn format_all(call: &Call, pairs: &[KvPair]) -> Output {
                 out.push(b'\n');
             }
             out.extend(format_details(call, pair));
+        } else if call.flags.is_on("keys") {
+            out.extend(pair.key.as_bytes());
         } else {
             out.extend(format!("{}:", pair.key).into_bytes());
             out.extend(format_value(call, pair));
@@ -137,10 +135,14 @@ fn format_details(call: &Call, pair: &KvPair) -> Vec<u8> {
     let session = pair.session.as_deref().unwrap_or("-");
     let mut out = format!(
         "CreateIndex      {}\nFlags            {}\nKey              {}\nLockIndex        {}\nModifyIndex      {}\n\
-         Session          {session}\nValue",
+         Session          {session}\n",
         pair.create_index, pair.flags, pair.key, pair.lock_index, pair.modify_index
     )
     .into_bytes();
+    if call.flags.is_on("keys") {
+        return out;
+    }
+    out.extend(b"Value");
     let value = format_value(call, pair);
     if !value.is_empty() {
         out.extend(b"            ");

@@ -119,7 +119,7 @@ async fn import(call: &Call) -> Result<Output, Output> {
     let mut output = Output::default();
     let prefix = call.flags.text("prefix").trim_matches('/');
     for Entry { key, flags, value, .. } in entries {
-        let key = if prefix.is_empty() { key } else { format!("{prefix}/{key}") };
+        let key = if prefix.is_empty() { key } else { format!("{prefix}/{}", without_slash(&key)) };
         let written = async {
             let error = |e| Output::failure(format!("Error base 64 decoding value for key {key}: {e}"));
             let data = decode(value.unwrap_or_default().as_bytes()).map_err(error)?;

@@ -49,9 +49,6 @@ async fn put(call: &Call) -> Result<Output, Output> {
     let is_acquire = call.flags.is_on("acquire");
     let is_release = call.flags.is_on("release");
     let session = call.flags.text("session");
-    if is_cas && index == 0 {
-        return Err(Output::failure("Must specify -modify-index with -cas!"));
-    }
     if (is_acquire || is_release) && session.is_empty() {
         return Err(Output::failure("Error! Missing -session (required with -acquire and -release)"));
     }
@@ -62,7 +59,8 @@ async fn put(call: &Call) -> Result<Output, Output> {
     let success = if is_cas {
         let context = format!("Error! Did not write to {key}");
         if !is_written(request.query("cas", index)).await.map_err(failure(&context))? {
-            return Err(Output::failure(format!("{context}: CAS failed")));
+            let reason = if index == 0 { "CAS performed with index=0 and key already exists." } else { "CAS failed" };
+            return Err(Output::failure(format!("{context}: {reason}")));
         }
         "Data written to"
     } else if is_acquire {

@@ -1,0 +1,135 @@
+//! Commands whose behaviour Consul changed after 1.8, on a server whose ACLs deny by default.
+
+use std::process::Command;
+
+use agent_login::testing::Issuer;
+use base64::Engine;
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::support::{Agent, scratch};
+use crate::today::{ACL, ROOT, client, server_with_acls};
+
+/// Runs commands in a directory, whose file `token` is `CONSUL_HTTP_TOKEN_FILE`.
+struct Shell {
+    server: Agent,
+    dir: TempDir,
+}
+
+impl Shell {
+    fn start() -> Self {
+        let dir = scratch();
+        let shell = Self { server: server_with_acls(dir.path()), dir };
+        shell.write("token", "root\n");
+        shell
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        std::fs::write(self.dir.path().join(name), text).expect("written");
+    }
+
+    /// Returns both outputs, which must contain `expected`.
+    #[track_caller]
+    fn check(&self, line: &str, code: i32, expected: &str) -> String {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_agent"));
+        command.env("CONSUL_HTTP_ADDR", self.server.http()).env("CONSUL_HTTP_TOKEN_FILE", "token");
+        let output = command.args(line.split(' ')).current_dir(&self.dir).output().expect("the command runs");
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(output.status.code() == Some(code) && text.contains(expected), "{line}: {}: {text}", output.status);
+        text
+    }
+}
+
+#[test]
+fn the_token_of_a_flag_comes_before_the_file_of_the_environment() {
+    let shell = Shell::start();
+    shell.write("token", "anonymous");
+    shell.check("kv put -token=root k v", 0, "Success");
+    shell.check("kv get -token=root -token-file=token k", 1, "lacks permission 'key:read'");
+    shell.check("watch -type=services", 0, "{}");
+}
+
+#[test]
+fn keys_are_created_by_check_and_set_and_listed_recursively() {
+    let shell = Shell::start();
+    shell.check("kv put -cas -modify-index=0 a/b/c 1", 0, "Success");
+    shell.check("kv put -cas a/b/c 2", 1, "key already exists");
+    shell.check("kv get -keys -recurse a/", 0, "a/b/c\n");
+    assert!(!shell.check("kv get -keys -recurse -detailed a/", 0, "ModifyIndex").contains("Value"));
+    shell.check(r#"kv import -prefix=p [{"key":"/k"}]"#, 0, "Imported: p/k");
+}
+
+#[test]
+fn arguments_come_from_files() {
+    let shell = Shell::start();
+    shell.check("acl set-agent-token default @token", 0, "successfully");
+    assert_eq!(shell.server.put("/v1/kv/k", "v").status, 200);
+    shell.write("filter", "Node == nobody\n");
+    shell.check("catalog nodes -filter=@filter", 0, "No nodes match");
+    shell.write("node.hcl", r#"TemplatedPolicy "builtin/node" { Name = "db" }"#);
+    shell.check("acl templated-policy preview -file=node.hcl", 0, r#"node "db""#);
+}
+
+#[test]
+fn flags_describe_a_socket_and_an_ipv6_address() {
+    let shell = Shell::start();
+    shell.check("services register -name=db -socket=/run/db -tagged-address=wan=fd00::1", 0, "Registered");
+    let service = shell.server.get(&format!("/v1/agent/service/db?{ROOT}")).json();
+    assert_eq!(service["SocketPath"], "/run/db");
+    assert_eq!(service["TaggedAddresses"]["wan"]["Address"], "fd00::1");
+}
+
+#[test]
+fn new_roles_leave_the_policies_of_a_token_and_new_policies_its_roles() {
+    let shell = Shell::start();
+    shell.check("acl role create -name=ops -policy-id=global-management", 0, "global-management");
+    shell.check("acl policy create -name=team/read", 0, "team/read");
+    shell.check("acl token update -id=anonymous -policy-name=team/read", 0, "team/read");
+    shell.check("acl token update -id=anonymous -role-name=ops", 0, "team/read");
+    assert!(!shell.check("acl token update -id=anonymous -policy-id=global-management", 0, "ops").contains("team/"));
+}
+
+#[test]
+fn a_login_through_a_client_lasts_for_days_and_creates_the_folder_of_its_sink() {
+    let shell = Shell::start();
+    let dir = scratch();
+    let client = client(dir.path(), &shell.server, &[ACL]);
+    let issuer = Issuer::new("a");
+    shell.write("method", &json!({"JWTValidationPubKeys": [issuer.pem()]}).to_string());
+    shell.write("jwt", &issuer.sign(json!({})));
+    let login = format!("login -http-addr={} -method=m -bearer-token-file=jwt -token-sink-file=a/b/t", client.http());
+    shell.check(&login, 1, r#"ACL not found: auth method "m" not found"#);
+    shell.check("acl auth-method create -name=m -type=jwt -max-token-ttl=72h -config=@method", 0, "72h");
+    let create =
+        "acl binding-rule create -method=m -bind-type=templated-policy -bind-name=builtin/node -bind-vars=name=a";
+    let rule = shell.check(create, 0, "- Name: a");
+    let id = rule.split_whitespace().nth(1).expect("its ID");
+    shell.check(&format!("acl binding-rule update -id={id} -bind-type=service -bind-name=web"), 0, "web");
+    shell.check(&login, 0, "");
+    shell.check("acl token read -self -token-file=a/b/t", 0, "Expiration Time");
+    let secret = std::fs::read_to_string(shell.dir.path().join("a/b/t")).expect("the sink");
+    shell.check(&format!("acl token list -http-addr={}", client.http()), 0, &secret);
+}
+
+#[test]
+fn a_ca_has_the_given_name_and_cluster() {
+    let shell = Shell::start();
+    shell.check("tls ca create -common-name=Example -cluster-id=AB-1", 0, "Saved");
+    let pem = std::fs::read_to_string(shell.dir.path().join("consul-agent-ca.pem")).expect("the certificate");
+    let body: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
+    let der = base64::engine::general_purpose::STANDARD.decode(body).expect("base64");
+    assert!(["Example", "spiffe://ab-1.consul"].iter().all(|name| String::from_utf8_lossy(&der).contains(name)));
+    shell.check("tls cert create -client -additional-dnsname= -additional-ipaddress=", 0, "Saved");
+    shell.check("connect ca get-config", 0, r#""RootCertTTL": "87600h""#);
+}
+
+#[test]
+fn the_bare_state_of_a_raft_snapshot_is_inspected() {
+    let shell = Shell::start();
+    shell.check("snapshot save a.snap", 0, "Saved");
+    assert!(Command::new("tar").args(["-xzf", "a.snap"]).current_dir(&shell.dir).status().expect("tar").success());
+    let of_archive = shell.check("snapshot inspect a.snap", 0, "ACLToken");
+    shell.check("snapshot inspect state.bin", 0, &of_archive);
+    shell.write("meta.json", r#"{"Size": 1}"#);
+    shell.check("snapshot decode state.bin", 1, "meta.json says 1");
+}
