@@ -138,7 +138,7 @@ fn a_registration_that_cannot_be_changes_nothing() {
     check(
         r#"{"Node": "x", "Address": "1", "Service": {"Service": "a", "Connect": {"SidecarService": {}}}}"#,
         501,
-        "sidecar services (Connect.SidecarService) are not supported by this agent yet",
+        "sidecar services (Connect.SidecarService) are not supported by this agent",
     );
     assert_eq!(names(&agent, "/v1/catalog/nodes"), ["one"]);
     assert_eq!(agent.get("/v1/catalog/services").body.trim(), r#"{"consul":[]}"#);

@@ -22,6 +22,6 @@ pub enum DefinitionError {
     /// Consul's state finds it, after the permissions were checked.
     #[error("{0}")]
     InvalidInState(String),
-    #[error("{0} are not supported by this agent yet")]
+    #[error("{0} are not supported by this agent")]
     Unsupported(&'static str),
 }

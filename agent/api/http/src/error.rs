@@ -137,8 +137,8 @@ pub(super) enum Error {
     /// A parameter, and the feature that it asks for.
     #[error("Invalid query parameter: {0:?} - {1} are a Consul Enterprise feature")]
     Enterprise(&'static str, &'static str),
-    /// A write to a feature of Consul that is not implemented yet.
-    #[error("{0} are not supported by this agent yet")]
+    /// A write to a feature of Consul that is out of scope.
+    #[error("{0} are not supported by this agent")]
     NotImplemented(&'static str),
     #[error("ACL support disabled")]
     AclsDisabled,

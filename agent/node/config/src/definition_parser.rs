@@ -47,7 +47,7 @@ enum DefinitionError {
     ServiceScript { service: String },
     #[error("Failed to register check '': CheckID missing")]
     NoCheckId,
-    #[error("check '{check}': {key} is not supported yet")]
+    #[error("check '{check}': {key} is not supported")]
     UnsupportedCheckKey { check: String, key: &'static str },
     #[error("check '{check}': status cannot be {status:?}")]
     Status { check: String, status: String },

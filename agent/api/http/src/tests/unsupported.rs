@@ -44,7 +44,7 @@ async fn writes_fail_with_the_name_of_the_feature() {
         ("DELETE /v1/config/proxy-defaults/global", "config entries"),
         ("POST /v1/connect/intentions", "intentions"),
     ] {
-        server.check(line, 501, &format!("{what} are not supported by this agent yet")).await;
+        server.check(line, 501, &format!("{what} are not supported by this agent")).await;
     }
     server.shut_down().await;
 }
