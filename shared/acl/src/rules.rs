@@ -1,6 +1,6 @@
 //! The rules of a policy, in Consul's HCL or as the same JSON.
 
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
 use super::{Access, Resource, Scope};
@@ -53,6 +53,8 @@ pub enum RulesError {
     /// Consul accepts these in silence.
     #[error("Failed to parse ACL rules: there is no rule {0:?}")]
     UnknownRule(String),
+    #[error("Failed to parse ACL rules: the policy of {0:?} was already set: remove one")]
+    TwoPolicies(String),
     #[error("Invalid {resource} policy: {policy:?} of {resource} {name:?}")]
     InvalidNamed { resource: &'static str, name: String, policy: String },
     #[error("Invalid {0} policy: {1:?}")]
@@ -75,9 +77,9 @@ impl Rules {
         let json = text.trim_start_matches('\u{feff}');
         let object = match json.trim_start().starts_with('{') {
             true if is_stored => parse_json(json).or_else(|error| shared_hcl::parse_json(json).map_err(|_| error)),
-            true => parse_json(json),
+            true => AllBlocks { refuses_replacement: true }.parse(json),
             false if is_stored => shared_hcl::parse(without_last_name(text)).map_err(SyntaxError::Hcl),
-            false => shared_hcl::parse(text).map_err(SyntaxError::Hcl),
+            false => shared_hcl::parse_unambiguous(text).map_err(SyntaxError::Hcl),
         };
         let object: Map<String, Value> = object.map_err(RulesError::Syntax)?;
         let mut rules = Self::default();
@@ -138,7 +140,7 @@ impl Rules {
             Some(resource) => {
                 // Consul stores `key { policy = "read" }`, without a name.
                 let mut blocks = one_or_many(value).iter().filter(|block| !(is_stored && block["policy"].is_string()));
-                blocks.try_for_each(|block| self.add_named(resource, is_prefix, block))
+                blocks.try_for_each(|block| self.add_named(resource, is_prefix, block, is_stored))
             }
             None if WITHOUT_EFFECT.contains(&kind) => Ok(()),
             None => Err(RulesError::UnknownRule(kind.to_owned())),
@@ -146,13 +148,24 @@ impl Rules {
     }
 
     /// Adds a block such as `{"web": {"policy": "read"}}`.
-    fn add_named(&mut self, resource: Resource, is_prefix: bool, block: &Value) -> Result<(), RulesError> {
+    fn add_named(
+        &mut self,
+        resource: Resource,
+        is_prefix: bool,
+        block: &Value,
+        is_stored: bool,
+    ) -> Result<(), RulesError> {
         let block = block.as_object().ok_or(RulesError::WithoutBlock(resource.name()))?;
         for (name, bodies) in block {
             for body in one_or_many(bodies) {
                 let mut fields = body.as_object().into_iter().flatten();
                 let policy = fields.rfind(|(name, _)| name.eq_ignore_ascii_case("policy"));
                 let policy = policy.and_then(|(_, policy)| policy.as_str()).unwrap_or_default();
+                let contradicts =
+                    |(key, other): (&String, &Value)| key.eq_ignore_ascii_case("policy") && other != policy;
+                if !is_stored && fields.any(contradicts) {
+                    return Err(RulesError::TwoPolicies(name.clone()));
+                }
                 let is_known = |access: &Access| *access != Access::List || resource == Resource::Key;
                 let Some(access) = Access::of(policy).filter(is_known) else {
                     let name = name.clone();
@@ -184,24 +197,37 @@ pub(super) fn one_or_many(value: &Value) -> &[Value] {
 
 /// Parses a JSON object. Blocks with the same name become a list, as in HCL: a lost one may have denied something.
 pub(super) fn parse_json(text: &str) -> Result<Map<String, Value>, SyntaxError> {
-    match serde_json::from_str::<AllBlocks>(text)?.0 {
-        Value::Object(object) => Ok(object),
-        _ => Err(SyntaxError::NotObject),
+    AllBlocks { refuses_replacement: false }.parse(text)
+}
+
+/// Reads a JSON value, and keeps the blocks of a repeated name.
+#[derive(Clone, Copy)]
+struct AllBlocks {
+    /// Whether a name whose later value would replace another string is an error.
+    refuses_replacement: bool,
+}
+
+impl AllBlocks {
+    fn parse(self, text: &str) -> Result<Map<String, Value>, SyntaxError> {
+        let mut input = serde_json::Deserializer::from_str(text);
+        let value = self.deserialize(&mut input)?;
+        input.end()?;
+        match value {
+            Value::Object(object) => Ok(object),
+            _ => Err(SyntaxError::NotObject),
+        }
     }
 }
 
-/// A JSON value that keeps the blocks of a repeated name.
-struct AllBlocks(Value);
+impl<'de> DeserializeSeed<'de> for AllBlocks {
+    type Value = Value;
 
-impl<'de> Deserialize<'de> for AllBlocks {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(AllBlocksVisitor).map(Self)
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
+        deserializer.deserialize_any(self)
     }
 }
 
-struct AllBlocksVisitor;
-
-impl<'de> Visitor<'de> for AllBlocksVisitor {
+impl<'de> Visitor<'de> for AllBlocks {
     type Value = Value;
 
     fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -234,7 +260,7 @@ impl<'de> Visitor<'de> for AllBlocksVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
         let mut list = Vec::new();
-        while let Some(AllBlocks(item)) = items.next_element()? {
+        while let Some(item) = items.next_element_seed(self)? {
             list.push(item);
         }
         Ok(Value::Array(list))
@@ -246,7 +272,12 @@ impl<'de> Visitor<'de> for AllBlocksVisitor {
             one => vec![one],
         };
         let mut object = Map::new();
-        while let Some((name, AllBlocks(mut value))) = entries.next_entry::<String, AllBlocks>()? {
+        while let Some(name) = entries.next_key::<String>()? {
+            let mut value = entries.next_value_seed(self)?;
+            let is_replaced = |before: &Value| before.is_string() && *before != value;
+            if self.refuses_replacement && object.get(&name).is_some_and(is_replaced) {
+                return Err(A::Error::custom(format!("The argument {name:?} was already set: remove one")));
+            }
             if let Some(before) = object.get_mut(&name).filter(|before| before.is_object() || before.is_array()) {
                 let mut all = into_list(before.take());
                 all.extend(into_list(value));
@@ -337,6 +368,20 @@ mod tests {
         ] {
             assert_eq!(Rules::parse_stored(text).expect(text), expected, "{text}");
             assert!(Rules::parse(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_second_value_cannot_hide_a_denial_in_a_new_policy_and_counts_in_a_stored_one() {
+        let expected = Rules::parse(r#"key "a" { policy = "write" policy = "write" } acl = "write""#).expect("valid");
+        for text in [
+            r#"key "a" { policy = "deny" policy = "write" } acl = "write""#,
+            r#"key "a" { policy = "deny" Policy = "write" } acl = "write""#,
+            r#"key "a" { policy = "write" } acl = "deny" acl = "write""#,
+            r#"{"key": {"a": {"policy": "deny", "policy": "write"}}, "key": [], "acl": "write"}"#,
+        ] {
+            assert!(Rules::parse(text).expect_err(text).to_string().contains("was already set"), "{text}");
+            assert_eq!(Rules::parse_stored(text).expect(text), expected, "{text}");
         }
     }
 

@@ -30,7 +30,7 @@ impl From<SyntaxError> for Interruption {
 
 /// Parses the object at the beginning of a text. Blocks with the same name become a list.
 pub fn parse_json(text: &str) -> Result<Map<String, Value>, SyntaxError> {
-    let mut parser = Parser { text, at: 0, depth: 0 };
+    let mut parser = Parser { text, ..Parser::default() };
     match parser.json_token()? {
         Token::Sign('{') => parser.json_object(),
         _ => parser.fail(0, "expected an object"),

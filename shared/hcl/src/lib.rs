@@ -26,16 +26,21 @@ pub struct SyntaxError {
 
 /// Parses a text as one object.
 pub fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
-    let mut parser = Parser { text, at: 0, depth: 0 };
-    let object = parser.items(None)?;
-    Ok(object)
+    Parser { text, ..Parser::default() }.items(None)
 }
 
+/// Like [`parse`], but refuses a name whose later value would replace another string.
+pub fn parse_unambiguous(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    Parser { text, refuses_replacement: true, ..Parser::default() }.items(None)
+}
+
+#[derive(Default)]
 struct Parser<'a> {
     text: &'a str,
     /// Byte offset of the next character.
     at: usize,
     depth: usize,
+    refuses_replacement: bool,
 }
 
 impl Parser<'_> {
@@ -133,6 +138,10 @@ impl Parser<'_> {
                     self.bump();
                     self.skip()?;
                     let value = self.value()?;
+                    let is_replaced = |old: &Value| old.is_string() && *old != value;
+                    if self.refuses_replacement && object.get(&names[0]).is_some_and(is_replaced) {
+                        return self.fail(start, format!("The argument {:?} was already set: remove one", names[0]));
+                    }
                     put(object, names.swap_remove(0), value);
                     return Ok(());
                 }

@@ -15,7 +15,7 @@ pub struct Outline {
 impl Outline {
     /// Outlines a text that is known to parse. Of any other text, the part before its first error is outlined.
     pub fn new(text: &str, is_json: bool) -> Self {
-        let mut scanner = Scanner { parser: Parser { text, at: 0, depth: 0 }, is_json, counted: 0, line: 1 };
+        let mut scanner = Scanner { parser: Parser { text, ..Parser::default() }, is_json, counted: 0, line: 1 };
         let mut root = Self { line: 1, ..Self::default() };
         let _ = if is_json { scanner.value(&mut root, 0) } else { scanner.keys(&mut root, 0) };
         root
