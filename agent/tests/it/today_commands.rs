@@ -100,6 +100,8 @@ fn a_login_through_a_client_lasts_for_days_and_creates_the_folder_of_its_sink() 
     let login = format!("login -http-addr={} -method=m -bearer-token-file=jwt -token-sink-file=a/b/t", client.http());
     shell.check(&login, 1, r#"ACL not found: auth method "m" not found"#);
     shell.check("acl auth-method create -name=m -type=jwt -max-token-ttl=72h -config=@method", 0, "72h");
+    shell.check("acl auth-method update -name=m -token-name-format=${value.none}", 1, "TokenNameFormat may only");
+    shell.check("acl auth-method update -name=m -token-name-format=By-${auth_method_type}", 0, "By-");
     let create =
         "acl binding-rule create -method=m -bind-type=templated-policy -bind-name=builtin/node -bind-vars=name=a";
     let rule = shell.check(create, 0, "- Name: a");
@@ -107,6 +109,7 @@ fn a_login_through_a_client_lasts_for_days_and_creates_the_folder_of_its_sink() 
     shell.check(&format!("acl binding-rule update -id={id} -bind-type=service -bind-name=web"), 0, "web");
     shell.check(&login, 0, "");
     shell.check("acl token read -self -token-file=a/b/t", 0, "Expiration Time");
+    shell.check("acl token list -format=json", 0, r#""Name": "By-jwt-"#);
     let secret = std::fs::read_to_string(shell.dir.path().join("a/b/t")).expect("the sink");
     shell.check(&format!("acl token list -http-addr={}", client.http()), 0, &secret);
 }

@@ -118,6 +118,8 @@ pub struct Token {
     /// None in the lists of Consul before 1.10.
     #[serde(rename = "SecretID", skip_serializing_if = "Option::is_none")]
     pub secret_id: Option<String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub name: String,
     pub description: String,
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub policies: Vec<Link>,

@@ -26,6 +26,9 @@ pub struct AuthMethod {
     /// `local`, which is the default, or `global`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub token_locality: String,
+    /// The template for the names of its tokens. Empty: they have none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub token_name_format: String,
     /// None in lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub config: Option<Options>,

@@ -59,6 +59,7 @@ pub fn token(token: Token, is_new: bool) -> Result<AclSet<AclTokenDraft>, AclErr
         ttl: token.expiration_ttl,
         expires_at: token.expiration_time.and_then(|time| time.micros()),
         now: None,
+        name: token.name,
     };
     Ok(set(draft, is_new))
 }

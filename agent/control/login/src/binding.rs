@@ -2,9 +2,9 @@
 
 use agent_filter::{Filter, Schema};
 use shared_acl::{Template, is_identity_name, is_policy_name, is_role_name};
-use shared_api::login::BindingRule;
+use shared_api::login::{AuthMethod, BindingRule};
 
-use super::{Claims, Kind, LoginError, Validator, jwt, kubernetes};
+use super::{Claims, Kind, LoginError, MethodError, Validator, jwt, kubernetes};
 
 /// The grant of a binding rule, by its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,10 +57,7 @@ impl Validator {
         if !self.selector(rule).is_ok_and(|selector| selector.is_none_or(|selector| selector.matches(&claims.0))) {
             return Ok(None);
         }
-        let value = |name: &str| {
-            let (map, key) = name.split_once('.').filter(|_| self.has_variable(name))?;
-            Some(claims.0[map][key].as_str().unwrap_or_default().to_lowercase())
-        };
+        let value = |name: &str| self.variable(name, claims).map(str::to_lowercase);
         let invalid = |name: &str| LoginError::BindName(rule.bind_type.clone(), name.to_owned());
         match binding(rule, value) {
             // Consul: a claim cannot supply the slash, with which it would reach the policies of other teams.
@@ -71,6 +68,22 @@ impl Validator {
             Err(RuleError::BindType(_)) => Ok(None),
             Err(_) => Err(invalid(&rule.bind_name)),
         }
+    }
+
+    /// The beginning of the name of a login's token, by `TokenNameFormat`.
+    pub(super) fn token_name(&self, method: &AuthMethod, claims: &Claims) -> Result<String, MethodError> {
+        let value = |name: &str| match name {
+            "auth_method_type" => Some(method.kind.clone()),
+            "auth_method_name" => Some(method.name.clone()),
+            _ => self.variable(name, claims).map(str::to_owned),
+        };
+        interpolate(&method.token_name_format, &value).map_err(|_| MethodError::TokenNameFormat)
+    }
+
+    /// None if the method has no such variable, and empty if the bearer token lacks its claim.
+    fn variable<'a>(&self, name: &str, claims: &'a Claims) -> Option<&'a str> {
+        let (map, key) = name.split_once('.').filter(|_| self.has_variable(name))?;
+        Some(claims.0[map][key].as_str().unwrap_or_default())
     }
 
     fn selector(&self, rule: &BindingRule) -> Result<Option<Filter>, agent_filter::Error> {
@@ -127,7 +140,7 @@ fn binding(rule: &BindingRule, value: impl Fn(&str) -> Option<String>) -> Result
 }
 
 /// Replaces each `${NAME}`.
-fn interpolate(text: &str, value: &impl Fn(&str) -> Option<String>) -> Result<String, RuleError> {
+fn interpolate(text: &str, value: &dyn Fn(&str) -> Option<String>) -> Result<String, RuleError> {
     let mut out = String::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("${") {

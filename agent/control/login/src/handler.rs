@@ -19,7 +19,7 @@ use shared_api::acl::{NodeIdentity, ServiceIdentity, TemplateVariables, Template
 use shared_api::login::{AuthMethod, BindingRule, Login};
 use uuid::Uuid;
 
-use crate::{Binding, Validator};
+use crate::{Binding, Claims, Validator};
 
 /// A login needs no token. This is above a large deployment in which every task starts at once.
 const RATE: RateLimit = RateLimit { per_second: Some(2_000.0), burst: 10_000 };
@@ -27,6 +27,8 @@ const RATE: RateLimit = RateLimit { per_second: Some(2_000.0), burst: 10_000 };
 const BEARER_TOKEN_BYTES_MAX: usize = 64 << 10;
 /// It is stored in the description of the token.
 const META_BYTES_MAX: usize = 4 << 10;
+/// Claims in the name of a token are cut, since it is stored.
+const NAME_CHARS_MAX: usize = 1_024;
 
 /// A validator, and the version of the method that it was made for.
 type Known = (Arc<AuthMethod>, Arc<Validator>);
@@ -117,7 +119,9 @@ impl Logins {
         }
         // The state refuses the others, with Consul's text for the first fault.
         if shared_acl::is_method_name(&method.name) && old.is_none_or(|old| old.kind == method.kind) {
-            Validator::new(&method).map_err(invalid_method)?.check().await.map_err(invalid_method)?;
+            let validator = Validator::new(&method).map_err(invalid_method)?;
+            validator.token_name(&method, &Claims::default()).map_err(invalid_method)?;
+            validator.check().await.map_err(invalid_method)?;
         } else {
             method.config = None;
         }
@@ -180,6 +184,10 @@ impl Logins {
         } else {
             format!("token created via login: {meta}")
         };
+        if !method.token_name_format.is_empty() {
+            let name = validator.token_name(&method, &claims).map_err(invalid_method)?;
+            draft.name = format!("{name:.NAME_CHARS_MAX$}-{}", Uuid::new_v4().as_u64_pair().0);
+        }
         (draft.accessor, draft.secret) = (Uuid::new_v4(), Uuid::new_v4().to_string().into());
         (draft.is_local, draft.ttl) = (method.token_locality != "global", method.max_token_ttl);
         let command = LoginCommand::CreateToken { method: method.name.clone(), index: method.modify_index, draft };

@@ -54,7 +54,7 @@ enum Kind {
 }
 
 /// The verified claims of a bearer token, as selectors and names see it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claims(Value);
 
 /// Why an auth method is refused. The texts are Consul's where it has the case.
@@ -85,6 +85,8 @@ pub enum MethodError {
     Required(&'static str),
     #[error("Config.ServiceAccountJWT is not a valid JWT")]
     ServiceAccountJwt,
+    #[error("TokenNameFormat may only have the variables auth_method_type, auth_method_name, and those of a BindName")]
+    TokenNameFormat,
     #[error("error checking {0}: {1}")]
     Checking(&'static str, FetchError),
 }

@@ -38,6 +38,11 @@ const JWT: Flag =
 const TTL: Flag =
     Flag::new("max-token-ttl", Kind::Duration, "How long its tokens are valid, at least 1m. The default is forever.");
 const LOCALITY: Flag = Flag::new("token-locality", Kind::String, "local, the default, or global.");
+const NAME_FORMAT: Flag = Flag::new(
+    "token-name-format",
+    Kind::String,
+    "Names its tokens. May have ${auth_method_type}, ${auth_method_name} and ${value.NAME}.",
+);
 
 const CREATE: Command = Command {
     path: "acl auth-method create",
@@ -56,6 +61,7 @@ const CREATE: Command = Command {
         META,
         NAME,
         LOCALITY,
+        NAME_FORMAT,
         Flag::new("type", Kind::String, "jwt or kubernetes."),
     ],
     target: Target::Servers,
@@ -110,6 +116,7 @@ const UPDATE: Command = Command {
         NAME,
         Flag::new("no-merge", Kind::Bool, "Remove what is not given."),
         LOCALITY,
+        NAME_FORMAT,
     ],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(update(call).await) }),
@@ -154,6 +161,7 @@ async fn save(call: &Call, old: AuthMethod, context: &str) -> Result<Output, Out
         display_name: given_or(call, "display-name", old.display_name),
         description: given_or(call, "description", old.description),
         token_locality: given_or(call, "token-locality", old.token_locality),
+        token_name_format: given_or(call, "token-name-format", old.token_name_format),
         config: Some(config),
         ..old
     });
@@ -226,6 +234,7 @@ fn lines(mut lines: Lines, method: &AuthMethod, has_meta: bool) -> String {
         lines.add("MaxTokenTTL:", duration::format(duration::from_nanos(method.max_token_ttl)));
     }
     lines.add_if_filled("TokenLocality:", &method.token_locality);
+    lines.add_if_filled("TokenNameFormat: ", &method.token_name_format);
     if has_meta {
         lines.indexes(method.create_index, method.modify_index);
     }

@@ -31,11 +31,12 @@ const fn key(name: &'static str) -> (&'static str, IfMissing) {
     (name, IfMissing::Nothing)
 }
 
-pub(super) const TOKEN: [(&str, IfMissing); 21] = [
+pub(super) const TOKEN: [(&str, IfMissing); 22] = [
     key("CreateIndex"),
     key("ModifyIndex"),
     key("AccessorID"),
     key("SecretID"),
+    key("Name"),
     key("Description"),
     key("Policies"),
     key("Roles"),
@@ -56,9 +57,9 @@ pub(super) const TOKEN: [(&str, IfMissing); 21] = [
 ];
 
 /// A token in a list. None is of before Consul 1.4.
-pub(super) const LISTED_TOKEN: [(&str, IfMissing); 21] = {
+pub(super) const LISTED_TOKEN: [(&str, IfMissing); 22] = {
     let mut fields = TOKEN;
-    fields[15] = ("Legacy", IfMissing::False);
+    fields[16] = ("Legacy", IfMissing::False);
     fields
 };
 
@@ -86,13 +87,14 @@ pub(super) const ROLE: [(&str, IfMissing); 10] = [
     key("ModifyIndex"),
 ];
 
-pub(super) const AUTH_METHOD: [(&str, IfMissing); 9] = [
+pub(super) const AUTH_METHOD: [(&str, IfMissing); 10] = [
     key("Name"),
     key("Type"),
     key("DisplayName"),
     key("Description"),
     key("MaxTokenTTL"),
     key("TokenLocality"),
+    key("TokenNameFormat"),
     key("Config"),
     key("CreateIndex"),
     key("ModifyIndex"),
@@ -241,6 +243,7 @@ pub(super) fn token_text(token: &Token, has_meta: bool) -> String {
     if let Some(secret) = &token.secret_id {
         lines.add("SecretID:", secret);
     }
+    lines.add_if_filled("Name:", &token.name);
     lines.add("Description:", &token.description);
     lines.add("Local:", token.local);
     lines.add_if_filled("Auth Method:", &token.auth_method);

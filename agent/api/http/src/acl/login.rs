@@ -36,6 +36,7 @@ static AUTH_METHOD: Struct = Struct {
         field("Description", TEXT),
         field("MaxTokenTTL", GoType::Duration),
         field("TokenLocality", TEXT),
+        field("TokenNameFormat", TEXT),
         field("Config", GoType::Map("map[string]interface {}", &GoType::Any)),
         field("NamespaceRules", ENTERPRISE),
         field("Namespace", ENTERPRISE),

@@ -32,6 +32,7 @@ static TOKEN: Struct = Struct {
     fields: &[
         field("AccessorID", TEXT),
         field("SecretID", TEXT),
+        field("Name", TEXT),
         field("Description", TEXT),
         field("Policies", LINKS),
         field("Roles", LINKS),

@@ -35,6 +35,7 @@ impl Backend {
             ttl: 0,
             expires_at: of.expires_at,
             now: None,
+            name: of.name.clone(),
         })
     }
 }

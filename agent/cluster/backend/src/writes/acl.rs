@@ -199,6 +199,7 @@ fn token(draft: &AclTokenDraft) -> Token {
         service_identities: draft.grants.service_identities.clone(),
         node_identities: draft.grants.node_identities.clone(),
         templated_policies: draft.grants.templated_policies.clone(),
+        name: draft.name.clone(),
         local: draft.is_local,
         expiration_time: draft.expires_at.map(Time::from_micros),
         expiration_ttl: draft.ttl,

@@ -82,6 +82,10 @@ impl Acl {
         } else if draft.secret != old.fields.secret {
             return Err(AclError::ChangeSecret);
         }
+        // Callers that know no names must not remove one.
+        if draft.name.is_empty() {
+            draft.name.clone_from(&old.fields.name);
+        }
         if draft.is_local != old.fields.is_local {
             return Err(AclError::ChangeLocality(accessor));
         }
@@ -211,7 +215,7 @@ impl Acl {
         expires_at: Option<i64>,
         auth_method: String,
     ) -> Result<AclTokenFields, AclError> {
-        let AclTokenDraft { accessor, spelling, secret, grants, roles, is_local, .. } = draft;
+        let AclTokenDraft { accessor, spelling, secret, grants, roles, is_local, name, .. } = draft;
         let description = grants.description.clone();
         let policies = self.resolve_policies(&grants.policies)?;
         let roles = self.resolve_roles(&roles)?;
@@ -227,6 +231,7 @@ impl Acl {
             create_time,
             expires_at,
             auth_method,
+            name,
         })
     }
 

@@ -63,6 +63,22 @@ pub enum AclCommand {
 }
 
 impl AclCommand {
+    /// Whether it has the name of a token, or the template for one.
+    pub(super) fn has_token_name(&self) -> bool {
+        match self {
+            Self::CreateToken(draft)
+            | Self::UpdateToken(draft)
+            | Self::Login(LoginCommand::CreateToken { draft, .. }) => !draft.name.is_empty(),
+            Self::Login(LoginCommand::SetMethod(method)) => !method.token_name_format.is_empty(),
+            Self::Replicate(Replicated::Tokens(tokens)) => tokens.iter().any(|token| !token.name.is_empty()),
+            Self::Adopt(adopted) => {
+                adopted.tokens.iter().any(|token| !token.fields.name.is_empty())
+                    || adopted.auth_methods.iter().any(|method| !method.token_name_format.is_empty())
+            }
+            _ => false,
+        }
+    }
+
     /// Whether only servers from format 5 on accept it. `now` is in microseconds.
     pub fn exceeds_earlier_limits(&self, now: i64) -> bool {
         const DAY_MICROS: i64 = 24 * 3_600 * 1_000_000;
@@ -203,6 +219,8 @@ pub struct AclTokenDraft {
     /// The leader's wall clock in microseconds, if the log's time is ahead of it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub now: Option<i64>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
 }
 
 impl AclTokenDraft {

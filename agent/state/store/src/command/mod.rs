@@ -56,7 +56,7 @@ pub enum Command {
 ///    policies, the read-only policy, the CA, and the replication of ACLs.
 /// 5. Restores and deletions of auth methods that keep a secondary's copy of the primary's ACLs.
 ///    The locality of a node, checks that follow a session, and the failover targets of a prepared query.
-///    Tokens that last more than a day, policies with a slash, and roles with long names.
+///    Tokens that have a name or last more than a day, policies with a slash, and roles with long names.
 pub const FORMAT: u32 = 5;
 
 impl Command {
@@ -150,6 +150,7 @@ fn of_service(service: &ServiceFields) -> u32 {
 
 fn of_acl(command: &AclCommand) -> u32 {
     let is_later = match command {
+        _ if command.has_token_name() => return 5,
         AclCommand::Login(LoginCommand::DeleteMethodInSecondary { .. }) | AclCommand::BeyondEarlierLimits(_) => {
             return 5;
         }

@@ -111,6 +111,8 @@ pub struct AclTokenFields {
     /// The auth method of the login that created it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub auth_method: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
 }
 
 impl AclTokenFields {

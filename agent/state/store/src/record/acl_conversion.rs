@@ -83,6 +83,7 @@ impl From<&AclTokenRow> for Token {
             service_identities: fields.grants.service_identities.clone(),
             node_identities: fields.grants.node_identities.clone(),
             templated_policies: fields.grants.templated_policies.clone(),
+            name: fields.name.clone(),
             local: fields.is_local,
             auth_method: fields.auth_method.clone(),
             expiration_time: fields.expires_at.map(Time::from_micros),
@@ -120,6 +121,7 @@ impl TryFrom<Token> for AclTokenRow {
             create_time: micros(token.create_time)?,
             expires_at: token.expiration_time.map(micros).transpose()?,
             auth_method: token.auth_method,
+            name: token.name,
         };
         Ok(Self { token: Arc::new(AclToken { fields, create_index, modify_index }), policies, roles })
     }

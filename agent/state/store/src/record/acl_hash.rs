@@ -37,6 +37,7 @@ impl AclRoleFields {
 impl AclTokenFields {
     pub(super) fn hash(&self) -> String {
         let mut hasher = Hasher::new();
+        hasher.update(&self.name);
         hasher.update(&self.description);
         hasher.update(if self.is_local { "local" } else { "global" });
         self.grants.policies.iter().chain(&self.roles).for_each(|id| hasher.update(id.to_string()));

@@ -47,6 +47,7 @@ fn token() -> AclTokenDraft {
         ttl: 3_600_000_000_000,
         expires_at: None,
         now: None,
+        name: String::new(),
     }
 }
 
@@ -131,4 +132,9 @@ fn only_an_accessor_in_upper_case_needs_the_fourth_format() {
     check(&lower, 3, &lower);
     check(&upper, 4, &upper);
     check(&upper.replace('-', ""), 3, &lower);
+}
+
+#[test]
+fn the_name_of_a_token_needs_the_fifth_format() {
+    assert_eq!(Command::from(AclCommand::UpdateToken(AclTokenDraft { name: "a".into(), ..token() })).format(), 5);
 }
