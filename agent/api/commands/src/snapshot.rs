@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{BufReader, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use agent_archive::{Contents, StateError};
@@ -109,11 +109,25 @@ pub(super) fn convert(state: &mut dyn Read) -> Result<Contents, StateError> {
 
 async fn restore(call: &Call) -> Result<Output, Output> {
     let file = open(file_argument(call)?)?;
+    refuse_large_other_file(&file)?;
     let client = call.client()?;
     let request = call.scoped(client.put("/v1/snapshot")).streaming().body_file(file);
     let response = request.send().await.map_err(failure("Error restoring snapshot"))?;
     let warning = response.header(query::WARNING).map(|warning| format!("Warning: {warning}\n"));
     Ok(Output { stderr: warning.unwrap_or_default(), ..Output::success("Restored snapshot\n") })
+}
+
+/// The servers verify an archive only after its whole upload.
+fn refuse_large_other_file(file: &File) -> Result<(), Output> {
+    const UNCHECKED_BYTES_MAX: u64 = 128 << 20;
+    const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+    let size = file.metadata().map_or(0, |metadata| metadata.len());
+    let mut start = [0; 2];
+    let is_other_file = file.read_exact_at(&mut start, 0).is_ok() && start != GZIP_MAGIC;
+    if is_other_file && size > UNCHECKED_BYTES_MAX {
+        return Err(Output::failure(format!("Error restoring snapshot: the file of {size} bytes is no gzip archive")));
+    }
+    Ok(())
 }
 
 fn unpack(call: &Call) -> Result<Output, Output> {

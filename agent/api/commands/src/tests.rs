@@ -85,6 +85,7 @@ fn a_huge_file_is_refused_by_its_size() {
         ("kv put", "k @FILE"),
         ("kv import", "@FILE"),
         ("acl bootstrap", "FILE"),
+        ("snapshot restore", "FILE"),
         ("acl policy create", "-name=p -rules=@FILE"),
         ("connect ca set-config", "-config-file=FILE"),
         ("login", "-method=m -token-sink-file=t -bearer-token-file=FILE"),
@@ -103,7 +104,8 @@ fn a_huge_file_is_refused_by_its_size() {
                     run(command, &format!("{address} {arguments}").replace("FILE", &file.path().to_string_lossy()));
             }
         });
-        assert!(output.stderr.contains("it is larger than the limit of"), "{path}: {output:?}");
+        let reason = if path == "snapshot restore" { "3221225472 bytes" } else { "it is larger than the limit of" };
+        assert!(output.stderr.contains(reason), "{path}: {output:?}");
     }
 }
 
