@@ -40,7 +40,11 @@ const SET: Command = Command {
     description: "  Replaces the configuration. Another PrivateKey, RootCert or PrivateKeyBits\n  rotates the root.",
     flags: &[
         Flag::new("config-file", Kind::String, "File with the configuration, as get-config prints it."),
-        Flag::new("force-without-cross-signing", Kind::Bool, "Rotate even if the old root cannot sign the new one."),
+        Flag::new(
+            "force-without-cross-signing",
+            Kind::Bool,
+            "Rotate without a signature of the old root on the new one.",
+        ),
     ],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(set(call).await) }),

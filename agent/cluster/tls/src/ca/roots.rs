@@ -73,7 +73,7 @@ pub fn configure(old: Option<&Authority>, config: Configuration, now: WallTime) 
     if authority.active_root().is_some_and(|active| active.id == root.id) {
         return Ok(authority);
     }
-    let signer = signer.filter(|signer| signer.settings.cross_signs).ok_or(Error::CrossSigning);
+    let signer = signer.filter(|signer| signer.settings.cross_signs && !is_forced).ok_or(Error::CrossSigning);
     let intermediate_certs = match signer.and_then(|old| cross_sign(&old, &parsed, &sample, &authority, now)) {
         Ok(signed) => Some(vec![signed]),
         Err(_) if old.is_none() || is_out_of_date || is_forced => None,

@@ -184,3 +184,11 @@ fn the_ca_of_a_secondary_lasts_as_configured() {
     let [from, until] = shared_x509::Certificate::parse(&der).expect("a certificate").validity();
     assert_eq!(until.micros() - from.micros(), 300 * 3_600_000_000);
 }
+
+#[test]
+fn a_forced_rotation_is_not_signed_by_the_old_root() {
+    let first = configure(None, config(json!({})), NOW).expect("a CA");
+    let forced = Configuration { force_without_cross_signing: true, ..config(json!({"private_key_bits": 384})) };
+    let second = configure(Some(&first), forced, NOW).expect("rotated");
+    assert!(!is_trusted(&sign(&second, &web(&second), &[]).expect("signed"), &first));
+}
