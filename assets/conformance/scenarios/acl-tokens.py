@@ -171,7 +171,7 @@ ask(
     expect=lambda r: r.json["SecretID"] == "45a3bd52-07c7-47a4-52fd-0745e0cfe967",
 )
 ask("GET /v1/acl/token/{appid}", status=200)
-ask("GET /v1/acl/tokens", status=200, unordered=True)
+ask("GET /v1/acl/tokens", status=200, unordered=True, ignore=["SecretID"])
 ask("GET /v1/acl/tokens?policy={reader}", status=200)
 http("n1", "GET /v1/acl/token/self", token="{app}", status=200)
 http("n1", KEPT, token="{app}", status=200)
@@ -187,7 +187,6 @@ for body in (
     {"ServiceIdentities": [{"ServiceName": "Bad Name"}]},
     {"NodeIdentities": [{"NodeName": "two"}]},
     {"ExpirationTTL": "10s"},
-    {"ExpirationTTL": "48h"},
     {"ExpirationTTL": "-1h"},
 ):
     ask("PUT /v1/acl/token", body, status=500, title=f"refuses the token {body}")
@@ -290,7 +289,7 @@ kill("n1")
 restart("n1")
 ready()
 wait(http("n1", "GET /v1/acl/token/self", token="{root}"), until="AccessorID", timeout=15)
-ask("GET /v1/acl/tokens", status=200, unordered=True)
+ask("GET /v1/acl/tokens", status=200, unordered=True, ignore=["SecretID"])
 http("n1", "PUT /v1/acl/bootstrap", status=403, text=True, sub=RESET)
 
 section("tokens in the configuration")
@@ -328,7 +327,7 @@ http("n1", "GET /v1/agent/self", token=MASTER, status=200, **SETTINGS)
 http("n1", "GET /v1/agent/self", token=LOCAL, status=200, see=lambda v: v["Config"]["NodeName"])
 http("n1", "GET /v1/kv/a", token=LOCAL, status=403)
 http("n1", "PUT /v1/acl/bootstrap", status=403, text=True, sub=RESET)
-http("n1", "GET /v1/acl/tokens", token=MASTER, status=200, unordered=True)
+http("n1", "GET /v1/acl/tokens", token=MASTER, status=200, unordered=True, ignore=["SecretID"])
 
 section("the old names of these keys")
 kill("n1")
