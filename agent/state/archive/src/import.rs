@@ -171,7 +171,10 @@ impl Import<'_> {
             }
             Record::TableIndex(index) if is_used(&index) => {}
             Record::AclToken(token) if access_control::is_known_kind(&token) => {
-                let token = access_control::to_token(*token)?;
+                let mut token = access_control::to_token(*token)?;
+                if !token.fields.name.is_empty() && !self.use_format(5) {
+                    token.fields.name.clear();
+                }
                 self.see_access_control(token.create_index, token.modify_index);
                 self.pieces.acl_token(&token);
             }
@@ -185,7 +188,10 @@ impl Import<'_> {
                 self.see_access_control(role.create_index, role.modify_index);
                 self.pieces.acl_role(&role);
             }
-            Record::AuthMethod(method) => {
+            Record::AuthMethod(mut method) => {
+                if !method.token_name_format.is_empty() && !self.use_format(5) {
+                    method.token_name_format.clear();
+                }
                 self.see_access_control(method.create_index, method.modify_index);
                 self.pieces.auth_method(&method);
             }

@@ -103,6 +103,11 @@ impl Command {
                 TxnOp::Check { check, .. } => drop_from_check(check, format),
                 _ => {}
             }),
+            Self::Acl(command) if format < 5 => {
+                if let AclCommand::Replicate(Replicated::Tokens(tokens)) = &mut **command {
+                    tokens.iter_mut().for_each(|token| token.name.clear());
+                }
+            }
             &mut Self::Restore(RestoreCommand::CommitInSecondary { id, pieces, checksum, last_index })
                 if format < 5 =>
             {

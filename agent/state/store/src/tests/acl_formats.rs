@@ -137,4 +137,9 @@ fn only_an_accessor_in_upper_case_needs_the_fourth_format() {
 #[test]
 fn the_name_of_a_token_needs_the_fifth_format() {
     assert_eq!(Command::from(AclCommand::UpdateToken(AclTokenDraft { name: "a".into(), ..token() })).format(), 5);
+    let named = crate::record::AclTokenFields { name: "a".into(), ..Default::default() };
+    let mut copy = Command::from(AclCommand::Replicate(crate::command::Replicated::Tokens(vec![named])));
+    assert_eq!(copy.format(), 5);
+    copy.drop_optional_fields(4);
+    assert_eq!(copy.format(), 4, "replication goes on without the name");
 }
