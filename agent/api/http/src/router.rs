@@ -100,6 +100,10 @@ impl Routes {
 }
 
 async fn not_found(request: Request) -> Response {
+    // Consul: no text here. Its earlier clients would save any body as the profile.
+    if request.uri().path().starts_with("/debug/pprof/") {
+        return response::status(StatusCode::NOT_FOUND);
+    }
     let text = if request.uri().path().contains("/v1/") {
         "Invalid URL path: not a recognized HTTP API endpoint\n"
     } else {

@@ -80,6 +80,7 @@ async fn requests_below_its_path_go_to_the_web_view() {
 #[tokio::test]
 async fn paths_are_routed_after_they_are_decoded() {
     let server = TestServer::new().await;
+    server.check("GET /debug/pprof/heap", 404, "").await;
     server.check("GET /v1", 404, OUTSIDE_API).await;
     for path in ["/v1/", "/v1/agent/self/", "/v1/catalog/nodesx", "/v1/acl/nothing"] {
         server.check(&format!("GET {path}"), 404, "Invalid URL path: not a recognized HTTP API endpoint\n").await;
