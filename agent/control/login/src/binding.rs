@@ -4,7 +4,7 @@ use agent_filter::{Filter, Schema};
 use shared_acl::{Template, is_identity_name, is_policy_name, is_role_name};
 use shared_api::login::{AuthMethod, BindingRule};
 
-use super::{Claims, Kind, LoginError, MethodError, Validator, jwt, kubernetes};
+use super::{Claims, Kind, LoginError, MethodError, Validator, aws_iam, jwt, kubernetes};
 
 /// The grant of a binding rule, by its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,12 +82,16 @@ impl Validator {
 
     /// None if the method has no such variable, and empty if the bearer token lacks its claim.
     fn variable<'a>(&self, name: &str, claims: &'a Claims) -> Option<&'a str> {
-        let (map, key) = name.split_once('.').filter(|_| self.has_variable(name))?;
-        Some(claims.0[map][key].as_str().unwrap_or_default())
+        let claim = match name.split_once('.') {
+            Some((map, key)) => &claims.0[map][key],
+            None => &claims.0[name],
+        };
+        self.has_variable(name).then(|| claim.as_str().unwrap_or_default())
     }
 
     fn selector(&self, rule: &BindingRule) -> Result<Option<Filter>, agent_filter::Error> {
         let schema: &'static Schema = match self.0 {
+            Kind::AwsIam(_) => &aws_iam::SCHEMA,
             Kind::Jwt(_) => &jwt::SCHEMA,
             Kind::Kubernetes(_) => &kubernetes::SCHEMA,
         };
@@ -96,6 +100,7 @@ impl Validator {
 
     fn has_variable(&self, name: &str) -> bool {
         match &self.0 {
+            Kind::AwsIam(aws) => aws.has_variable(name),
             Kind::Jwt(jwt) => name.strip_prefix("value.").is_some_and(|name| jwt.maps_to(name)),
             Kind::Kubernetes(_) => matches!(name.strip_prefix("serviceaccount."), Some("namespace" | "name" | "uid")),
         }

@@ -72,10 +72,19 @@ impl Provider {
                 attempt.previous().iter().any(|url| url.scheme() == "https") && attempt.url().scheme() != "https";
             if is_downgrade || attempt.previous().len() > REDIRECTS_MAX { attempt.stop() } else { attempt.follow() }
         });
+        Self::build(Some(url), verifier, redirects)
+    }
+
+    /// For answers that are trusted because of the host that was asked.
+    pub(super) fn without_redirects(url: Option<&Url>) -> Result<Self, FetchError> {
+        Self::build(url, Verifier::system(), redirect::Policy::none())
+    }
+
+    fn build(url: Option<&Url>, verifier: Verifier, redirects: redirect::Policy) -> Result<Self, FetchError> {
         let builder = Client::builder().redirect(redirects).user_agent("Quorate");
         let builder = builder.tls_backend_preconfigured(Arc::new(verifier).into_config().with_no_client_auth());
         // Go sends nothing for loopback to a proxy.
-        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let host = url.and_then(Url::host_str).unwrap_or_default().trim_matches(['[', ']']);
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
         let client = if is_loopback { builder.no_proxy() } else { builder }.build();
         let client = client.map_err(|error| FetchError::Unreachable(error.to_string()))?;
@@ -93,6 +102,11 @@ impl Provider {
 
 /// Sends a request, and decodes its answer.
 pub(super) async fn json(request: RequestBuilder) -> Result<Value, FetchError> {
+    serde_json::from_slice(&bytes(request).await?).map_err(|_| FetchError::Unexpected("JSON"))
+}
+
+/// Sends a request, and returns the body of a successful answer.
+pub(super) async fn bytes(request: RequestBuilder) -> Result<Vec<u8>, FetchError> {
     let failed = |error: reqwest::Error| {
         let host = error.url().and_then(Url::host_str).unwrap_or_default();
         let port = error.url().and_then(Url::port_or_known_default).unwrap_or_default();
@@ -110,7 +124,7 @@ pub(super) async fn json(request: RequestBuilder) -> Result<Value, FetchError> {
                 return Err(FetchError::TooLong);
             }
         }
-        serde_json::from_slice(&body).map_err(|_| FetchError::Unexpected("JSON"))
+        Ok(body)
     };
     tokio::time::timeout(ANSWER_TIME_MAX, exchange).await.unwrap_or(Err(FetchError::TimedOut))
 }

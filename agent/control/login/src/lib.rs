@@ -2,6 +2,7 @@
 //!
 //! The leader keeps a [`Validator`] for each auth method. No error and no log line has a part of a bearer token.
 
+mod aws_iam;
 mod binding;
 mod fetch;
 mod handler;
@@ -25,9 +26,11 @@ use serde_json::Value;
 use shared_api::login::{AuthMethod, Login};
 use shared_api::options::{OptionError, Options};
 
+use self::aws_iam::AwsIam;
 use self::jwt::Jwt;
 use self::kubernetes::Kubernetes;
 
+pub use self::aws_iam::AwsError;
 pub use self::binding::{Binding, RuleError};
 pub use self::fetch::FetchError;
 pub use self::handler::install;
@@ -49,6 +52,7 @@ pub async fn logout(backend: &Backend) -> Result<(), Error> {
 pub struct Validator(Kind);
 
 enum Kind {
+    AwsIam(Box<AwsIam>),
     Jwt(Box<Jwt>),
     Kubernetes(Kubernetes),
 }
@@ -60,7 +64,7 @@ pub struct Claims(Value);
 /// Why an auth method is refused. The texts are Consul's where it has the case.
 #[derive(Debug, thiserror::Error)]
 pub enum MethodError {
-    #[error("Type should be one of: [jwt kubernetes]")]
+    #[error("Type should be one of: [aws-iam jwt kubernetes]")]
     Type,
     #[error(transparent)]
     Option(#[from] OptionError),
@@ -85,6 +89,10 @@ pub enum MethodError {
     Required(&'static str),
     #[error("Config.ServiceAccountJWT is not a valid JWT")]
     ServiceAccountJwt,
+    #[error("must set EnableIAMEntityDetails=true to use {0}")]
+    NeedsEntityDetails(&'static str),
+    #[error("invalid principal ARN: {0:?}: write arn:aws:iam::ACCOUNT:role/NAME, with a wildcard only at the end")]
+    Principal(String),
     #[error("TokenNameFormat may only have the variables auth_method_type, auth_method_name, and those of a BindName")]
     TokenNameFormat,
     #[error("error checking {0}: {1}")]
@@ -119,6 +127,8 @@ pub enum LoginError {
     /// `status.error` of a `TokenReview`.
     #[error("lookup failed: {0}")]
     ReviewFailed(String),
+    #[error(transparent)]
+    Aws(AwsError),
     #[error("computed {0:?} bind name for bind target is invalid: {1:?}")]
     BindName(String, String),
 }
@@ -128,6 +138,7 @@ impl Validator {
     pub fn new(method: &AuthMethod) -> Result<Self, MethodError> {
         let options = method.config.clone().unwrap_or_default();
         Ok(Self(match &*method.kind {
+            "aws-iam" => Kind::AwsIam(Box::new(AwsIam::new(&options)?)),
             "jwt" => Kind::Jwt(Box::new(Jwt::new(&options)?)),
             "kubernetes" => Kind::Kubernetes(Kubernetes::new(&options)?),
             _ => return Err(MethodError::Type),
@@ -138,12 +149,13 @@ impl Validator {
     pub async fn check(&self) -> Result<(), MethodError> {
         match &self.0 {
             Kind::Jwt(jwt) => jwt.check().await,
-            Kind::Kubernetes(_) => Ok(()),
+            Kind::AwsIam(_) | Kind::Kubernetes(_) => Ok(()),
         }
     }
 
     pub async fn verify(&self, bearer_token: &str) -> Result<Claims, LoginError> {
         Ok(Claims(match &self.0 {
+            Kind::AwsIam(aws) => Box::pin(aws.verify(bearer_token)).await?,
             Kind::Jwt(jwt) => jwt.verify(bearer_token).await?,
             Kind::Kubernetes(kubernetes) => kubernetes.verify(bearer_token).await?,
         }))

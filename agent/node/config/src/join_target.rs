@@ -22,6 +22,11 @@ pub struct ProviderEntry {
 }
 
 impl ProviderEntry {
+    /// An entry that takes everything from the environment. None if there is no such provider.
+    pub fn without_arguments(provider: &str) -> Option<Self> {
+        Some(Self { provider: join_provider::find(provider).ok()?, values: Vec::new() })
+    }
+
     pub fn value(&self, name: &str) -> Option<&str> {
         self.values.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
     }

@@ -1,5 +1,7 @@
 //! Joins a gossip pool after the start: `retry_join` until it succeeds, and the
 //! members from before a restart. The root starts it for each pool.
+//!
+//! The command `login` shares the credentials and signatures of the provider for AWS, through [`AwsLogin`].
 
 mod backoff;
 mod providers;
@@ -14,6 +16,7 @@ use shared_events::Pool;
 
 use self::backoff::{Backoff, NextAttempt};
 use self::providers::Finder;
+pub use self::providers::{AwsLogin, AwsLoginError};
 pub use self::rejoin::rejoin;
 
 /// Why this agent did not join its pool, in Consul's words. Each of them stops the agent.

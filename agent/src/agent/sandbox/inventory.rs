@@ -119,6 +119,7 @@ mod tests {
         };
         let service = |it: Value| Record::Registration(from_value(json!({"Node": "a", "Service": it})).unwrap());
         let ca = |provider| Record::CaConfig(from_value(json!({"Provider": provider})).unwrap());
+        let aws_iam = json!({"Type": "aws-iam", "Config": {"BoundIAMPrincipalARNs": ["arn:aws:iam::1:role/a"]}});
         let of_consul = [30, 31, 32, 33, 42].map(|kind| (other(kind), None));
         for (record, expected) in of_consul.into_iter().chain([
             (ca("consul"), None),
@@ -130,7 +131,8 @@ mod tests {
             (entry("service-intentions"), Some(Feature::Mesh)),
             (other(PEERING), Some(Feature::Peering)),
             (other(64), Some(Feature::UnknownRecords)),
-            (Record::AuthMethod(from_value(json!({"Type": "aws-iam"})).unwrap()), Some(Feature::AuthMethod)),
+            (Record::AuthMethod(from_value(aws_iam).unwrap()), None),
+            (Record::AuthMethod(from_value(json!({"Type": "oidc"})).unwrap()), Some(Feature::AuthMethod)),
         ]) {
             let mut inventory = Inventory::default();
             add(&mut inventory, record.clone(), 0);

@@ -62,7 +62,7 @@ const CREATE: Command = Command {
         NAME,
         LOCALITY,
         NAME_FORMAT,
-        Flag::new("type", Kind::String, "jwt or kubernetes."),
+        Flag::new("type", Kind::String, "aws-iam, jwt or kubernetes."),
     ],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(create(call).await) }),

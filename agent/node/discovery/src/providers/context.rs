@@ -26,6 +26,10 @@ impl Environment {
         Self(variables.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect())
     }
 
+    pub(super) fn set(&mut self, name: &str, value: &str) {
+        self.0.insert(name.to_owned(), value.to_owned());
+    }
+
     /// An empty variable counts as missing.
     fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())

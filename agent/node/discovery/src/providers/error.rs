@@ -52,6 +52,8 @@ pub(super) enum Error {
     AwsIncompleteKey,
     #[error("no region in the metadata of this {subject}: {advice}")]
     AwsNoRegion { subject: &'static str, advice: &'static str },
+    #[error("AWS region not found: set -aws-region or AWS_REGION")]
+    AwsNoLoginRegion,
     #[error("the answer to ec2 DescribeInstances")]
     AwsInvalidXml(#[source] roxmltree::Error),
 

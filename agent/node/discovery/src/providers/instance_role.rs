@@ -8,6 +8,7 @@ use super::error::Error;
 use super::http::{Request, string};
 
 /// An access key. A temporary one has a token.
+#[derive(Clone)]
 pub(super) struct Credentials {
     pub key_id: String,
     pub secret: String,

@@ -36,6 +36,7 @@ use futures_util::future::join_all;
 use shared_time::Moment;
 use tokio::time::timeout;
 
+pub use self::aws::{AwsLogin, AwsLoginError};
 use self::context::{Context, Environment};
 use self::error::Error;
 

@@ -29,7 +29,12 @@ pub(super) fn canonical(request: &Request) -> (String, String) {
     // As reqwest writes it: without the scheme's own port.
     let host = host.map_or_else(String::new, |(host, port)| port.map_or(host.clone(), |port| format!("{host}:{port}")));
     let mut headers = vec![("host", host)];
-    headers.extend(request.headers.iter().map(|(name, value)| (*name, value.trim().to_owned())));
+    headers.extend(
+        request
+            .headers
+            .iter()
+            .map(|(name, value)| (*name, value.split_ascii_whitespace().collect::<Vec<_>>().join(" "))),
+    );
     headers.sort_unstable();
     let names = headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
     let lines: String = headers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();

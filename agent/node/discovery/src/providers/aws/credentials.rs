@@ -13,11 +13,10 @@ use crate::providers::http::{Request, string};
 use crate::providers::instance_role::Credentials;
 use crate::providers::{file, instance_role};
 
-const ADVICE: &str = "attach a role with ec2:DescribeInstances, or set access_key_id and secret_access_key";
 /// Serves the credentials of ECS tasks.
 const CONTAINER_URL: &str = "http://169.254.170.2";
 
-pub(super) async fn find(context: &Context<'_>, region: &str) -> Result<Credentials, Error> {
+pub(super) async fn find(context: &Context<'_>, region: &str, advice: &'static str) -> Result<Credentials, Error> {
     if let Some(found) = set(context)? {
         return Ok(found);
     }
@@ -30,14 +29,14 @@ pub(super) async fn find(context: &Context<'_>, region: &str) -> Result<Credenti
         return Ok(found);
     }
     if let Some(url) = container_url(context) {
-        return container(context, &url).await;
+        return container(context, &url, advice).await;
     }
     if context.variable("AWS_EC2_METADATA_DISABLED").is_some_and(|text| text.eq_ignore_ascii_case("true")) {
-        return Err(Error::AwsNoCredentials { advice: ADVICE });
+        return Err(Error::AwsNoCredentials { advice });
     }
-    let metadata = instance_metadata(context, ADVICE).await?;
+    let metadata = instance_metadata(context, advice).await?;
     let list = format!("{}/latest/meta-data/iam/security-credentials/", metadata.url);
-    from_json(&instance_role::credentials(context, &list, &metadata.headers, ADVICE).await?)
+    from_json(&instance_role::credentials(context, &list, &metadata.headers, advice).await?, advice)
 }
 
 /// From the arguments, or else from the environment: a token from there does not belong to a key from here.
@@ -92,22 +91,31 @@ async fn shared_file(context: &Context<'_>) -> Result<Option<Credentials>, Error
     Ok(None)
 }
 
-/// Reads a profile from an INI file.
+/// The region in the configuration file.
+pub(super) async fn profile_region(context: &Context<'_>) -> Result<Option<String>, Error> {
+    let profile = context.variable("AWS_PROFILE").unwrap_or("default");
+    let path = context.variable("AWS_CONFIG_FILE").map(PathBuf::from).or_else(|| context.in_home(".aws/config"));
+    let Some(path) = path.filter(|path| path.is_file()) else { return Ok(None) };
+    Ok(setting(&file::read(path).await?, profile, "region"))
+}
+
 fn parse_file(text: &str, profile: &str) -> Option<Credentials> {
+    let get = |name: &str| setting(text, profile, name);
+    let (key_id, secret) = get("aws_access_key_id").zip(get("aws_secret_access_key"))?;
+    Some(Credentials { key_id, secret, token: get("aws_session_token") })
+}
+
+/// Reads a setting of a profile from an INI file.
+fn setting(text: &str, profile: &str, name: &str) -> Option<String> {
     // The configuration file has the word `profile` before the name.
     let is_header = |line: &str| {
         let name = line.strip_prefix('[').and_then(|rest| rest.split_once(']')).map(|(name, _)| name.trim());
         name.is_some_and(|name| name.strip_prefix("profile ").unwrap_or(name).trim() == profile)
     };
     let lines = text.lines().map(str::trim).skip_while(|line| !is_header(line)).skip(1);
-    let pairs: Vec<_> =
-        lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('=')).collect();
-    let get = |name: &str| {
-        let found = pairs.iter().find(|(key, _)| key.trim() == name);
-        found.map(|(_, value)| value.trim().to_owned()).filter(|value| !value.is_empty())
-    };
-    let (key_id, secret) = get("aws_access_key_id").zip(get("aws_secret_access_key"))?;
-    Some(Credentials { key_id, secret, token: get("aws_session_token") })
+    let mut pairs = lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('='));
+    let found = pairs.find(|(key, _)| key.trim() == name);
+    found.map(|(_, value)| value.trim().to_owned()).filter(|value| !value.is_empty())
 }
 
 fn container_url(context: &Context<'_>) -> Option<String> {
@@ -116,22 +124,22 @@ fn container_url(context: &Context<'_>) -> Option<String> {
     relative.or_else(|| context.variable("AWS_CONTAINER_CREDENTIALS_FULL_URI").map(str::to_owned))
 }
 
-async fn container(context: &Context<'_>, url: &str) -> Result<Credentials, Error> {
+async fn container(context: &Context<'_>, url: &str, advice: &'static str) -> Result<Credentials, Error> {
     let token = match context.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
         Some(path) => Some(file::read(path).await?.trim().to_owned()),
         None => context.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(str::to_owned),
     };
     let request = || {
-        let request = Request::metadata(url.to_owned()).advice("the task needs a role with ec2:DescribeInstances");
+        let request = Request::metadata(url.to_owned()).advice(advice);
         token.iter().fold(request, |request, token| request.header("authorization", token))
     };
-    from_json(&context.http.send(request).await?.json()?)
+    from_json(&context.http.send(request).await?.json()?, advice)
 }
 
-fn from_json(json: &Value) -> Result<Credentials, Error> {
+fn from_json(json: &Value, advice: &'static str) -> Result<Credentials, Error> {
     let (key_id, secret) = string(json, "/AccessKeyId")
         .zip(string(json, "/SecretAccessKey"))
-        .ok_or(Error::NoCredentials { holder: "the metadata service", advice: ADVICE })?;
+        .ok_or(Error::NoCredentials { holder: "the metadata service", advice })?;
     Ok(Credentials { key_id, secret, token: string(json, "/Token") })
 }
 

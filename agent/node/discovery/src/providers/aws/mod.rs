@@ -2,12 +2,14 @@
 
 mod credentials;
 mod ecs;
+mod login;
 
 use agent_runtime::clock;
 use jiff::Timestamp;
 use roxmltree::{Document, Node};
 use shared_time::WallTime;
 
+pub use self::login::{AwsLogin, AwsLoginError};
 use super::context::Context;
 use super::error::Error;
 use super::http::{Request, string};
@@ -24,8 +26,9 @@ struct Signer {
 }
 
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
+    const ADVICE: &str = "attach a role with ec2:DescribeInstances, or set access_key_id and secret_access_key";
     let region = region(context).await?;
-    let signer = Signer { credentials: credentials::find(context, &region).await?, region };
+    let signer = Signer { credentials: credentials::find(context, &region, ADVICE).await?, region };
     if context.text("service") == "ecs" {
         return ecs::find(context, &signer).await;
     }
