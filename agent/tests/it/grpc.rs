@@ -25,6 +25,12 @@ async fn a_server_lists_itself_by_its_lan_or_its_wan_address() {
     agent.wait_for_leader();
     wait_until_listed(&agent, &[0, 0, 0, 0, 0], &agent.address).await;
     wait_until_listed(&agent, &[0, 0, 0, 0, 2, 8, 1], "127.0.0.9").await;
+
+    let metrics = agent.get("/v1/agent/metrics?format=prometheus").body;
+    for name in ["connection_count", "request_count", "stream_count"] {
+        let expected = format!("consul_grpc_server_{name}{{server_type=\"external\"}} 2");
+        assert!(metrics.contains(&expected), "{expected}: {metrics}");
+    }
 }
 
 #[test]

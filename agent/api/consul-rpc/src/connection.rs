@@ -79,7 +79,7 @@ pub(super) async fn serve(
     }
 }
 
-struct Decrement(metrics::Gauge);
+pub(super) struct Decrement(pub(super) metrics::Gauge);
 
 impl Drop for Decrement {
     fn drop(&mut self) {

@@ -21,6 +21,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::connection::ReadError;
+use super::grpc_metrics::{count_connection, count_request};
 use super::protobuf::SubscribeRequest;
 use super::public_grpc::{Keepalive, acl, discovery};
 use super::subscription::Subscription;
@@ -124,6 +125,7 @@ pub(super) async fn serve(
         Ok(Err(_)) => return ReadError::Garbage.count(),
         Err(_) => return ReadError::Stalled.count(),
     };
+    let _open = count_connection(api);
     let ended = CancellationToken::new();
     let _guard = ended.clone().drop_guard();
     let mut silence = pin!(until_silent(api, connection.ping_pong()));
@@ -168,6 +170,7 @@ fn begin(mut respond: SendResponse<Bytes>) -> Result<SendStream<Bytes>, h2::Erro
 
 async fn answer(api: Api, request: Request<RecvStream>, respond: SendResponse<Bytes>, context: &Context) {
     let Ok(mut out) = begin(respond) else { return };
+    let _open = count_request(api, matches!(request.uri().path(), SUBSCRIBE | WATCH_SERVERS));
     let answered = match api {
         Api::Internal if request.uri().path() == TRANSFER_LEADER => {
             transfer_leader(request, &mut out, context).boxed().await

@@ -11,6 +11,7 @@ mod access_control;
 mod ca;
 mod connection;
 mod grpc;
+mod grpc_metrics;
 mod incoming;
 mod intentions;
 mod legacy_policy;
