@@ -7,7 +7,7 @@ use base64::Engine;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::support::{Agent, scratch};
+use crate::support::{Agent, eventually, scratch};
 use crate::today::{ACL, ROOT, client, server_with_acls};
 
 /// Runs commands in a directory, whose file `token` is `CONSUL_HTTP_TOKEN_FILE`.
@@ -85,6 +85,14 @@ fn an_aws_role_logs_in() {
     for expected in ["Credential=AKID/", "/eu-west-1/sts/", "/us-east-1/iam/", "\nAction=GetRole&RoleName=web&"] {
         assert!(sent.contains(expected), "{expected}: {sent}");
     }
+}
+
+#[test]
+fn a_restore_logs_its_progress() {
+    let shell = Shell::start();
+    shell.check("snapshot save backup.snap", 0, "Saved");
+    shell.check("snapshot restore backup.snap", 0, "Restored");
+    eventually("the progress", || shell.server.log(), |log| log.contains("snapshot restore progress"));
 }
 
 #[test]

@@ -24,6 +24,7 @@ pub const STATE_BYTES_MAX: u64 = 4 << 30;
 const PIECE_FORMAT: u32 = 4;
 /// How long a step of a restore is repeated while there is no leader or its outcome is unknown.
 const STEP_TIME_MAX: Duration = Duration::from_secs(60);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Why a snapshot was not restored. Nothing changed, unless the outcome of the last step is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -104,12 +105,19 @@ async fn restore_pieces(
     let too_new = |error| Error::Refused(format!("upgrade all servers to restore this snapshot: {error}"));
     let writing = async {
         let mut number = 0;
+        let mut written_bytes = 0;
+        let mut report_at = clock::now();
         let mut checksum = crc32fast::Hasher::new();
         while let Some(records) = pieces.recv().await {
             let records = if is_tagged { records } else { downgrade_piece(&records).map_err(too_new)? };
             checksum.update(&records);
+            written_bytes += records.len();
             write_step(backend, RestoreCommand::Piece { id, number, records }).await?;
             number += 1;
+            if clock::now() >= report_at {
+                tracing::info!(target: "agent", written_bytes, "snapshot restore progress");
+                report_at = clock::now() + PROGRESS_INTERVAL;
+            }
         }
         Ok::<_, RestoreError>((number, checksum.finalize()))
     };
