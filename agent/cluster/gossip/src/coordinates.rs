@@ -22,11 +22,12 @@ pub struct Distances {
 impl Distances {
     /// Sorts by distance. Nodes without a coordinate come last. The sort is stable.
     pub fn sort<T>(&self, rows: &mut [T], node: impl Fn(&T) -> &str) {
-        let distance = |row: &T| {
-            let coordinate = self.coordinates.get(&node(row).to_lowercase());
-            coordinate.map_or(f64::INFINITY, |coordinate| self.from.distance_to(coordinate))
-        };
-        rows.sort_by(|a, b| distance(a).total_cmp(&distance(b)));
+        rows.sort_by_cached_key(|row| self.distance_to(node(row)));
+    }
+
+    fn distance_to(&self, node: &str) -> Duration {
+        let seconds = self.coordinates.get(&node.to_lowercase()).map(|coordinate| self.from.distance_to(coordinate));
+        seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()).unwrap_or(Duration::MAX)
     }
 }
 
