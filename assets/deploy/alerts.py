@@ -39,6 +39,9 @@ FAULTS = {
     "CertificateNotRenewed": {"quorate_tls_auto_encrypt_renewal": "-1x30"},
     "CaRootExpires": {"consul_mesh_active_root_ca_expiry": "86400x30"},
     "AclReplicationFails": {"quorate_acl_replication_failing": "1x30"},
+    "BackupOverdue": {"quorate_backup_age": "7000+60x30"},
+    "BackupFails": {"quorate_backup_failing": "1x30"},
+    "AuditEventsLost": {"quorate_audit_dropped": "0x29 1"},
 }
 # Grafana's dashboard 13396 has panels for them, and only agents with ACLs have them.
 DASHBOARD_SERIES = {"consul_acl_ResolveToken_count", "consul_acl_apply_count"}
@@ -64,6 +67,8 @@ def settings(launcher: Launcher, name: str) -> Settings:
     certify(launcher.directory, name, [f"DNS:server.{datacenter}.consul"])
     common |= {"cert_file": f"{launcher.directory}/{name}.pem", "key_file": f"{launcher.directory}/{name}.pem.key"}
     if name == "server":
+        common["backup"] = {"directory": f"{launcher.directory}/backups"}
+        common["audit"] = {"enabled": True, "sink": {"main": {"path": f"{launcher.directory}/audit.json"}}}
         return common | {"auto_encrypt": {"allow_tls": True}}
     return common | {"retry_join_wan": [server], "retry_interval_wan": "1s"}
 

@@ -95,3 +95,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} cannot copy the primary datacenter's ACLs."
+      # Also fires if no server has a good backup, and so none has an age.
+      - alert: QuorateBackupOverdue
+        expr: max by (job) (quorate_backup_interval) unless on (job) quorate_backup_age <= 2 * quorate_backup_interval
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has no good backup from the last two intervals. Run console doctor."
+      - alert: QuorateBackupFails
+        expr: quorate_backup_failing == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot save or ship its backups. Its log has the cause."
+      - alert: QuorateAuditEventsLost
+        expr: quorate_audit_failing > 0 or delta(quorate_audit_dropped[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} loses events of its audit log. Check the disks of its sinks."

@@ -406,6 +406,34 @@ def large_value(cluster: Cluster) -> str:
     return "n1"
 
 
+NO_BACKUPS = "they have no backup block"
+
+
+@fault("backup-not-on-all-servers", "n3", only_ours=NO_BACKUPS)
+def backups_on_one_server(cluster: Cluster) -> str:
+    cluster.form(n1={"backup": {"directory": str(cluster.directory / "backups")}})
+    return "n1"
+
+
+def backups_not_shipped(cluster: Cluster) -> str:
+    """The command succeeds only for the first backup."""
+    directory = cluster.directory / "backups"
+    backup = {"directory": str(directory), "interval": "2s", "command": f"mkdir {directory}/shipped"}
+    cluster.form(None, **{host: {"backup": backup} for host in SERVERS})
+    return "n1"
+
+
+fault("backup-failing", only_ours=NO_BACKUPS)(backups_not_shipped)
+fault("backup-overdue", only_ours=NO_BACKUPS)(backups_not_shipped)
+
+
+@fault("audit-events-lost", "cannot write", only_ours="their audit log needs Consul Enterprise")
+def audit_directory_is_a_file(cluster: Cluster) -> str:
+    (cluster.directory / "audit").touch()
+    cluster.form(n1={"audit": {"enabled": True, "sink": {"main": {"path": f"{cluster.directory}/audit/audit.json"}}}})
+    return "n1"
+
+
 def fifth_agent(cluster: Cluster, settings: dict[str, object]) -> str:
     cluster.form()
     cluster.configure(OPERATOR, settings)

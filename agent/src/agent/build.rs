@@ -20,6 +20,7 @@ use agent_raft::{OnApplied, Raft};
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{clock, sockets};
+use agent_snapshots::Backups;
 use agent_store::command::AutopilotFields;
 use agent_stream::{Bus, Relay, Sources, pump, session_events};
 use agent_swim::admission::AdmissionPolicy;
@@ -396,6 +397,11 @@ fn start_workers(
         };
         duties.start(workers);
     }
+    if let Some(agent_config::Backup { settings, command_timeout }) = config.backup.clone() {
+        let backend = backend.clone();
+        let datacenter = config.datacenter.clone();
+        Backups { backend, datacenter, settings, command_timeout, descriptors: start.descriptors }.start(workers);
+    }
 }
 
 fn user_event_settings(
@@ -530,10 +536,8 @@ fn handlers(
     ));
     let raft = raft.map(|raft| (agent_rpc::Service::Raft, raft.handler()));
     let bootstrap = bootstrap.map(|bootstrap| (agent_rpc::Service::Bootstrap, bootstrap.handler()));
-    [Some((agent_rpc::Service::Backend, backend.handler())), raft, bootstrap, events, http]
-        .into_iter()
-        .flatten()
-        .collect()
+    let requests = agent_audit::rpc_handler(api.audit.as_ref(), backend);
+    [Some((agent_rpc::Service::Backend, requests)), raft, bootstrap, events, http].into_iter().flatten().collect()
 }
 
 fn relay(start: &StartContext, bus: &Bus, pool: agent_rpc::Pool, lan: &Gossip, backend: &Backend) -> Relay {

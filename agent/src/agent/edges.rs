@@ -117,6 +117,7 @@ pub(super) fn start(
         checks,
         lan: lan.clone(),
         wan: wan.cloned(),
+        audit: start.audit.clone(),
         logs: start.logs.clone(),
         events: bus.clone(),
         telemetry: start.telemetry.clone(),

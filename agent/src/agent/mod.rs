@@ -32,6 +32,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use agent_audit::Audit;
 use agent_backend::acl::agent_tokens::AgentTokens;
 use agent_config::{Config, VERSION};
 use agent_datadir::DataDir;
@@ -104,7 +105,9 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
         tracing::warn!(target: "agent", previous, configured = config.datacenter, "{text}");
     }
     let log = logs.clone();
+    let audit = Audit::start(&config.audit).map_err(|error| format!("==> failed to start the audit log: {error}"))?;
     let start = StartContext {
+        audit: audit.clone(),
         descriptors: descriptors::raise(),
         raft_dir: data.as_ref().map(DataDir::raft),
         snapshot: snapshot.as_ref().map(|snapshot| snapshot.fingerprint.clone()),
@@ -132,6 +135,9 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
     let code = runtime.block_on(serve(start, snapshot.map(|snapshot| snapshot.seed), arguments));
     // Do not wait for threads that are blocked by a failing disk.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
+    if let Some(audit) = audit {
+        audit.finish();
+    }
     log.finish();
     drop(data);
     Ok(code)
@@ -169,6 +175,7 @@ fn log_settings(config: &Config) -> logs::Settings {
         bytes_max: log.rotate_bytes,
         age_max: log.rotate_duration,
         archives_max: log.rotate_max_files,
+        mode: 0o640,
     };
     logs::Settings {
         json: log.json,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use agent_audit::Audit;
 use agent_backend::Backend;
 use agent_config::Config;
 use agent_consul_rpc::public_grpc::{self, Keepalive};
@@ -26,6 +27,7 @@ pub(super) fn serve(
     let config = &start.config;
     let context = agent_consul_rpc::Context {
         backend: backend.clone(),
+        audit: start.audit.clone().filter(Audit::records_rpc),
         lan: lan.clone(),
         datacenter: config.datacenter.clone(),
         replies: Arc::clone(&start.replies),

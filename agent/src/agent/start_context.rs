@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use agent_audit::Audit;
 use agent_backend::acl::agent_tokens::AgentTokens;
 use agent_cache::ReplyCache;
 use agent_config::{Config, FileStamps, Settings};
@@ -40,6 +41,7 @@ pub(super) struct StartContext {
     pub session_timers: SessionTimers,
     /// For HTTP and RPC alike, so that they share its limits.
     pub replies: Arc<ReplyCache>,
+    pub audit: Option<Audit>,
     pub logs: Logs,
     pub telemetry: Telemetry,
     pub systemd: Systemd,

@@ -6,8 +6,10 @@
 mod access_limits;
 mod agent_tokens;
 mod anti_entropy;
+mod audit;
 mod auto_encrypt;
 mod autopilot;
+mod backups;
 mod bad_input;
 mod bootstrap_snapshot;
 mod catalog;
@@ -33,6 +35,7 @@ mod hostile;
 mod identity;
 mod keyring;
 mod kill;
+mod kv_history;
 mod lab;
 mod listeners;
 mod log_files;

@@ -12,6 +12,8 @@ mod active_agent;
 pub mod agent_self;
 mod agent_session;
 mod backoff;
+mod backup_comparison;
+mod backup_restore;
 mod blocking_query;
 pub mod catalog_members;
 mod check_policies;
@@ -24,6 +26,7 @@ mod event_stream;
 pub mod headless;
 pub mod jobs;
 pub mod json;
+mod key_history;
 mod key_values;
 mod lookups;
 pub mod member_status;
@@ -38,6 +41,7 @@ mod poll_timer;
 mod process;
 pub mod request_error;
 mod requests;
+pub mod restore;
 pub mod roll_call;
 pub mod route;
 pub mod secret;
@@ -185,6 +189,7 @@ impl Client {
             // Only a recording has the answer.
             Effect::Lookup { lookup: Lookup::CheckHistory { .. }, .. } => return Some(effect),
             Effect::Lookup { agent, lookup } => self.requests.look_up(agent, lookup),
+            Effect::Query { agent, query } => self.requests.query(agent, query),
             Effect::Probe { agent, probe } => self.requests.probe(agent, probe),
             Effect::Watch(interest) => {
                 self.requests.follow_check_policies(interest.agent.as_ref());

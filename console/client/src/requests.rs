@@ -10,6 +10,7 @@ use console_ui::change_request::{AddressProbe, OpenPort, ProbeResult, Response};
 use console_ui::connection::{AgentId, ConnectionError, Destination};
 use console_ui::job::{Job, Lookup};
 use console_ui::msg::{ListedServer, Msg, NodeAgent, RaftPort};
+use console_ui::restore::Query;
 use futures_util::future::join_all;
 use shared_api::address;
 use shared_api::query;
@@ -24,7 +25,7 @@ use crate::agent_session::REQUEST_TIMEOUT;
 use crate::own_agent::{self, Uncertain};
 use crate::request_error::classify;
 use crate::secret::Secret;
-use crate::{check_policies, compare, discovery, jobs, lookups, permissions, process};
+use crate::{check_policies, compare, discovery, jobs, lookups, permissions, process, restore};
 
 /// Timeout of a change request. A join tries several addresses, and a leave is gossiped before the agent responds.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -48,6 +49,7 @@ pub(crate) struct RequestTasks {
     searches: JoinSet<()>,
     probe: Option<AbortHandle>,
     lookup: Option<AbortHandle>,
+    query: Option<AbortHandle>,
     new_key: jobs::NewKey,
     /// Tasks that poll the compared agents.
     compared: Vec<AbortHandle>,
@@ -66,6 +68,7 @@ impl RequestTasks {
             searches: JoinSet::new(),
             probe: None,
             lookup: None,
+            query: None,
             new_key: jobs::NewKey::default(),
             compared: Vec::new(),
             processes: JoinSet::new(),
@@ -197,6 +200,17 @@ impl RequestTasks {
         self.lookup = Some(self.tasks.spawn(async move {
             let details = lookups::find(settings.as_ref(), lookup.clone()).await;
             let _ = messages.send(Msg::LookedUp { lookup, details }).await;
+        }));
+    }
+
+    pub(crate) fn query(&mut self, agent: AgentId, query: Query) {
+        self.query.take().inspect(AbortHandle::abort);
+        self.reap();
+        let Some(settings) = self.settings(agent, None) else { return };
+        let messages = self.messages.clone();
+        self.query = Some(self.tasks.spawn(async move {
+            let reply = restore::answer(&settings, &query).await;
+            let _ = messages.send(Msg::Replied { at: clock::now(), query, reply }).await;
         }));
     }
 

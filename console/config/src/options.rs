@@ -47,6 +47,8 @@ pub struct Options {
     pub recording: Option<String>,
     pub keep: Option<String>,
     pub size: Option<String>,
+    /// The backup to open.
+    pub snapshot: Option<PathBuf>,
     /// Where a replay starts.
     pub at: Option<String>,
     /// The conditions of `console wait`.
@@ -55,9 +57,13 @@ pub struct Options {
     pub service: Option<String>,
     pub instances: Option<usize>,
     pub timeout: Option<Duration>,
-    /// The command that restarts a server.
+    /// The command that restarts a server, or ships a backup.
     pub exec: Option<String>,
     pub trust_command: bool,
+    /// The time between two backups.
+    pub interval: Option<Duration>,
+    /// The number of backups to keep.
+    pub retain: Option<usize>,
     /// Only rehearse the migration.
     pub check: bool,
     pub migration: console_migration::Options,
@@ -216,6 +222,11 @@ pub const FLAGS: &[Flag] = &[
     }),
     switch("json", "print as JSON", sets!(json)),
     switch("follow", "events: go on with new ones, one a line", sets!(follow)),
+    flag("snapshot", "FILE", "browse a backup; with an address, compare it and restore keys", |options, value| {
+        options.snapshot = Some(value.into());
+        Ok(())
+    })
+    .only(&[""]),
     flag("recording", "DIR", "directory of the recording, to write or to step into with [", |options, value| {
         options.recording = Some(value.to_owned());
         Ok(())
@@ -262,17 +273,18 @@ pub const FLAGS: &[Flag] = &[
         "timeout",
         "AGE",
         "wait: give up after this time, such as 90s or 10m  [5m]\nrestart: stop when one step takes this long  [5m]\n\
-         migrate: give up when a command or a wait lasts this long  [1m]",
+         migrate: give up when a command or a wait lasts this long  [1m]\nbackup: kill the command after this time  [5m]",
         |options, value| {
             options.timeout = Some(parse_duration(value)?);
             Ok(())
         },
     )
-    .only(&["wait", "restart", "migrate", ""]),
+    .only(&["wait", "restart", "migrate", "backup", ""]),
     flag(
         "exec",
         "COMMAND",
-        "restart: the shell command that restarts the server {node} at {address}",
+        "restart: the shell command that restarts the server {node} at {address}\n\
+         backup: the shell command that ships the backup $QUORATE_FILE",
         |options, value| {
             if value.trim().is_empty() {
                 bail!("needs a command, such as \"ssh {{node}} sudo systemctl restart consul\"");
@@ -281,7 +293,7 @@ pub const FLAGS: &[Flag] = &[
             Ok(())
         },
     )
-    .only(&["restart", ""]),
+    .only(&["restart", "backup", ""]),
     switch(
         "trust-command",
         "restart: where a restart cannot be seen, take the end of the command for it",
@@ -353,6 +365,17 @@ pub const FLAGS: &[Flag] = &[
         },
     )
     .only(MIGRATING),
+    flag("interval", "AGE", "backup: go on, and save one at this interval, such as 1h", |options, value| {
+        options.interval = Some(parse_duration(value)?);
+        Ok(())
+    })
+    .only(&["backup"]),
+    flag("retain", "N", "backup: remove all but the newest N  [48 with --interval]", |options, value| {
+        let count = value.parse().ok().filter(|count| *count > 0);
+        options.retain = Some(count.ok_or_else(|| eyre!("must be a number from 1 on, not {value:?}"))?);
+        Ok(())
+    })
+    .only(&["backup"]),
     flag("since", "AGE", "report: begin this long ago, such as 30m or 2d  [1h]", |options, value| {
         options.since = Some(parse_duration(value)?);
         Ok(())
@@ -441,6 +464,7 @@ impl Options {
     /// Fails if the verb would ignore a flag.
     pub fn check_verb(&self, verb: &str) -> Result<()> {
         match self.restricted.iter().find(|(_, verbs)| !verbs.contains(&verb)) {
+            Some((flag, [""])) => bail!("--{flag} is for console without a verb; see console --help"),
             Some((flag, verbs)) => bail!("--{flag} is for console {}; see console --help", verbs[0]),
             None => Ok(()),
         }

@@ -105,6 +105,9 @@ pub fn shell(script: &str, _is_attached: bool) -> Command {
     command
 }
 
+/// Does nothing: a [`shell`] has no process group here.
+pub fn kill_process_group(_id: u32) {}
+
 /// The same as [`private_file`].
 pub fn secret_file() -> OpenOptions {
     private_file()

@@ -128,7 +128,7 @@ impl Cluster {
             found.push(Finding::gap(name, reason, "run the check in each datacenter, and move one at a time"));
         }
         if let Some(server) = servers().find(|member| findings::version(member).contains("ent")) {
-            let evidence = "audit logs, automated backups, redundancy zones, network areas and Sentinel would end";
+            let evidence = "the snapshot agent, redundancy zones, network areas and Sentinel would end";
             found.push(Finding::new(Level::Warning, "enterprise-edition", findings::version(server), evidence, ""));
         }
         for list in ["namespaces", "partitions"] {

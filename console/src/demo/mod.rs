@@ -6,6 +6,7 @@
 //! it kills them when it ends, and if it is killed itself, they get SIGTERM. On Linux, a node reads the addresses whose
 //! traffic it must drop from its standard input; only the demo holds the other end of that pipe.
 
+mod keys;
 #[cfg(target_os = "linux")]
 mod partition;
 mod ports;
@@ -197,6 +198,11 @@ impl Demo {
                 }
                 std::thread::sleep(POLL_INTERVAL);
             }
+        }
+        for ports in all.iter().step_by(usize::from(SERVERS + CLIENTS)) {
+            let address = ports.http().to_string();
+            // The screen opens before the first election. A user who kills this server at once does without the keys.
+            std::thread::Builder::new().spawn(|| keys::write(address)).wrap_err("start a thread")?;
         }
         Ok(demo)
     }

@@ -5,6 +5,7 @@
 
 use std::future::poll_fn;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use console_config::options::Options;
 use console_doctor::{Examination, examine};
 use console_platform::clock;
 use console_platform::{SignalAction, Signals, StarReport};
+use console_ui::backup::Backup;
 use console_ui::connection::{AgentId, ConnectionState};
 use console_ui::job::Lookup;
 use console_ui::model::discovery::Discover;
@@ -53,7 +55,7 @@ const INPUTS_MAX: usize = 4_096;
 
 #[derive(Clone, Debug)]
 pub struct Launch {
-    /// The configured agents; at least one.
+    /// The configured agents. A replay has none, and a backup needs none.
     pub agents: Vec<Settings>,
     pub look: TerminalCapabilities,
     pub read_only: bool,
@@ -63,6 +65,7 @@ pub struct Launch {
     /// Why the configuration file was not used, or a datacenter was not opened.
     pub fault: Option<String>,
     pub recording: RecordingSource,
+    pub backup: Option<Arc<Backup>>,
     pub migration: console_migration::Options,
 }
 
@@ -87,6 +90,7 @@ impl Launch {
             periods: configuration.periods.clone(),
             fault: configuration.fault.clone(),
             recording: RecordingSource::None,
+            backup: None,
             migration: options.migration(),
         }
     }
@@ -225,6 +229,9 @@ async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> R
     update::update(&mut model, Msg::Resize { width: size.width, height: size.height });
     if let Some(text) = launch.fault {
         update::update(&mut model, Msg::ConfigurationFault { at: clock::now(), text });
+    }
+    if let Some(backup) = launch.backup {
+        update::open_backup(&mut model, backup);
     }
     let recordings = launch.recording.directories();
     if let RecordingSource::Replay { seek, chapter, .. } = launch.recording {

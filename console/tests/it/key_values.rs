@@ -262,7 +262,7 @@ fn key_is_created_with_an_editor_in_the_demo() {
     let mut console = launch.run();
     console.wait_for_text("3 of 3 voters up");
     console.press("8");
-    console.wait_for_text("no keys: E creates one");
+    console.wait_for_text("readme");
     console.press("E");
     console.wait_for_text("New key");
     console.press("a");

@@ -8,13 +8,13 @@ use crate::dev_agent::{DevAgent, GOSSIP_KEY};
 use crate::pseudo_terminal::Console;
 
 /// Confirms the open dialog once it shows this button.
-fn confirm(console: &Console, button: &str, keys: &str) {
+pub(crate) fn confirm(console: &Console, button: &str, keys: &str) {
     console.wait_for_text(button);
     console.wait_until_readable();
     console.press(keys);
 }
 
-fn close_after(console: &Console, result: &str) {
+pub(crate) fn close_after(console: &Console, result: &str) {
     console.wait_for_text(result);
     console.wait_for_text("[ Close  esc ]");
     console.press("\x1b");

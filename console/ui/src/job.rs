@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use shared_cluster::mark::Mark;
 
+use crate::restore::Preview;
+
 /// One step of a [task](crate::model::task). It may take many requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Job {
@@ -38,6 +40,8 @@ pub enum Job {
         file: String,
     },
     Undo(KeyChange),
+    #[serde(skip)]
+    Restore(Box<Preview>),
     EndSession {
         id: String,
     },

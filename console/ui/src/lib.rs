@@ -4,6 +4,7 @@
 //! the keys, [`view`] the drawing. `console/client` and `console/terminal` perform the effects. `view` cannot send
 //! messages or change the model.
 
+pub mod backup;
 pub mod change_request;
 pub mod connection;
 pub mod job;
@@ -11,6 +12,7 @@ pub mod keymap;
 pub mod model;
 pub mod msg;
 pub mod polled;
+pub mod restore;
 pub mod text_width;
 pub mod theme;
 pub mod update;

@@ -17,6 +17,7 @@ use crate::job::{Details, Job, Lookup, MigrationEvent, Outcome};
 use crate::model::discovery::Discover;
 use crate::model::doctor::Diagnosis;
 use crate::polled::Polled;
+use crate::restore::{Query, Reply};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Msg {
@@ -84,6 +85,9 @@ pub enum Msg {
     Migration { at: WallTime, event: MigrationEvent },
     /// Result of [`Effect::Lookup`].
     LookedUp { lookup: Lookup, details: Details },
+    /// Result of [`Effect::Query`].
+    #[serde(skip)]
+    Replied { at: WallTime, query: Query, reply: Reply },
     /// Path of the written file, or the error.
     Saved { at: WallTime, result: Result<String, String> },
 }
@@ -259,6 +263,12 @@ pub enum Action {
     ZoomPane,
     /// Shows the value of a key as text, JSON or hex.
     NextValueFormat,
+    /// Shows the latest writes in the open folder.
+    FolderHistory,
+    /// Shows the history of the selected key or folder.
+    Versions,
+    /// Shows another list of a history or a backup.
+    NextList,
     PollNow,
     OtherAgent,
     /// Lists the datacenters, to open one.
@@ -449,6 +459,9 @@ pub enum Screen {
     Metrics,
     /// Sessions, tokens and policies.
     Access,
+    KeyHistory,
+    /// The file of `--snapshot`.
+    Backup,
 }
 
 /// Side effects that `update` asks the runtime to perform. Results arrive as a later [`Msg`].
@@ -500,6 +513,9 @@ pub enum Effect {
     Run { agent: AgentId, job: Job },
     /// The result is a [`Msg::LookedUp`]. A newer lookup cancels the previous one.
     Lookup { agent: AgentId, lookup: Lookup },
+    /// The result is a [`Msg::Replied`]. A newer query cancels the previous one.
+    #[serde(skip)]
+    Query { agent: AgentId, query: Query },
     /// Inject or remove a fault in a demo node. The result is a [`Msg::DemoDone`].
     Demo { node: String, action: DemoAction },
     /// Check who listens at an address. A newer probe cancels the previous one.

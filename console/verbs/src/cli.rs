@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use color_eyre::eyre::{Result, bail};
 use console_client::headless::Target;
@@ -14,8 +15,8 @@ use shared_client::{Client, Settings};
 
 use crate::tables::{self, Table};
 use crate::{
-    completion, datacenters, discover, doctor, help, impact, migrate, rehearsal, replay, report, restart, status, wait,
-    why,
+    backup, backup_file, completion, datacenters, discover, doctor, help, impact, migrate, rehearsal, replay, report,
+    restart, status, wait, why,
 };
 
 /// A row of [`VERBS`].
@@ -108,6 +109,15 @@ pub const VERBS: &[Verb] = &[
             }
             migrate::run(target_to_change(options, "migrate")?, options)
         },
+    },
+    Verb {
+        name: "backup",
+        arguments: "DIR",
+        help: "save a verified snapshot, once or on a schedule\n\
+               It prints the path of each, and needs a token with acl:write.\n\
+               Exit code: 0, 2 if only the command of --exec has failed, 1 on an error.",
+        flags: SCRIPT,
+        run: |options| backup::run(&target(options)?.agents, options),
     },
     Verb {
         name: "datacenters",
@@ -344,10 +354,12 @@ fn target_with_mode(options: &Options) -> Result<(Target, bool)> {
 
 /// The context to open: the one of the flag, or the configured one if nothing else names an agent.
 fn context_name<'a>(options: &'a Options, configuration: &'a Configuration) -> Option<&'a str> {
-    let is_named =
-        !options.addresses.is_empty() || std::env::var_os("CONSUL_HTTP_ADDR").is_some_and(|it| !it.is_empty());
-    let configured = configuration.preferences.context.as_deref().filter(|_| !is_named);
+    let configured = configuration.preferences.context.as_deref().filter(|_| !has_address(options));
     options.context.as_deref().or(configured)
+}
+
+fn has_address(options: &Options) -> bool {
+    !options.addresses.is_empty() || std::env::var_os("CONSUL_HTTP_ADDR").is_some_and(|it| !it.is_empty())
 }
 
 /// The agents of a context, or of flags and environment; and whether it is read-only.
@@ -385,17 +397,23 @@ fn prepare(options: &Options, given: Vec<Settings>) -> Result<Vec<Settings>> {
 fn run_screen(options: &Options) -> Result<ExitCode> {
     let configuration = Configuration::load(options.config.as_deref())?;
     let mut context = context_name(options, &configuration).map(str::to_owned);
-    let (mut agents, mut is_read_only) = cluster(options, &configuration, context.as_deref())?;
+    let backup = options.snapshot.as_deref().map(backup_file::read).transpose()?.map(Arc::new);
+    let names_cluster = has_address(options) || context.is_some() || options.datacenter.is_some();
+    let is_offline = backup.is_some() && !names_cluster;
+    let (mut agents, mut is_read_only) =
+        if is_offline { (Vec::new(), false) } else { cluster(options, &configuration, context.as_deref())? };
     let mut fault = configuration.fault.clone();
     loop {
         let mut launch = Launch { fault: fault.take(), ..Launch::new(agents.clone(), options, &configuration) };
         launch.read_only |= is_read_only;
         launch.preferences.context.clone_from(&context);
         launch.recording = replay::beside(options);
+        launch.backup.clone_from(&backup);
         let closed = main_loop::run(launch, None)?;
         let (next_context, datacenter) = match closed.next {
             Some(Next::Context(name)) => (Some(name), None),
             Some(Next::Datacenter(name)) => (context.clone(), Some(name)),
+            None if agents.is_empty() => return Ok(ExitCode::SUCCESS),
             None => {
                 print(&closing_message(&closed));
                 return Ok(ExitCode::SUCCESS);

@@ -54,6 +54,16 @@ pub struct Authorizer {
     /// In the order of [`Resource`]: whether it may read all of them. Asked for every read of a list.
     reads_all: [bool; Resource::ALL.len()],
     holder: Holder,
+    token: Option<TokenInfo>,
+}
+
+/// Names a token in the history of keys and in the audit log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenInfo {
+    pub accessor: String,
+    pub description: String,
+    /// In microseconds; 0 if it is unknown.
+    pub create_time: i64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,6 +80,7 @@ impl Authorizer {
             default,
             reads_all: Default::default(),
             holder: Holder::Unnamed,
+            token: None,
         };
         for rules in rules {
             for rule in &rules.named {
@@ -92,6 +103,16 @@ impl Authorizer {
     #[must_use]
     pub fn held_by(self, holder: Holder) -> Self {
         Self { holder, ..self }
+    }
+
+    #[must_use]
+    pub fn described_as(self, token: TokenInfo) -> Self {
+        Self { token: Some(token), ..self }
+    }
+
+    /// None unless these are the rules of a stored token.
+    pub fn token(&self) -> Option<&TokenInfo> {
+        self.token.as_ref()
     }
 
     pub fn holder(&self) -> &Holder {

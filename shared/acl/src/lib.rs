@@ -9,7 +9,7 @@ mod templates;
 mod tokens;
 mod translate;
 
-pub use self::authorizer::{Authorizer, DefaultPolicy, DownPolicy};
+pub use self::authorizer::{Authorizer, DefaultPolicy, DownPolicy, TokenInfo};
 pub use self::denial::{Denial, Holder};
 pub use self::read_filter::ReadFilter;
 pub use self::rules::{Rules, RulesError, SyntaxError};

@@ -14,6 +14,7 @@ pub mod encoding;
 pub mod event;
 pub mod health;
 pub mod kv;
+pub mod kv_history;
 pub mod login;
 pub mod normal_form;
 pub mod operator;

@@ -31,5 +31,7 @@ pub mod registration;
 pub mod server;
 pub mod timeline;
 pub mod timeline_picture;
+pub mod value_diff;
+pub mod value_syntax;
 pub mod verdict_line;
 pub mod wording;

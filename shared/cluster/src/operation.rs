@@ -48,6 +48,16 @@ pub enum Task {
     /// Tells why a token has or lacks a permission.
     ExplainToken,
     Datacenters,
+    /// Restores keys to a version of their history, or from a backup.
+    RestoreKeys,
+    /// Restores keys to the state just before a write.
+    RestoreBefore,
+}
+
+impl Task {
+    pub fn is_restore(self) -> bool {
+        matches!(self, Self::RestoreKeys | Self::RestoreBefore)
+    }
 }
 
 impl OperationKind {

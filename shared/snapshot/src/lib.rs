@@ -21,6 +21,8 @@ const METADATA_BYTES_MAX: u64 = 1 << 20;
 const SUMS_BYTES_MAX: u64 = 4 << 10;
 /// Headers, padding, and the two files above.
 const OTHER_BYTES_MAX: u64 = 2 << 20;
+/// Far above the state that a server holds in memory.
+const VERIFIED_BYTES_MAX: u64 = 1 << 40;
 const BUFFER_BYTES: usize = 64 << 10;
 /// Blocks of a tar file are padded to this size.
 const BLOCK_BYTES: usize = 512;
@@ -117,6 +119,13 @@ pub enum Error {
 /// Consul: an archive that was cut has Go's text, wherever it ends.
 fn cause(error: &io::Error) -> String {
     if error.kind() == io::ErrorKind::UnexpectedEof { "unexpected EOF".to_owned() } else { error.to_string() }
+}
+
+/// Verifies the checksums, the version and the size of an archive, without decoding its state.
+pub fn verify(input: &mut dyn BufRead) -> Result<Metadata, Error> {
+    let (metadata, state_bytes) = read(input, VERIFIED_BYTES_MAX, |state| io::copy(state, &mut io::sink()))?;
+    metadata.check_restorable(state_bytes)?;
+    Ok(metadata)
 }
 
 /// Reads and verifies an archive. `read_state` gets the contents of `state.bin`, up to `state_bytes_max`; its result

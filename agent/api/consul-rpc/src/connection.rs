@@ -4,6 +4,7 @@
 //! sends the next call on the same stream, and opens another stream for a call beside it.
 
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_yamux::{Config, Session};
 
 use super::{Context, table};
+use crate::audit;
 use crate::incoming::MethodError;
 
 /// The stream is closed when a call that has begun does not go on for this long.
@@ -73,7 +75,7 @@ pub(super) async fn serve(
         let memory = Arc::clone(&memory);
         let ended = ended.clone();
         tasks.spawn("consul rpc stream", async move {
-            ended.run_until_cancelled(serve_stream(stream, &context, &memory)).await;
+            ended.run_until_cancelled(serve_stream(stream, peer, &context, &memory)).await;
             drop(permit);
         });
     }
@@ -97,6 +99,7 @@ struct Header {
 /// Answers one call after the other, until the client ends the stream.
 pub(super) async fn serve_stream(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    peer: SocketAddr,
     context: &Context,
     memory: &Arc<Semaphore>,
 ) {
@@ -107,7 +110,7 @@ pub(super) async fn serve_stream(
             Ok(None) => break,
             Err(error) => return error.count(),
         };
-        if !answer(&mut stream, context, call, None).await {
+        if !answer(&mut stream, peer, context, call, None).await {
             return;
         }
     }
@@ -115,12 +118,16 @@ pub(super) async fn serve_stream(
 }
 
 /// Serves a client that has shown no certificate: one small call, soon, and only the request for a certificate.
-pub(super) async fn serve_stranger(mut stream: impl AsyncRead + AsyncWrite + Unpin, context: &Context) {
+pub(super) async fn serve_stranger(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    peer: SocketAddr,
+    context: &Context,
+) {
     let mut received = BytesMut::new();
     let no_memory = Arc::new(Semaphore::new(0));
     let call = timeout(IDLE_MAX, read_call(&mut stream, &mut received, &no_memory)).await;
     match call.unwrap_or(Err(ReadError::Stalled)) {
-        Ok(Some(call)) => drop(answer(&mut stream, context, call, Some(AUTO_ENCRYPT_SIGN)).await),
+        Ok(Some(call)) => drop(answer(&mut stream, peer, context, call, Some(AUTO_ENCRYPT_SIGN)).await),
         Ok(None) => {}
         Err(error) => error.count(),
     }
@@ -130,6 +137,7 @@ pub(super) async fn serve_stranger(mut stream: impl AsyncRead + AsyncWrite + Unp
 /// `only`: other methods do not exist. Returns whether the stream is good for another call.
 async fn answer(
     stream: &mut (impl AsyncWrite + Unpin),
+    peer: SocketAddr,
     context: &Context,
     (header, arguments, permits): Call,
     only: Option<&str>,
@@ -140,8 +148,11 @@ async fn answer(
     };
     drop(header);
     metrics::counter!("consul.rpc.request").increment(1);
-    let answer = match only {
-        Some(only) if only != method => Err(MethodError::UnknownMethod(method.clone())),
+    let answer = match (only, &context.audit) {
+        (Some(only), _) if only != method => Err(MethodError::UnknownMethod(method.clone())),
+        (_, Some(audit)) if table::is_audited(&method) => {
+            audit::call(audit, context, peer, &method, arguments).boxed().await
+        }
         // Boxed, so that an idle stream takes no memory for a call.
         _ => table::call(context, &method, arguments).boxed().await,
     };

@@ -1,10 +1,12 @@
 //! A gRPC connection: its frames, statuses and limits, and the table of methods.
 
 use std::future::{pending, poll_fn};
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_audit::{Pending, RpcResult};
 use agent_backend::{Backend, Error, Throttled};
 use agent_rpc::ConsulConnection;
 use agent_runtime::connection_limit::ConnectionLimit;
@@ -26,6 +28,7 @@ use super::protobuf::SubscribeRequest;
 use super::public_grpc::{Keepalive, acl, discovery};
 use super::subscription::Subscription;
 use super::{Context, STREAMS_PER_ADDRESS_MAX};
+use crate::audit;
 
 const SUBSCRIBE: &str = "/subscribe.StateChangeSubscription/Subscribe";
 const TRANSFER_LEADER: &str = "/hashicorp.consul.internal.operator.OperatorService/TransferLeader";
@@ -144,7 +147,7 @@ pub(super) async fn serve(
         let context = Arc::clone(context);
         let ended = ended.clone();
         tasks.spawn("grpc call", async move {
-            ended.run_until_cancelled(answer(api, request, respond, &context)).await;
+            ended.run_until_cancelled(answer(api, peer, request, respond, &context)).await;
             drop(permit);
         });
     }
@@ -168,15 +171,21 @@ fn begin(mut respond: SendResponse<Bytes>) -> Result<SendStream<Bytes>, h2::Erro
     respond.send_response(response, false)
 }
 
-async fn answer(api: Api, request: Request<RecvStream>, respond: SendResponse<Bytes>, context: &Context) {
+async fn answer(
+    api: Api,
+    peer: SocketAddr,
+    request: Request<RecvStream>,
+    respond: SendResponse<Bytes>,
+    context: &Context,
+) {
     let Ok(mut out) = begin(respond) else { return };
     let _open = count_request(api, matches!(request.uri().path(), SUBSCRIBE | WATCH_SERVERS));
     let answered = match api {
         Api::Internal if request.uri().path() == TRANSFER_LEADER => {
-            transfer_leader(request, &mut out, context).boxed().await
+            transfer_leader(peer, request, &mut out, context).boxed().await
         }
         Api::Internal => subscribe(request, &mut out, context).await,
-        Api::Public(_) => answer_public(request, &mut out, context).boxed().await,
+        Api::Public(_) => answer_public(peer, request, &mut out, context).boxed().await,
     };
     if let Err(status) = answered {
         metrics::counter!("consul.rpc.request_error").increment(1);
@@ -185,7 +194,20 @@ async fn answer(api: Api, request: Request<RecvStream>, respond: SendResponse<By
     }
 }
 
+fn completing<T>(audited: Option<Pending>, answer: Result<T, Status>) -> Result<T, Status> {
+    if let Some(audited) = audited {
+        audited.complete_rpc(match &answer {
+            Ok(_) => RpcResult::Done,
+            Err(Status::Backend(error)) => error.into(),
+            Err(Status::PermissionDenied(_) | Status::Unauthenticated(_)) => RpcResult::Denied,
+            Err(_) => RpcResult::Failed,
+        });
+    }
+    answer
+}
+
 async fn answer_public(
+    peer: SocketAddr,
     request: Request<RecvStream>,
     out: &mut SendStream<Bytes>,
     context: &Context,
@@ -193,8 +215,16 @@ async fn answer_public(
     let (head, body) = request.into_parts();
     let backend = backend_of(&head.headers, context);
     let response = match head.uri.path() {
-        LOGIN => frame(&acl::login(backend, read(body, LOGIN_BYTES_MAX).await?).await?),
-        LOGOUT => acl::logout(&backend, read(body, REQUEST_BYTES_MAX).await?).await.map(|()| frame(&()))?,
+        LOGIN => {
+            let request = read(body, LOGIN_BYTES_MAX).await?;
+            let audited = audit::begin(context, peer, LOGIN, "").await;
+            frame(&completing(audited, acl::login(backend, request).await)?)
+        }
+        LOGOUT => {
+            let request: acl::LogoutRequest = read(body, REQUEST_BYTES_MAX).await?;
+            let audited = audit::begin(context, peer, LOGOUT, &request.token).await;
+            completing(audited, acl::logout(&backend, request).await).map(|()| frame(&()))?
+        }
         FEATURES => {
             read::<()>(body, REQUEST_BYTES_MAX).await?;
             frame(&discovery::features(&backend).await?)
@@ -214,6 +244,7 @@ async fn answer_public(
 }
 
 async fn transfer_leader(
+    peer: SocketAddr,
     request: Request<RecvStream>,
     out: &mut SendStream<Bytes>,
     context: &Context,
@@ -221,8 +252,12 @@ async fn transfer_leader(
     let backend = backend_of(request.headers(), context);
     // Request and response have one field each, and so are encoded like protobuf's wrapper types.
     let id: String = read(request.into_body(), REQUEST_BYTES_MAX).await?;
-    backend.authorizer().await?.require_scope(Scope::Operator, Access::Write).map_err(Error::from)?;
-    backend.transfer_leadership(&id).await?;
+    let audited = audit::begin(context, peer, TRANSFER_LEADER, &backend.secret()).await;
+    let transfer = async {
+        backend.authorizer().await?.require_scope(Scope::Operator, Access::Write)?;
+        backend.transfer_leadership(&id).await
+    };
+    completing(audited, transfer.await.map_err(Status::from))?;
     finish(out, frame(&true)).await;
     Ok(())
 }

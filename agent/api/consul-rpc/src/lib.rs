@@ -8,6 +8,7 @@
 //! `public_grpc` has the ports and methods for programs that are no agents.
 
 mod access_control;
+mod audit;
 mod ca;
 mod connection;
 mod grpc;
@@ -31,6 +32,7 @@ mod transaction;
 
 use std::sync::Arc;
 
+use agent_audit::Audit;
 use agent_backend::Backend;
 use agent_ca::NoMesh;
 use agent_cache::ReplyCache;
@@ -52,6 +54,8 @@ const STREAMS_PER_ADDRESS_MAX: usize = 16_384;
 pub struct Context {
     /// Acts for the agent itself. Each call gets the permissions of its token.
     pub backend: Backend,
+    /// None unless changes by RPC are audited.
+    pub audit: Option<Audit>,
     pub lan: Gossip,
     pub datacenter: String,
     pub replies: Arc<ReplyCache>,
@@ -72,7 +76,9 @@ pub fn handler(context: Context, tasks: &Tasks) -> ConsulHandler {
             match connection.protocol {
                 ConsulProtocol::Multiplexed => connection::serve(connection, &context, &streams, &tasks).await,
                 ConsulProtocol::Grpc => grpc::serve(connection, grpc::Api::Internal, &context, &streams, &tasks).await,
-                ConsulProtocol::AutoEncrypt => connection::serve_stranger(connection.stream, &context).await,
+                ConsulProtocol::AutoEncrypt => {
+                    connection::serve_stranger(connection.stream, connection.peer, &context).await
+                }
                 ConsulProtocol::Snapshot => snapshot::serve(connection, &context).await,
             }
         })

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use super::Context;
 use super::connection::{ReadError, read_message};
+use crate::audit;
 use crate::incoming::{Meta, MethodError};
 
 const SAVE: u8 = 0;
@@ -49,11 +50,16 @@ pub(super) async fn serve(connection: ConsulConnection, context: &Context) {
     let Ok(request) = decode::<Request>(&request) else { return ReadError::Garbage.count() };
     metrics::counter!("consul.rpc.request").increment(1);
     let backend = context.backend.with_sent_token(request.token.as_str()).in_datacenter(&request.datacenter);
+    let method = if request.op == SAVE { "Snapshot.Save" } else { "Snapshot.Restore" };
+    let audited = audit::begin(context, connection.peer, method, request.token.as_str()).await;
     let outcome = match request.op {
         SAVE => save(&mut stream, &backend, request.allow_stale).await,
         RESTORE => restore(&mut stream, received, &backend).await,
         op => Err(MethodError::Rejected(format!("unrecognized snapshot op type: {op}"))),
     };
+    if let Some(audited) = audited {
+        audited.complete_rpc(audit::result(&outcome));
+    }
     if let Err(error) = outcome {
         metrics::counter!("consul.rpc.request_error").increment(1);
         answer(&mut stream, Meta { known_leader: false, ..Meta::at(1) }, &error.to_string()).await;

@@ -142,6 +142,11 @@ const MESH: [&str; 8] = [
     "Internal.GatewayServiceDump",
 ];
 
+/// Whether the audit log has its calls. Coordinates are measurements, which every client sends all the time.
+pub(super) fn is_audited(method: &str) -> bool {
+    method != "Coordinate.Update" && !GLOBAL.iter().chain(READS).any(|(name, _)| *name == method)
+}
+
 /// Answers a call.
 pub async fn call(context: &Context, method: &str, arguments: Bytes) -> Answered {
     let incoming = Incoming::new(&context.backend, &context.lan, arguments)?;

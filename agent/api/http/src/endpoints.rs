@@ -9,8 +9,8 @@ use super::error::ErrorResponse;
 use super::request::ApiRequest;
 use super::{
     acl, agent, agent_health, agent_register, agent_services, agent_token, autopilot, ca, catalog, catalog_register,
-    coordinate, health, host, keyring, kv, metrics, monitor, operator, prepared_query, session, snapshot, status, txn,
-    unsupported, user_event,
+    coordinate, health, host, keyring, kv, kv_history, metrics, monitor, operator, prepared_query, session, snapshot,
+    status, txn, unsupported, user_event,
 };
 
 pub(super) struct Endpoint {
@@ -209,6 +209,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/health/service/"                      GET                 : ByRequest     => health::service [FastPath RejectsNs],
     "/v1/health/state/"                        GET                 : ByRequest     => health::state [FastPath RejectsNs],
     "/v1/internal/acl/authorize"               POST                : ByRequest     => acl::authorize [AccessControl],
+    "/v1/kv-history/"                          GET PUT DELETE      : ByRequest     => kv_history::history [OwnDc RejectsNs],
+    "/v1/kv-purge/"                            PUT                 : ByRequest     => kv_history::purge [OwnDc RejectsNs],
+    "/v1/kv-restore/"                          GET PUT             : ByRequest     => kv_history::restore [OwnDc RejectsNs],
     "/v1/kv/"                                  GET PUT DELETE      : ByRequest     => kv::kv [FastPath RejectsNs],
     "/v1/operator/autopilot/configuration"     GET PUT             : ByRequest     => autopilot::configuration [Relayed],
     "/v1/operator/autopilot/health"            GET                 : ByRequest     => autopilot::health [Relayed],

@@ -130,6 +130,9 @@ pub(super) enum Error {
     /// An invalid request, in Consul's words.
     #[error("{0}")]
     BadRequest(String),
+    /// The state is in the way. Nothing changed.
+    #[error("{0}")]
+    Conflict(String),
     #[error("{path} is not forwarded to datacenter {datacenter:?}: ask an agent there, or name no datacenter")]
     NotForwarded { path: &'static str, datacenter: String },
     #[error("Failed to create boolean expression evaluator: {0}")]
@@ -220,6 +223,7 @@ impl Error {
             | Self::UnknownSession(_)
             | Self::IntentionNotFound
             | Self::ConfigEntryNotFound(..) => StatusCode::NOT_FOUND,
+            Self::Conflict(_) => StatusCode::CONFLICT,
             Self::Misdirected { .. } => StatusCode::MISDIRECTED_REQUEST,
             Self::Relay { .. } => StatusCode::BAD_GATEWAY,
             Self::CoordinatesDisabled | Self::AclsDisabled => StatusCode::UNAUTHORIZED,

@@ -153,7 +153,9 @@ async fn read_head(
                 let kind = RequestKind::of(&request);
                 client.set_request(kind);
                 let register = || listener.coalescer.register(&buffer[..head_len], wire.socket());
-                let coalesced = (kind == RequestKind::BlockingQuery).then(register);
+                // A coalesced request never completes by itself, so the audit log would lack its result.
+                let may_coalesce = kind == RequestKind::BlockingQuery && listener.context.audit.is_none();
+                let coalesced = may_coalesce.then(register);
                 buffer.drain(..head_len + body_len);
                 return Ok(Head::Simple { endpoint, request: Box::new(request), keep_alive, coalesced });
             }

@@ -13,6 +13,7 @@ mod agent_health;
 mod agent_register;
 mod agent_services;
 mod agent_token;
+mod audit;
 mod autopilot;
 mod ca;
 mod catalog;
@@ -35,6 +36,7 @@ mod http2_target;
 mod https;
 mod keyring;
 mod kv;
+mod kv_history;
 mod large_json;
 mod memory_budget;
 mod metrics;
@@ -65,6 +67,7 @@ mod wire;
 
 use std::sync::Arc;
 
+use agent_audit::Audit;
 use agent_backend::Backend;
 use agent_ca::{LeafCertificates, NoMesh};
 use agent_cache::{AgentCache, ReplyCache};
@@ -102,6 +105,7 @@ pub struct Context {
     pub lan: Gossip,
     /// Servers only.
     pub wan: Option<Gossip>,
+    pub audit: Option<Audit>,
     pub logs: Logs,
     pub events: Bus,
     pub telemetry: Telemetry,

@@ -249,7 +249,7 @@ pub(super) fn decode_path(context: &Context, request: &Request) -> ControlFlow<R
 
 async fn serve_endpoint(
     at: usize,
-    Caller { context, peer, stop }: Caller,
+    caller: Caller,
     request: Request,
     path: String,
     shared_watch: Option<Arc<dyn SharedWatch>>,
@@ -261,13 +261,15 @@ async fn serve_endpoint(
         return response::finish(response::status(StatusCode::INTERNAL_SERVER_ERROR), gzip).await;
     };
     let url = redacted_url(&parts.uri, &params, &path);
-    let log = RequestLog { method: parts.method.clone(), url, peer, started: clock::now() };
+    let log = RequestLog { method: parts.method.clone(), url, peer: caller.peer, started: clock::now() };
     // Distances change without a change of the store.
     let shared_watch = shared_watch.filter(|_| !params.has("near"));
     let backend = match parts.extensions.get() {
-        Some(RelayedToken(secret)) => context.backend.with_sent_token(secret.as_str()),
-        None => context.backend.with_token(access::token(&params, &parts.headers)),
+        Some(RelayedToken(secret)) => caller.context.backend.with_sent_token(secret.as_str()),
+        None => caller.context.backend.with_token(access::token(&params, &parts.headers)),
     };
+    let audited = caller.audit(&backend, &parts).await;
+    let Caller { context, peer, stop } = caller;
     let backend = match params.datacenter() {
         Some(datacenter) if ENDPOINTS[at].takes_datacenter() => backend.in_datacenter(datacenter),
         _ => backend,
@@ -287,6 +289,9 @@ async fn serve_endpoint(
     };
     let response = call_endpoint(at, request, &path, &log).await;
     drop(log);
+    if let Some(audited) = audited {
+        audited.complete(response.status().as_u16());
+    }
     response::finish(response, gzip).await
 }
 
@@ -448,7 +453,7 @@ fn redacted_url(uri: &axum::http::Uri, params: &Params, path: &str) -> String {
 
 /// The part of a path that may be the secret of a token: the API of before Consul 1.4 has one there, and people mistake
 /// it for the accessor.
-fn secret_in(path: &str) -> Option<&str> {
+pub(super) fn secret_in(path: &str) -> Option<&str> {
     let rest = path.strip_prefix("/v1/acl/")?;
     let rest =
         ["clone/", "destroy/", "info/", "rules/translate/", "token/"].iter().find_map(|of| rest.strip_prefix(of))?;

@@ -8,6 +8,8 @@ use shared_text::t;
 pub(super) enum Failure {
     #[error("{0}")]
     NotFound(String),
+    #[error("invalid parameter {0}")]
+    InvalidParameter(&'static str),
     /// The token may not see anything of the page.
     #[error("Permission denied")]
     Denied(Hidden),
@@ -40,6 +42,7 @@ impl Failure {
     pub(super) fn status(&self) -> StatusCode {
         match self {
             Self::NotFound(_) => StatusCode::NOT_FOUND,
+            Self::InvalidParameter(_) => StatusCode::BAD_REQUEST,
             Self::Denied(_) => StatusCode::FORBIDDEN,
             Self::Backend(error) if is_refusal(error) => StatusCode::FORBIDDEN,
             Self::NoState | Self::Backend(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -50,12 +53,18 @@ impl Failure {
     pub(super) fn words(&self) -> (&'static str, String) {
         match self {
             Self::NotFound(text) => (t!("Not found"), text.clone()),
+            Self::InvalidParameter(name) => {
+                (t!("Invalid address"), t!("The parameter {name} is missing or invalid.", name))
+            }
             Self::Denied(hidden) => (t!("Not allowed"), hidden.words().to_owned()),
             Self::Backend(error) if matches!(error.origin(), agent_backend::Error::AclNotFound(_)) => {
                 (t!("Not allowed"), t!("Nobody knows your token: it was deleted or has expired.").to_owned())
             }
             Self::Backend(error) if is_refusal(error) => {
                 (t!("Not allowed"), t!("Your token may not read this.").to_owned())
+            }
+            Self::Backend(error) if matches!(error.origin(), agent_backend::Error::Refused(_)) => {
+                (t!("Not available"), error.origin().to_string())
             }
             Self::NoState => {
                 let text = t!("This server has no data yet. It gets them when the cluster has a leader.");

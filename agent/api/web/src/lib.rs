@@ -7,6 +7,7 @@
 mod assets;
 mod change;
 mod cluster;
+mod diff;
 mod document;
 mod elements;
 mod failure;

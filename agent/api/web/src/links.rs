@@ -1,5 +1,7 @@
 //! Addresses of pages: Consul's where Consul has the page, since wikis and alerts link to them. Every part is escaped.
 
+use agent_store::history::Selection;
+use shared_api::kv_history::View;
 use shared_go::url;
 
 /// The most rows of a page.
@@ -54,8 +56,30 @@ impl Links {
         address
     }
 
+    /// The latest versions of a key, or writes below a prefix.
+    pub(super) fn history(&self, keys: &Selection) -> String {
+        self.page(&["history"]) + &query([selection(keys)])
+    }
+
+    pub(super) fn history_page(&self, keys: &Selection, view: View, offset: usize) -> String {
+        let offset = if offset > 0 { offset.to_string() } else { String::new() };
+        self.page(&["history"]) + &query([selection(keys), ("view", &view.to_string()), ("offset", &offset)])
+    }
+
+    pub(super) fn restore(&self, keys: &Selection, index: u64) -> String {
+        self.page(&["restore"]) + &query([selection(keys), ("to-index", &index.to_string())])
+    }
+
     pub(super) fn asset(&self, name: &str) -> String {
         format!("{}{}", self.root, super::assets::path(name))
+    }
+}
+
+/// A parameter, since a path could not tell the key `a/` from the folder.
+fn selection(keys: &Selection) -> (&str, &str) {
+    match keys {
+        Selection::Key(key) => ("key", key),
+        Selection::Prefix(prefix) => ("prefix", prefix),
     }
 }
 

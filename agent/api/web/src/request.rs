@@ -103,6 +103,10 @@ impl PageRequest {
         self.tail.get(1).map_or("", String::as_str)
     }
 
+    pub(super) fn parameter(&self, name: &str) -> Option<&str> {
+        self.query.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
     pub(super) fn list_address(&self, others: &[&'static str]) -> ListAddress {
         ListAddress::new(&self.query, others)
     }

@@ -104,7 +104,8 @@ async fn page(web: Arc<Web>, api: Caller, parts: Parts, submission: Submission) 
     let query = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
     let reader = Arc::new(Reader::of(&web, &parts.headers).await);
     let path = web.agent.path.clone();
-    match answer(reader, api, segments, query, submission, language).await {
+    let audited = api.audit(&reader.backend, &parts).await;
+    let response = match answer(reader, api, segments, query, submission, language).await {
         Answered::Page(response) => response,
         Answered::SeeOther(to) => see_other(&to),
         Answered::Token { to, secret } => {
@@ -114,7 +115,11 @@ async fn page(web: Arc<Web>, api: Caller, parts: Parts, submission: Submission) 
             }
             response
         }
+    };
+    if let Some(audited) = audited {
+        audited.complete(response.status().as_u16());
     }
+    response
 }
 
 enum Answered {

@@ -51,6 +51,7 @@ pub use self::routing::server_pool::ServerPool;
 pub use self::server::request_limits::RequestLimits;
 pub use self::server::watches::{WAITING_MAX, WatchCounts, Watches};
 pub use self::wire::expected::Expected;
+pub use self::wire::sent_change::SentChange;
 
 /// Consul adds a random part of a wait, up to this fraction of it, so that equal queries do not return together.
 const JITTER_FRACTION: u32 = 16;

@@ -122,6 +122,7 @@ const COMMAND_BYTES: u32 = 512;
 /// The rough size of a command, for limits.
 fn command_size(command: &Command) -> u32 {
     let value = match command {
+        Command::Authored(authored) => return command_size(&authored.command),
         Command::Kv(command) => value_bytes(command),
         Command::Txn(ops) => {
             ops.iter().map(|op| if let TxnOp::Kv(command) = op { value_bytes(command) } else { 0 }).sum()

@@ -7,6 +7,7 @@ mod acl;
 mod autopilot;
 pub mod catalog;
 pub mod health;
+mod history_expiry;
 mod reconcile;
 mod reconnect;
 mod server_grace;
@@ -106,6 +107,7 @@ impl Duties {
                     () = self.reconcile_catalog() => return,
                     () = self.run_autopilot() => return,
                     () = session_expiry::expire_sessions(&self.backend, &self.session_timers) => return,
+                    () = history_expiry::expire_versions(&self.backend) => return,
                     () = self.run_access_control() => return,
                 }
             } else if raft.changed().await.is_err() {

@@ -6,6 +6,8 @@
 mod acl;
 mod addresses;
 mod agent_flags;
+pub mod audit;
+mod backup;
 mod banner;
 mod builder;
 pub mod check_definition;
@@ -49,6 +51,7 @@ use std::time::Duration;
 
 pub use acl::{Acl, PolicyError};
 use agent_tls::settings::Tls;
+pub use backup::Backup;
 pub use banner::{Warning, banner, messages, warnings};
 pub use contradictions::contradictions;
 pub use debug_config::debug_config;
@@ -131,6 +134,7 @@ pub struct Config {
     pub bootstrap_expect: u32,
     /// The archive whose state a new cluster begins with.
     pub bootstrap_snapshot: Option<PathBuf>,
+    pub backup: Option<Backup>,
     pub dev: bool,
     /// None only if `dev` is set.
     pub data_dir: Option<PathBuf>,
@@ -190,6 +194,7 @@ pub struct Config {
     pub tls: Tls,
     pub ui: Ui,
     pub log: Log,
+    pub audit: audit::Settings,
     pub telemetry: Telemetry,
     pub checks: Checks,
     pub services: Vec<ServiceDefinition>,

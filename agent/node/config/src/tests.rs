@@ -33,6 +33,18 @@ fn value<T: PartialEq + std::fmt::Debug>(line: &str, of: fn(&Config) -> T, expec
 }
 
 #[test]
+fn a_backup_block_that_would_keep_nothing_is_refused() {
+    refused("-dev -hcl backup{retain=3}", "==> 'backup' requires 'backup.directory'");
+    refused(r#"-dev -hcl backup{directory="b",retain=0}"#, "==> backup.retain must be at least 1");
+    refused(r#"-dev -hcl backup{directory="b",interval="-1h"}"#, "==> backup.interval must be at least 1s");
+    refused(r#"-dev -hcl backup{directory="b",command_timeout="0s"}"#, "==> backup.command_timeout must be positive");
+    refused(
+        r#"-data-dir d -hcl backup{directory="b"}"#,
+        "==> 'backup' requires 'server = true'; elsewhere, run console backup",
+    );
+}
+
+#[test]
 fn invalid_values_are_refused_with_the_text_of_consul() {
     refused("-server", "==> data_dir cannot be empty");
     refused("-data-dir d -bootstrap", "==> 'bootstrap = true' requires 'server = true'");

@@ -109,6 +109,7 @@ fn start_context(settings: &Value) -> Result<StartContext, Error> {
         certificates: Certificates::default(),
         http_connections: ConnectionLimit::new(0),
         node_id: Uuid::new_v4(),
+        audit: None,
         raft_dir: None,
         snapshot: None,
         serf_dir: None,

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
+use agent_store::history::HistoryRecord;
 use agent_store::query::{
     AclPolicy, AclRoleRow, AclTokenRow, AutopilotEntry, KvEntry, NodeHealth, PreparedQuery, Session,
 };
@@ -30,6 +31,7 @@ pub struct Export {
     nodes: Vec<NodeHealth>,
     sessions: Vec<Arc<Session>>,
     keys: Vec<Arc<KvEntry>>,
+    history: Vec<HistoryRecord>,
     prepared_queries: Vec<Arc<PreparedQuery>>,
     autopilot: Option<Arc<AutopilotEntry>>,
     acl_tokens: Vec<AclTokenRow>,
@@ -49,6 +51,7 @@ impl Export {
             Topic::Catalog,
             Topic::Sessions,
             all_keys,
+            Topic::KvHistory,
             Topic::PreparedQueries,
             Topic::Autopilot,
             Topic::Acl,
@@ -68,6 +71,8 @@ impl Export {
             nodes: view.node_dump(),
             sessions: view.sessions(),
             keys: view.kv_entries(""),
+            // A restore gives every answer a new index.
+            history: view.history_records().filter(|record| !matches!(record, HistoryRecord::Index(_))).collect(),
             prepared_queries: view.prepared_queries(),
             autopilot: view.autopilot(),
             acl_tokens: view.acl_tokens(None, None),
@@ -110,6 +115,9 @@ impl Export {
         }
         for entry in &self.keys {
             out.write(&Record::Key((&**entry).into()))?;
+        }
+        for record in &self.history {
+            out.write(&Record::History(record.clone()))?;
         }
         for query in &self.prepared_queries {
             out.write(&Record::PreparedQuery(Box::new((&**query).into())))?;

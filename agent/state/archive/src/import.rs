@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use std::io::Read;
 
 use agent_store::PieceWriter;
+use agent_store::command::HISTORY_FORMAT;
 use agent_store::query::{AclPolicy, Check, KvEntry, Node, PreparedQuery, Service, Session};
 use bytes::Bytes;
 use shared_api::catalog::Registration;
@@ -148,6 +149,9 @@ impl Import<'_> {
             }
             Record::Registration(registration) => self.register(*registration)?,
             Record::Key(entry) => self.add_key(entry, value)?,
+            Record::History(record) if self.use_format(HISTORY_FORMAT) => self.pieces.history(record),
+            // Kept for later, it would lack the writes until then.
+            Record::History(_) => {}
             Record::Session(session) => {
                 let session = Session::try_from(session)?;
                 self.see(session.create_index, session.modify_index);

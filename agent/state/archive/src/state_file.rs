@@ -6,6 +6,7 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 
 use agent_store::InvalidRecord;
+use agent_store::history::HistoryRecord;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,10 @@ const RECORD_BYTES_MAX: usize = 64 << 20;
 const DEPTH_MAX: usize = 64;
 /// Records are small, and each call of gzip and of the checksums has a cost of its own.
 pub(super) const BUFFER_BYTES: usize = 64 << 10;
+
+/// Consul refuses an archive with an unknown kind of record, and discards the value of a tombstone. So the history of keys
+/// is written as the values of tombstones with this key.
+const HISTORY_KEY: &str = "quorate/kv-history";
 
 /// Consul's numbers of the records that this version uses.
 pub(super) mod kind {
@@ -61,6 +66,7 @@ pub enum Record {
     Session(Session),
     /// A deleted key: only its name and its modify index are set.
     Tombstone(KvPair<ByteString>),
+    History(HistoryRecord),
     PreparedQuery(Box<PreparedQuery>),
     Autopilot(AutopilotConfiguration),
     TableIndex(TableIndex),
@@ -88,6 +94,7 @@ impl Record {
         match self {
             Self::Registration(it) => json!(it),
             Self::Key(it) | Self::Tombstone(it) => json!(it.into_text()),
+            Self::History(it) => json!(it),
             Self::Session(it) => json!(it),
             Self::PreparedQuery(it) => json!(it),
             Self::Autopilot(it) => json!(it),
@@ -211,7 +218,7 @@ pub(super) fn decode_record(kind: u8, value: &[u8]) -> Result<Record, RecordErro
         kind::REGISTRATION => Record::Registration(decode(value)?),
         kind::KEY => Record::Key(decode(value)?),
         kind::SESSION => Record::Session(decode(value)?),
-        kind::TOMBSTONE => Record::Tombstone(decode(value)?),
+        kind::TOMBSTONE => decode_tombstone(decode(value)?)?,
         kind::PREPARED_QUERY => Record::PreparedQuery(decode(value)?),
         kind::AUTOPILOT => Record::Autopilot(decode(value)?),
         kind::TABLE_INDEX => Record::TableIndex(decode(value)?),
@@ -225,6 +232,11 @@ pub(super) fn decode_record(kind: u8, value: &[u8]) -> Result<Record, RecordErro
         kind::CA_CONFIG => Record::CaConfig(decode(value)?),
         other => Record::Other(other, Bytes::copy_from_slice(value)),
     })
+}
+
+fn decode_tombstone(tombstone: KvPair<ByteString>) -> Result<Record, RecordError> {
+    let has_history = tombstone.key.0 == HISTORY_KEY.as_bytes() && !tombstone.value.is_empty();
+    Ok(if has_history { Record::History(decode(&tombstone.value)?) } else { Record::Tombstone(tombstone) })
 }
 
 fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, RecordError> {
@@ -319,6 +331,11 @@ impl<W: Write> StateWriter<W> {
             Record::Key(entry) => self.put(kind::KEY, entry),
             Record::Session(session) => self.put(kind::SESSION, session),
             Record::Tombstone(entry) => self.put(kind::TOMBSTONE, entry),
+            Record::History(record) => {
+                let key = ByteString::from(HISTORY_KEY.to_owned());
+                let value = agent_codec::encode(record).into();
+                self.put(kind::TOMBSTONE, &KvPair { key, value, modify_index: 1, ..KvPair::default() })
+            }
             Record::PreparedQuery(query) => self.put(kind::PREPARED_QUERY, query),
             Record::Autopilot(autopilot) => self.put(kind::AUTOPILOT, autopilot),
             Record::TableIndex(index) => self.put(kind::TABLE_INDEX, index),

@@ -30,6 +30,8 @@ pub enum Topic {
     KvKey(String),
     /// The keys under a prefix. Only watched, never touched: a watch matches the keys that were touched.
     KvPrefix(String),
+    /// Any change of the history of keys.
+    KvHistory,
     Autopilot,
     Sessions,
     Session(Uuid),
@@ -60,6 +62,7 @@ impl Store {
             Topic::ServiceHealth(name) => service(name).map_or(no_service, |of| of.health),
             Topic::KvKey(key) => self.kv.index_of_key(key),
             Topic::KvPrefix(prefix) => self.kv.index_of_prefix(prefix),
+            Topic::KvHistory => self.kv.history.index,
             Topic::Autopilot => self.autopilot.get().0,
             Topic::Sessions => self.sessions.index(),
             Topic::Session(id) => self.sessions.index_of(id),

@@ -11,10 +11,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet, Vector};
+use shared_api::kv_history::Operation;
 use uuid::Uuid;
 
 use super::changes::{Changes, Topic};
 use super::command::{KvCommand, Outcome};
+use super::history::Histories;
 use super::lock_delays::LockDelays;
 use super::log_position::LogPosition;
 use super::notice::SessionNotice;
@@ -83,6 +85,7 @@ pub(super) struct Kv {
     /// The locked keys by session.
     pub(super) held: OrdSet<(Uuid, Arc<str>)>,
     pub(super) delays: LockDelays,
+    pub(super) history: Histories,
 }
 
 impl PartialEq for Kv {
@@ -93,6 +96,7 @@ impl PartialEq for Kv {
             && self.tombstones == other.tombstones
             && self.held == other.held
             && self.delays == other.delays
+            && self.history == other.history
             && self.entries.len() == other.entries.len()
             && self.entries.iter().zip(other.entries.iter()).all(|(a, b)| a.0 == b.0)
     }
@@ -132,18 +136,18 @@ impl Kv {
     ) -> Outcome {
         let outcome = match command {
             KvCommand::Set { key, value, flags } => {
-                self.set(at, key, value, flags, changes);
+                self.set(at, Operation::Set, key, value, flags, changes);
                 Outcome::Done
             }
             KvCommand::Cas { key, value, flags, index } => {
                 let is_met = self.modify_index(&key) == index;
                 if is_met {
-                    self.set(at, key, value, flags, changes);
+                    self.set(at, Operation::Cas, key, value, flags, changes);
                 }
                 Outcome::Cas(is_met)
             }
             KvCommand::Delete { key } => {
-                self.delete(at, &key, sessions, changes);
+                self.delete(at, Operation::Delete, &key, sessions, changes);
                 Outcome::Done
             }
             KvCommand::DeleteCas { key, index } => {
@@ -151,14 +155,14 @@ impl Kv {
                 let current = self.modify_index(&key);
                 let is_met = current == 0 || current == index;
                 if is_met {
-                    self.delete(at, &key, sessions, changes);
+                    self.delete(at, Operation::Delete, &key, sessions, changes);
                 }
                 Outcome::Cas(is_met)
             }
             KvCommand::DeleteTree { prefix } => {
                 let keys: Vec<Arc<KvEntry>> = self.with_prefix(&prefix).cloned().collect();
                 for entry in keys {
-                    self.delete(at, &entry.key, sessions, changes);
+                    self.delete(at, Operation::DeleteTree, &entry.key, sessions, changes);
                 }
                 Outcome::Done
             }
@@ -180,15 +184,23 @@ impl Kv {
     }
 
     /// Consul: a plain write leaves the lock with its session, and resets the lock index.
-    fn set(&mut self, at: LogPosition, key: String, value: Bytes, flags: u64, changes: &mut Changes) {
+    fn set(
+        &mut self,
+        at: LogPosition,
+        operation: Operation,
+        key: String,
+        value: Bytes,
+        flags: u64,
+        changes: &mut Changes,
+    ) {
         let session = self.entry(&key).and_then(|old| old.session);
         let entry = KvEntry { key, value, flags, lock_index: 0, session, create_index: 0, modify_index: 0 };
-        self.write(at, entry, changes);
+        self.write(at, operation, entry, changes);
     }
 
     /// Replaces the entry of a key, and fills in its indexes. Changes nothing if the rest is equal.
-    pub(super) fn write(&mut self, at: LogPosition, entry: KvEntry, changes: &mut Changes) {
-        let old = self.entry(&entry.key);
+    pub(super) fn write(&mut self, at: LogPosition, operation: Operation, entry: KvEntry, changes: &mut Changes) {
+        let old = self.entries.get(entry.key.as_str()).map(|old| &old.0);
         let is_same = |old: &KvEntry| {
             old.flags == entry.flags
                 && old.lock_index == entry.lock_index
@@ -199,6 +211,7 @@ impl Kv {
             return;
         }
         let (create_index, before) = old.map_or((at.index, None), |old| (old.create_index, old.session));
+        self.history.record(at, operation, &entry.key, old, changes);
         changes.touch(Topic::KvKey(entry.key.clone()));
         self.deleted.remove(entry.key.as_str());
         if before != entry.session
@@ -210,8 +223,8 @@ impl Kv {
         self.index = at.index;
     }
 
-    fn delete(&mut self, at: LogPosition, key: &str, sessions: &Sessions, changes: &mut Changes) {
-        let removed = self.remove(at, key, changes);
+    fn delete(&mut self, at: LogPosition, operation: Operation, key: &str, sessions: &Sessions, changes: &mut Changes) {
+        let removed = self.remove(at, operation, key, changes);
         let holder = removed.and_then(|entry| entry.session).and_then(|id| sessions.get(&id));
         if let Some(session) = holder {
             let key = key.to_owned();
@@ -220,18 +233,25 @@ impl Kv {
         }
     }
 
-    pub(super) fn remove(&mut self, at: LogPosition, key: &str, changes: &mut Changes) -> Option<Arc<KvEntry>> {
+    pub(super) fn remove(
+        &mut self,
+        at: LogPosition,
+        operation: Operation,
+        key: &str,
+        changes: &mut Changes,
+    ) -> Option<Arc<KvEntry>> {
         let ByKey(removed) = self.entries.remove(key)?;
         if let Some(session) = removed.session {
             self.held.remove(&(session, key.into()));
         }
+        self.history.record(at, operation, key, Some(&removed), changes);
         changes.touch(Topic::KvKey(key.to_owned()));
         self.add_tombstone(Tombstone { key: key.into(), index: at.index, at: at.time });
         self.index = at.index;
         Some(removed)
     }
 
-    fn drop_tombstones(&mut self, now: i64) {
+    pub(super) fn drop_tombstones(&mut self, now: i64) {
         let mut dropped = 0;
         while let Some(oldest) = self.tombstones.front() {
             let is_expired = now.saturating_sub(oldest.at) > TOMBSTONE_AGE_MAX && dropped < TOMBSTONES_DROPPED_MAX;

@@ -13,6 +13,7 @@ mod catalog_query;
 mod changes;
 pub mod command;
 mod expansion;
+pub mod history;
 mod kv;
 pub mod list;
 mod list_query;
@@ -124,31 +125,43 @@ impl Store {
         let index = index + self.restored.offset;
         let at = LogPosition { index, time: self.time };
         self.catalog.status_changes.now = self.time;
-        let outcome = match command {
-            Command::Register(registration) => match self.catalog.register(index, *registration, &mut changes) {
+        let outcome = self.execute(at, command, &mut changes);
+        (outcome, changes)
+    }
+
+    fn execute(&mut self, at: LogPosition, command: Command, changes: &mut Changes) -> Outcome {
+        let index = at.index;
+        match command {
+            Command::Register(registration) => match self.catalog.register(index, *registration, changes) {
                 Ok(lost) => {
-                    self.end_sessions_of(at, lost, &mut changes);
+                    self.end_sessions_of(at, lost, changes);
                     Outcome::Done
                 }
                 Err(reason) => Outcome::refused(&reason),
             },
             Command::Deregister(what) => {
-                let lost = self.catalog.deregister(index, &what, &mut changes);
-                self.end_sessions_of(at, lost, &mut changes);
+                let lost = self.catalog.deregister(index, &what, changes);
+                self.end_sessions_of(at, lost, changes);
                 Outcome::Done
             }
-            Command::Kv(command) => self.kv.apply(at, command, &self.sessions, &mut changes),
-            Command::Autopilot(command) => self.autopilot.apply(index, *command, &mut changes),
-            Command::Session(command) => self.apply_session(at, command, &mut changes),
-            Command::Txn(ops) => Outcome::Txn(Box::new(self.apply_txn(at, ops, &mut changes))),
-            Command::PreparedQuery(command) => {
-                self.prepared_queries.apply(index, command, &self.sessions, &mut changes)
+            Command::Kv(command) => self.kv.apply(at, command, &self.sessions, changes),
+            Command::Autopilot(command) => self.autopilot.apply(index, *command, changes),
+            Command::Session(command) => self.apply_session(at, command, changes),
+            Command::Txn(ops) => Outcome::Txn(Box::new(self.apply_txn(at, ops, changes))),
+            Command::PreparedQuery(command) => self.prepared_queries.apply(index, command, &self.sessions, changes),
+            Command::Restore(command) => self.restore(at, command, changes),
+            Command::Acl(command) => self.apply_acl(at, *command, changes),
+            Command::Ca(command) => self.apply_ca(index, command, changes),
+            Command::History(command) => {
+                self.apply_history(at, *command, changes).unwrap_or_else(|reason| Outcome::refused(&reason))
             }
-            Command::Restore(command) => self.restore(at, command, &mut changes),
-            Command::Acl(command) => self.apply_acl(at, *command, &mut changes),
-            Command::Ca(command) => self.apply_ca(index, command, &mut changes),
-        };
-        (outcome, changes)
+            Command::Authored(authored) => {
+                self.kv.history.author = Some(authored.author);
+                let outcome = self.execute(at, authored.command, changes);
+                self.kv.history.author = None;
+                outcome
+            }
+        }
     }
 
     /// A node as it is stored. [`Self::node_for_agent`] shows it as its agent shall see it.

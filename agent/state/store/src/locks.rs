@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use shared_api::kv_history::Operation;
 use uuid::Uuid;
 
 use super::changes::Changes;
@@ -44,7 +45,7 @@ impl Kv {
             changes.notices.push(SessionNotice::Locked { key: key.clone(), session: Arc::clone(session) });
         }
         let entry = KvEntry { key, value, flags, lock_index, session: Some(id), create_index: 0, modify_index: 0 };
-        self.write(at, entry, changes);
+        self.write(at, Operation::Lock, entry, changes);
         Outcome::Cas(true)
     }
 
@@ -64,7 +65,7 @@ impl Kv {
             changes.notices.push(SessionNotice::Unlocked { key, session, is_deleted: false });
         }
         let entry = KvEntry { key, value, flags, lock_index, session: None, create_index: 0, modify_index: 0 };
-        self.write(at, entry, changes);
+        self.write(at, Operation::Unlock, entry, changes);
         Outcome::Cas(true)
     }
 
@@ -81,10 +82,10 @@ impl Kv {
         let until = at.time.saturating_add(i64::try_from(delay.as_micros()).unwrap_or(i64::MAX));
         for key in &keys {
             if is_deleted {
-                self.remove(at, key, changes);
+                self.remove(at, Operation::SessionEnd, key, changes);
             } else if let Some(old) = self.entry(key) {
                 let released = KvEntry { session: None, ..KvEntry::clone(old) };
-                self.write(at, released, changes);
+                self.write(at, Operation::SessionEnd, released, changes);
             }
             if !delay.is_zero() {
                 self.delays.insert(Arc::clone(key), until);

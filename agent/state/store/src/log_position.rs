@@ -1,6 +1,8 @@
 //! The position of a command in the log.
 
-#[derive(Clone, Copy, Debug)]
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LogPosition {
     pub(super) index: u64,
     /// The time of the log entry in microseconds.

@@ -14,6 +14,7 @@ use shared_api::ca::Authority;
 use shared_api::login::{AuthMethod, BindingRule};
 
 use super::catalog::{Catalog, NodeRow, ServiceRow};
+use super::history::HistoryRecord;
 use super::kv::{Kv, Tombstone};
 use super::modify_index::{NodeIndexes, ServiceIndexes, TableIndexes};
 use super::name::{Name, fold};
@@ -120,6 +121,8 @@ pub(super) enum Record<'a> {
     BindingRule(Cow<'a, BindingRule>),
     /// With the index of its last change.
     Ca(u64, Cow<'a, Authority>),
+    // Format 5 from here on.
+    History(HistoryRecord),
 }
 
 #[derive(Default)]
@@ -209,7 +212,7 @@ fn dump_tables(store: &Store, records: &mut Records<impl Write>) -> io::Result<(
     if let Some((index, authority)) = &store.ca {
         records.write(&Record::Ca(*index, Borrowed(authority)))?;
     }
-    Ok(())
+    store.history_records().try_for_each(|record| records.write(&Record::History(record)))
 }
 
 /// Whether the records are positional, and the format of the state.
@@ -342,6 +345,7 @@ impl Store {
             Record::AuthMethod(method) => self.acl.insert_method(Arc::new(method.into_owned())),
             Record::BindingRule(rule) => self.acl.insert_rule(Arc::new(rule.into_owned())),
             Record::Ca(index, authority) => self.ca = Some((index, Arc::new(authority.into_owned()))),
+            Record::History(record) => self.kv.history.load(record)?,
             Record::End { .. } | Record::Staged(_) => return Err(Damage::Misplaced),
         }
         Ok(())
@@ -414,6 +418,10 @@ impl PieceWriter {
 
     pub fn key(&mut self, entry: &KvEntry) {
         self.write(&Record::Kv(Borrowed(entry)));
+    }
+
+    pub fn history(&mut self, record: HistoryRecord) {
+        self.write(&Record::History(record));
     }
 
     pub fn session(&mut self, session: &Session) {

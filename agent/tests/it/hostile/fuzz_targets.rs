@@ -97,6 +97,7 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
         runtime,
         tasks,
         agent_consul_rpc::Context {
+            audit: None,
             backend,
             lan,
             datacenter: "dc1".to_owned(),

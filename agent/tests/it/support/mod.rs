@@ -10,6 +10,7 @@ pub(crate) mod lan;
 pub(crate) mod pool;
 pub(crate) mod real_consul;
 pub(crate) mod real_serf;
+pub(crate) mod secured;
 
 pub(crate) use agent::{Agent, Ended, own_address, scratch};
 pub(crate) use cores::{reserve_core, reserve_cores, run_alone, share_machine};

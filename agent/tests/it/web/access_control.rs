@@ -83,6 +83,8 @@ fn a_token_decides_what_the_pages_show() {
     browser.open(&page(&agent, "dc1/kv/app/a/edit"));
     browser.fill("#value", "changed");
     browser.click("main button");
+    browser.wait_for("+ changed");
+    browser.click("main button");
     browser.wait_for("Permission denied");
     browser.open(&page(&agent, "dc1/acls/tokens"));
     browser.wait_for("Your token may not read tokens, policies and roles");

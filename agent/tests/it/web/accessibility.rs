@@ -19,6 +19,11 @@ const PAGES: &[&str] = &[
     "dc1/kv/create",
     "dc1/kv/a/b/edit",
     "dc1/kv/a/b/delete",
+    "dc1/kv/?filter=b",
+    "dc1/history",
+    "dc1/history?view=deleted",
+    "dc1/history?key=h/k",
+    "dc1/history?key=a/b",
     "dc1/sessions",
     "dc1/datacenters?service=web",
     "dc1/locks",
@@ -27,6 +32,8 @@ const PAGES: &[&str] = &[
     "dc1/join",
     "dc1/nowhere",
 ];
+/// Checked with the diff of an edit.
+const REVIEW: &str = "dc1/kv/h/k/edit";
 
 #[test]
 #[ignore = "needs a browser and axe-core"]
@@ -41,14 +48,31 @@ fn pages_pass_the_rules_of_accessibility() {
     assert_eq!(server.put("/v1/agent/service/register", &service.to_string()).status, 200);
     let session = super::sessions::create(server, "job");
     server.put(&format!("/v1/kv/a/b?acquire={session}"), "1");
-    let of_session = [format!("dc1/sessions/{session}"), format!("dc1/sessions/{session}/end")];
-    let paths: Vec<&str> = PAGES.iter().copied().chain(of_session.iter().map(String::as_str)).collect();
+    super::history::enable(server, "h/");
+    server.put("/v1/kv/h/k", "[1]");
+    let index = server.get("/v1/kv/h/k").json()[0]["ModifyIndex"].take();
+    let writes = json!([{ "KV": { "Verb": "set", "Key": "h/gone" } }, { "KV": { "Verb": "delete", "Key": "h/gone" } }]);
+    assert_eq!(server.put("/v1/txn", &writes.to_string()).status, 200);
+    server.put("/v1/kv/h/k", "[2]");
+    let more = [
+        format!("dc1/sessions/{session}"),
+        format!("dc1/sessions/{session}/end"),
+        format!("dc1/restore?key=h/k&to-index={index}"),
+        format!("dc1/restore?prefix=h/&to-index={index}"),
+        REVIEW.to_owned(),
+    ];
+    let paths: Vec<&str> = PAGES.iter().copied().chain(more.iter().map(String::as_str)).collect();
     let mut found = Vec::new();
     for scheme in ["light", "dark"] {
         browser.emulate(1280, 900, scheme);
         for path in &paths {
             browser.open(&page(server, path));
             browser.wait_for("QUORUM OK");
+            if *path == REVIEW {
+                browser.fill("#value", "[");
+                browser.click("main button");
+                browser.wait_for("it was valid JSON");
+            }
             browser.run(&axe);
             let result = browser.run_async("axe.run().then((result) => done(result.violations))");
             for violation in result.as_array().expect("a list") {

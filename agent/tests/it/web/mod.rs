@@ -5,6 +5,7 @@ mod accessibility;
 mod browser;
 mod changes;
 mod cluster;
+mod history;
 mod pages;
 mod proxy;
 mod screenshots;

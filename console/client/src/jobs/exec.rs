@@ -1,10 +1,11 @@
-//! Runs the operator's command for one server.
+//! Runs the operator's command for one server, or for a backup.
 //!
 //! Name and address come from gossip. The shell never parses them: it gets references to variables in their place.
 
 use std::process::Stdio;
 use std::time::Duration;
 
+use console_platform::kill_process_group;
 use shared_text::{format, t};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
@@ -17,6 +18,9 @@ const OUTPUT_BYTES_MAX: usize = 400;
 /// A process that the command has left behind may keep the output open.
 const OUTPUT_TIMEOUT: Duration = Duration::from_millis(200);
 
+/// A placeholder, its environment variable and its value.
+type Variable<'a> = (&'static str, &'static str, &'a str);
+
 /// The values of a command's placeholders.
 #[derive(Clone, Copy, Debug)]
 pub struct Values<'a> {
@@ -26,9 +30,8 @@ pub struct Values<'a> {
 }
 
 impl Values<'_> {
-    /// Each placeholder that has a value, with its environment variable.
-    fn variables(&self) -> impl Iterator<Item = (&str, &str, &str)> {
-        let file = self.file.map(|file| ("{file}", "QUORATE_FILE", file));
+    fn variables(&self) -> impl Iterator<Item = Variable<'_>> {
+        let file = self.file.map(file_variable);
         [("{node}", "QUORATE_NODE", self.node), ("{address}", "QUORATE_ADDRESS", self.address)].into_iter().chain(file)
     }
 }
@@ -38,19 +41,54 @@ pub enum Input {
     Terminal,
     /// The command has no terminal, and the end of its error output becomes part of a failure.
     Detached(Stdio),
+    /// Detached without input. If it is given up, its children are killed too, since a schedule would pile them up.
+    Scheduled,
 }
 
 pub async fn run(template: &str, values: Values<'_>, limit: Duration, input: Input) -> Result<String, JobError> {
-    let node = values.node;
-    let script = script(template, values, cfg!(windows));
+    let variables: Vec<_> = values.variables().collect();
+    execute(template, values.node, &variables, limit, input).await
+}
+
+/// Runs the command that ships a backup.
+pub async fn ship(template: &str, datacenter: &str, file: &str, limit: Duration) -> Result<(), JobError> {
+    execute(template, datacenter, &[file_variable(file)], limit, Input::Scheduled).await.map(drop)
+}
+
+fn file_variable(file: &str) -> Variable<'_> {
+    ("{file}", "QUORATE_FILE", file)
+}
+
+/// Kills a process group when it is dropped.
+struct GroupGuard(Option<u32>);
+
+impl Drop for GroupGuard {
+    fn drop(&mut self) {
+        if let Some(id) = self.0 {
+            kill_process_group(id);
+        }
+    }
+}
+
+async fn execute(
+    template: &str,
+    subject: &str,
+    variables: &[Variable<'_>],
+    limit: Duration,
+    input: Input,
+) -> Result<String, JobError> {
+    let is_scheduled = matches!(input, Input::Scheduled);
+    let script = script(template, variables, cfg!(windows));
     let mut command = Command::from(console_platform::shell(&script, matches!(input, Input::Terminal)));
-    command.envs(values.variables().map(|(_, name, value)| (name, value))).kill_on_drop(true);
+    command.envs(variables.iter().map(|(_, name, value)| (name, value))).kill_on_drop(true);
     match input {
         // Standard output has the steps.
         Input::Terminal => command.stdout(std::io::stderr()),
         Input::Detached(input) => command.stdin(input).stdout(Stdio::null()).stderr(Stdio::piped()),
+        Input::Scheduled => command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()),
     };
     let mut child = command.spawn().map_err(JobError::Start)?;
+    let mut group = GroupGuard(child.id().filter(|_| is_scheduled));
     let mut tail = Vec::new();
     let output = child.stderr.take();
     let status = {
@@ -66,16 +104,19 @@ pub async fn run(template: &str, values: Values<'_>, limit: Duration, input: Inp
         };
         timeout(limit, wait).await
     };
+    if status.is_ok() {
+        group.0.take();
+    }
     let output = String::from_utf8_lossy(&tail).split_whitespace().collect::<Vec<_>>().join(" ");
     let problem = match status {
-        Ok(Ok(status)) if status.success() => return Ok(t!("the command for {node} has succeeded", node)),
+        Ok(Ok(status)) if status.success() => return Ok(t!("the command for {node} has succeeded", node = subject)),
         Ok(status) => status.map_err(JobError::Start)?.to_string(),
         Err(_) => t!(
             "no end within {time}, and what it has started may still run",
             time = format::millis(shared_time::millis(limit))
         ),
     };
-    Err(JobError::Refused(t!("the command for {node} has failed: {problem} {output}", node, problem, output)))
+    Err(JobError::Refused(t!("the command for {node} has failed: {problem} {output}", node = subject, problem, output)))
 }
 
 async fn keep_tail(output: Option<impl AsyncRead + Unpin>, tail: &mut Vec<u8>) {
@@ -87,13 +128,13 @@ async fn keep_tail(output: Option<impl AsyncRead + Unpin>, tail: &mut Vec<u8>) {
 }
 
 /// Replaces each placeholder by a reference that expands to one word, within the quotes that are open there.
-fn script(template: &str, values: Values<'_>, is_cmd: bool) -> String {
+fn script(template: &str, variables: &[Variable<'_>], is_cmd: bool) -> String {
     let mut script = String::new();
     let mut rest = template;
     let mut quote = None;
     while let Some(c) = rest.chars().next() {
         let placeholder =
-            values.variables().find(|(placeholder, ..)| rest.starts_with(placeholder) && !script.ends_with('$'));
+            variables.iter().find(|(placeholder, ..)| rest.starts_with(placeholder) && !script.ends_with('$'));
         if let Some((placeholder, name, _)) = placeholder {
             script += &match quote {
                 _ if is_cmd => format!("%{name}%"),

@@ -32,7 +32,7 @@ async fn read(client: &Client, name: &str) -> Result<Vec<KvPair>, JobError> {
 }
 
 /// Fails if the key no longer has this index, which is 0 for no key.
-async fn check_and_set(request: Request<'_>, key: &str, index: u64) -> Result<(), JobError> {
+pub(crate) async fn check_and_set(request: Request<'_>, key: &str, index: u64) -> Result<(), JobError> {
     let is_applied: bool = request.query("cas", index).json().await?;
     if is_applied { Ok(()) } else { Err(JobError::Refused(t!("somebody else has changed {key} meanwhile", key))) }
 }

@@ -3,7 +3,7 @@
 pub mod exec;
 mod explain;
 mod keyring;
-mod keys;
+pub(crate) mod keys;
 
 use std::fs::File;
 use std::io::{self, BufReader, Write};
@@ -26,9 +26,7 @@ use super::request_error::{classify, summary};
 use super::{datacenters, own_agent, permissions};
 use crate::roll_call::{self, Wanted};
 
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
-/// Far above the state that a server holds in memory.
-const SNAPSHOT_BYTES_MAX: u64 = 1 << 40;
+pub const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, thiserror::Error)]
 pub enum JobError {
@@ -99,6 +97,7 @@ async fn try_run(settings: &Settings, job: Job, new_key: &NewKey) -> Result<Outc
         Job::CopyKeys { from, to, removes } => good(keys::copy(&client, &from, &to, removes).await?),
         Job::ExportKeys { from, file } => good(keys::export(&client, &from, &file).await?),
         Job::Undo(change) => good(keys::undo(&client, change).await?),
+        Job::Restore(preview) => good(crate::restore::run(&client, &preview).await?),
         Job::EndSession { id } => {
             client.put(&format!("/v1/session/destroy/{id}")).send().await?;
             good(t!("the session has ended").to_owned())
@@ -136,14 +135,11 @@ pub async fn save_snapshot(request: Request<'_>, path: &str) -> Result<(Metadata
         let saved = File::open(path).map_err(of_file(path))?;
         let verify = move || {
             let bytes = file.sync_all().and_then(|()| file.metadata())?.len();
-            let state = |state: &mut dyn io::Read| io::copy(state, &mut io::sink());
-            io::Result::Ok((bytes, shared_snapshot::read(BufReader::new(saved), SNAPSHOT_BYTES_MAX, state)))
+            io::Result::Ok((bytes, shared_snapshot::verify(&mut BufReader::new(saved))))
         };
         let (bytes, read) =
             tokio::task::spawn_blocking(verify).await.map_err(io::Error::from).flatten().map_err(of_file(path))?;
-        let (metadata, state_bytes) = read?;
-        metadata.check_restorable(state_bytes)?;
-        Ok((metadata, bytes))
+        Ok((read?, bytes))
     };
     verified.await.inspect_err(|_: &JobError| drop(std::fs::remove_file(path)))
 }

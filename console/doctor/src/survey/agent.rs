@@ -15,7 +15,7 @@ use serde_json::Value;
 use shared_api::address;
 use shared_api::agent::AgentMember;
 use shared_client::{Answer, Error, Failure};
-use shared_cluster::diagnosis::{AgentFacts, Disk, Registrations, Symptoms};
+use shared_cluster::diagnosis::{AgentFacts, Audit, Backups, Disk, Registrations, Symptoms};
 use shared_events::{CertificateExpiry, Event, Protection};
 use shared_time::WallTime;
 
@@ -203,6 +203,8 @@ pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> (Agent
     };
     let ((), registrations, events) =
         tokio::join!(read_leader(contact, &mut facts), registrations(contact, here), events);
+    facts.backups = resources.backups;
+    facts.audit = resources.audit;
     let AgentFacts { sync_ms, descriptors, disk, certificates, dns, is_log_read, symptoms, .. } = resources;
     (
         AgentFacts { registrations, sync_ms, descriptors, disk, certificates, dns, is_log_read, symptoms, ..facts },
@@ -268,7 +270,7 @@ async fn registrations(contact: &Contact<'_>, here: &Contact<'_>) -> Option<Regi
     Some(Registrations { at_agent, in_catalog })
 }
 
-/// Reads syncs, descriptors, the certificate's lifetime, the disk, and DNS at the agent in use. Returns the metrics.
+/// Reads the gauges, syncs, the certificate's lifetime, the disk, and DNS at the agent in use. Returns the metrics.
 async fn read_resources(contact: &Contact<'_>, is_here: bool, facts: &mut AgentFacts) -> Value {
     let Contact { api, agent_self, .. } = contact;
     let is_server = facts.is_server == Some(true);
@@ -287,6 +289,15 @@ async fn read_resources(contact: &Contact<'_>, is_here: bool, facts: &mut AgentF
     let gauge = |name| gauge(prometheus.as_deref()?, name);
     facts.descriptors =
         gauge("process_open_fds").zip(gauge("process_max_fds")).map(|(open, limit)| (open as u64, limit as u64));
+    let is_set = |name| gauge(name).is_some_and(|value| value > 0.0);
+    let micros = |name| gauge(name).map(|seconds| (seconds * 1e6) as u64);
+    facts.audit =
+        Audit { dropped: gauge("_audit_dropped").unwrap_or(0.0) as u64, is_failing: is_set("_audit_failing") };
+    facts.backups = (is_server && prometheus.is_some()).then(|| Backups {
+        interval_us: micros("_backup_interval"),
+        age_us: micros("_backup_age"),
+        is_failing: is_set("_backup_failing"),
+    });
     let config = &agent_self["DebugConfig"];
     let is_automatic = config["AutoEncryptTLS"] == true;
     let measured = expiries(prometheus.as_deref().unwrap_or_default(), &api.node, is_automatic);

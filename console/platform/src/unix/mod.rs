@@ -164,6 +164,14 @@ pub fn shell(script: &str, is_attached: bool) -> Command {
     command
 }
 
+/// Kills a detached [`shell`] and its children.
+pub fn kill_process_group(id: u32) {
+    if let Some(group) = i32::try_from(id).ok().and_then(process::Pid::from_raw) {
+        // It may have ended already.
+        let _ = process::kill_process_group(group, Signal::KILL);
+    }
+}
+
 /// Options for a file that only its owner may read.
 pub fn secret_file() -> OpenOptions {
     let mut options = OpenOptions::new();

@@ -149,6 +149,8 @@ impl Command {
             Run::Action(Action::Datacenter) => {
                 return Some(format!("console --datacenter {}", quoted(&argument("NAME"))));
             }
+            Run::Action(Action::Versions) => return Some("agent kv history KEY".to_owned()),
+            Run::Action(Action::FolderHistory) => return Some("agent kv history -recurse FOLDER".to_owned()),
             Run::Action(Action::Impact) => return Some("console impact NODE".to_owned()),
             Run::Action(Action::Show(Screen::Overview)) => return Some("console status".to_owned()),
             Run::Action(Action::Show(Screen::Members)) => "members".to_owned(),
@@ -297,8 +299,8 @@ fn pane_words(pane: Pane) -> &'static str {
         Pane::Suspicions => t!("suspicions"),
         Pane::RoundTrips => t!("round trips"),
         Pane::Compare => t!("compare"),
-        Pane::Keys => t!("keys"),
-        Pane::Value => t!("value"),
+        Pane::Keys | Pane::Versions | Pane::Backup => t!("keys"),
+        Pane::Value | Pane::Diff => t!("value"),
         Pane::Metrics => t!("commit time, sync time, requests, memory"),
         Pane::Sessions => t!("sessions and locks"),
         Pane::Tokens => t!("tokens"),

@@ -16,7 +16,7 @@ pub use unbound::{reason, unbound};
 use crate::model::panes::Layout;
 use crate::model::screens::{self, KeySet, ScreenRow};
 use crate::model::{Model, Overlay, dialog, recovery};
-use crate::msg::{Action, DialogKey, Motion, PaletteKey};
+use crate::msg::{Action, DialogKey, Motion, PaletteKey, Screen};
 
 const NONE: KeyModifiers = KeyModifiers::NONE;
 const CONTROL: KeyModifiers = KeyModifiers::CONTROL;
@@ -26,6 +26,7 @@ impl Binding {
     pub fn is_offered(&self, model: &Model) -> bool {
         let applies = match self.valid {
             Valid::Change(kind, _) => dialog::is_applicable(model, kind),
+            Valid::Backup => model.screen != Screen::Backup,
             _ => true,
         };
         self.is_valid(model) && applies
@@ -64,6 +65,7 @@ impl Binding {
             Valid::Recovery => model.layout() != Layout::Tiny && (recovery::is_due(model) || is_open()),
             Valid::Notice => model.moment.is_none() && model.raft.lost_voters.is_some(),
             Valid::Timeline => has(KeySet::Timeline) && !model.is_single(),
+            Valid::Backup => model.keys.browser.backup.is_some(),
             Valid::Saving => model.moment.is_none() && is_open(),
             Valid::Demo => {
                 model.moment.is_none() && model.setup.demo && model.layout() != Layout::Tiny && has(KeySet::Nodes)
@@ -186,7 +188,6 @@ mod tests {
     use super::*;
     use crate::model::Setup;
     use crate::model::screens::SCREENS;
-    use crate::msg::Screen;
 
     fn model(screen: Screen) -> Model {
         let setup = Setup { addresses: vec!["127.0.0.1:8500".into()], ..Setup::default() };
@@ -199,7 +200,7 @@ mod tests {
 
     #[test]
     fn each_key_has_one_action_per_screen() {
-        for row in SCREENS {
+        for row in SCREENS.iter().chain(screens::INNER_SCREENS) {
             let mut model = model(row.screen);
             model.agents.push(model.agents[0].clone());
             let valid = TABLE.iter().filter(|binding| binding.is_valid(&model));

@@ -4,7 +4,7 @@ use crossterm::event::{KeyCode, KeyModifiers};
 use shared_cluster::operation::{OperationKind, Task};
 
 use crate::model::screens::{KeySet, SCREENS};
-use crate::msg::{Action, CopyFormat, DemoAction, Motion, PlaySpeed, TimeStep, Zoom};
+use crate::msg::{Action, CopyFormat, DemoAction, Motion, PlaySpeed, Screen, TimeStep, Zoom};
 
 /// Help section of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +50,8 @@ pub enum Valid {
     Saving,
     /// The timeline of the Raft screen is visible.
     Timeline,
+    /// A backup is open.
+    Backup,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -543,6 +545,30 @@ pub const TABLE: &[Binding] = &[
         valid: Valid::Demo,
     },
     Binding {
+        keys: "R",
+        presses: &[c('R', Action::OpenDialog(OperationKind::Task(Task::RestoreKeys)))],
+        help: "restore the state of this row",
+        footer: Some("restore"),
+        group: Group::Change,
+        valid: Valid::Change(OperationKind::Task(Task::RestoreKeys), KeySet::Restore),
+    },
+    Binding {
+        keys: "U",
+        presses: &[c('U', Action::OpenDialog(OperationKind::Task(Task::RestoreBefore)))],
+        help: "restore the state before this write",
+        footer: Some("undo"),
+        group: Group::Change,
+        valid: Valid::Change(OperationKind::Task(Task::RestoreBefore), KeySet::Versions),
+    },
+    Binding {
+        keys: "b",
+        presses: &[c('b', Action::Show(Screen::Backup))],
+        help: "show the backup",
+        footer: Some("backup"),
+        group: Group::Anywhere,
+        valid: Valid::Backup,
+    },
+    Binding {
         keys: "y Y",
         presses: &[c('y', Action::Copy(CopyFormat::Row)), c('Y', Action::Copy(CopyFormat::Command))],
         help: "copy the row, copy as shell command or post-mortem",
@@ -597,6 +623,30 @@ pub const TABLE: &[Binding] = &[
         footer: None,
         group: Group::Look,
         valid: Valid::On(KeySet::Nodes),
+    },
+    Binding {
+        keys: "v",
+        presses: &[c('v', Action::Versions)],
+        help: "history of the selected key or folder",
+        footer: None,
+        group: Group::Look,
+        valid: Valid::Reading(KeySet::KeyValues),
+    },
+    Binding {
+        keys: "H",
+        presses: &[c('H', Action::FolderHistory)],
+        help: "history of the enclosing folder",
+        footer: None,
+        group: Group::Look,
+        valid: Valid::Reading(KeySet::FolderHistory),
+    },
+    Binding {
+        keys: "t",
+        presses: &[c('t', Action::NextList)],
+        help: "next list",
+        footer: None,
+        group: Group::Look,
+        valid: Valid::Reading(KeySet::Restore),
     },
     Binding {
         keys: "d D",

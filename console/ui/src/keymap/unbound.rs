@@ -6,7 +6,7 @@ use shared_text::{t, translate};
 use super::{Binding, TABLE, Valid, key_name, modifiers};
 use crate::model::Model;
 use crate::model::panes::Layout;
-use crate::model::screens::{KeySet, SCREENS};
+use crate::model::screens::{INNER_SCREENS, KeySet, SCREENS};
 
 /// Why a key does nothing now.
 pub fn unbound(model: &Model, key: KeyEvent) -> Option<String> {
@@ -51,6 +51,7 @@ pub fn reason(model: &Model, binding: &Binding) -> String {
         | Valid::Demo
         | Valid::SeveralAgents
         | Valid::Saving
+        | Valid::Backup
         | Valid::Notice
         | Valid::Present
             if in_past =>
@@ -68,6 +69,7 @@ pub fn reason(model: &Model, binding: &Binding) -> String {
         Valid::Demo => t!("works in `console demo` only").to_owned(),
         Valid::SeveralAgents => t!("needs several agents (--addr), or contexts in console.toml").to_owned(),
         Valid::Past => t!("has no effect: this is the present").to_owned(),
+        Valid::Backup => t!("needs `console --snapshot FILE`").to_owned(),
         Valid::Recovery => t!("is for a lost quorum").to_owned(),
         Valid::Notice => t!("has no effect: no dead server was removed").to_owned(),
         Valid::Saving => t!("works in the recovery steps (o) after a lost quorum").to_owned(),
@@ -76,7 +78,9 @@ pub fn reason(model: &Model, binding: &Binding) -> String {
 }
 
 fn works_on(keys: KeySet) -> String {
-    let rows = SCREENS.iter().filter(|row| row.keys.contains(&keys));
+    let has_tab = SCREENS.iter().any(|row| row.keys.contains(&keys));
+    let screens = if has_tab { SCREENS } else { INNER_SCREENS };
+    let rows = screens.iter().filter(|row| row.keys.contains(&keys));
     let titles: Vec<&str> = rows.map(|row| translate(row.title)).collect();
     match titles.split_last() {
         Some((last, [])) => t!("works on {last}", last),

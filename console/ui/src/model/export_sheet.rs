@@ -36,6 +36,11 @@ pub(super) fn of(model: &Model, pane: Pane) -> Option<Sheet> {
             let value = model.keys.value.as_ref()?;
             (&["key", "value"], vec![vec![value.key.clone(), String::from_utf8_lossy(&value.value).into_owned()]])
         }
+        Pane::Diff => {
+            let shown = &model.keys.diff.comparison;
+            let value = String::from_utf8_lossy(&shown.after.as_ref()?.value).into_owned();
+            (&["key", "value"], vec![vec![shown.name.clone(), value]])
+        }
         _ => return None,
     })
 }

@@ -11,10 +11,15 @@ use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 use shared_time::WallTime;
 
+use super::backup_browser::BackupBrowser;
+use super::dialog::restore::RestoreDialog;
+use super::diff::Diff;
+use super::key_history::KeyHistory;
 use super::table_state::TableState;
 use super::value_text;
 use crate::job::KeyChange;
 use crate::msg::KeyWatch;
+use crate::restore::Query;
 
 /// Names kept of one folder.
 pub const NAMES_MAX: usize = 100_000;
@@ -68,6 +73,14 @@ pub struct Draft {
     pub warning: Option<String>,
 }
 
+/// The last query for a history or a backup.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Reading {
+    pub query: Query,
+    pub answered_at: Option<WallTime>,
+    pub failure: Option<String>,
+}
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct KeyValues {
     /// The folder on screen: empty for the root, otherwise with a `/` at its end.
@@ -96,6 +109,11 @@ pub struct KeyValues {
     /// The change that was sent last, until it succeeds; then it can be undone.
     pub attempted: Option<KeyChange>,
     pub undo: Option<KeyChange>,
+    pub history: KeyHistory,
+    pub browser: BackupBrowser,
+    pub diff: Diff,
+    pub restore: RestoreDialog,
+    pub reading: Option<Reading>,
 }
 
 impl KeyValues {
@@ -228,6 +246,10 @@ impl KeyValues {
 
     pub fn lines(&self) -> &[String] {
         &self.lines.0
+    }
+
+    pub fn read_failure(&self) -> Option<&str> {
+        self.reading.as_ref()?.failure.as_deref()
     }
 
     /// The data that the screen needs.

@@ -5,10 +5,12 @@
 
 pub mod access;
 pub mod attention;
+pub mod backup_browser;
 pub mod check_history;
 pub mod checks;
 pub mod compare;
 pub mod dialog;
+pub mod diff;
 pub mod discovery;
 pub mod doctor;
 pub mod elections;
@@ -18,6 +20,7 @@ mod export_sheet;
 pub mod filter;
 pub mod history;
 pub mod instances;
+pub mod key_history;
 pub mod key_values;
 pub mod leader_contact;
 pub mod list;
@@ -42,7 +45,6 @@ pub mod services;
 pub mod table_state;
 pub mod task;
 pub mod tour;
-pub mod value_syntax;
 pub mod value_text;
 pub mod witness;
 

@@ -28,6 +28,10 @@ pub enum Pane {
     Tokens,
     Policies,
     AuthMethods,
+    Versions,
+    Backup,
+    /// The selected row of the two above.
+    Diff,
 }
 
 impl Pane {

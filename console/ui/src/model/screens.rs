@@ -42,6 +42,12 @@ pub enum KeySet {
     Instances,
     /// Sessions and tokens.
     Access,
+    /// Opening the history of a folder.
+    FolderHistory,
+    /// The rows of the history of keys.
+    Versions,
+    /// The lists from which keys are restored.
+    Restore,
 }
 
 /// All screens, in the order of the tabs.
@@ -125,7 +131,7 @@ pub const SCREENS: &[ScreenRow] = &[
         title: "Keys",
         short_title: "Keys",
         panes: &[Pane::Keys, Pane::Value],
-        keys: &[KeySet::Filter, KeySet::Tab, KeySet::Zoom, KeySet::KeyValues],
+        keys: &[KeySet::Filter, KeySet::Tab, KeySet::Zoom, KeySet::KeyValues, KeySet::FolderHistory],
         history: None,
     },
     ScreenRow {
@@ -148,9 +154,31 @@ pub const SCREENS: &[ScreenRow] = &[
     },
 ];
 
+/// Screens without a tab. The tab with the same key is marked.
+pub const INNER_SCREENS: &[ScreenRow] = &[
+    ScreenRow {
+        screen: Screen::KeyHistory,
+        key: '8',
+        title: "Key history",
+        short_title: "Key history",
+        panes: &[Pane::Versions, Pane::Diff],
+        keys: &[KeySet::Filter, KeySet::Tab, KeySet::Zoom, KeySet::FolderHistory, KeySet::Versions, KeySet::Restore],
+        history: None,
+    },
+    ScreenRow {
+        screen: Screen::Backup,
+        key: 'b',
+        title: "Backup",
+        short_title: "Backup",
+        panes: &[Pane::Backup, Pane::Diff],
+        keys: &[KeySet::Filter, KeySet::Tab, KeySet::Zoom, KeySet::Restore],
+        history: None,
+    },
+];
+
 /// The row of a screen.
 pub fn row(screen: Screen) -> &'static ScreenRow {
-    SCREENS.iter().find(|row| row.screen == screen).unwrap_or(&SCREENS[0])
+    SCREENS.iter().chain(INNER_SCREENS).find(|row| row.screen == screen).unwrap_or(&SCREENS[0])
 }
 
 #[cfg(test)]

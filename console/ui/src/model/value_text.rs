@@ -14,7 +14,7 @@ pub fn lines(value: &[u8], format: ValueFormat, columns: usize) -> Vec<String> {
 }
 
 /// Breaks a line at exactly `columns`, so that joined parts are the line.
-fn wrap(line: &str, columns: usize) -> Vec<String> {
+pub(super) fn wrap(line: &str, columns: usize) -> Vec<String> {
     let mut parts = Vec::new();
     let mut rest = line;
     loop {

@@ -4,7 +4,7 @@ use shared_cluster::mark::Mark;
 use shared_events::Level;
 use shared_text::t;
 
-use super::{clipboard, compare, dialog, discovery, doctor, palette, panes, recovery};
+use super::{clipboard, compare, dialog, discovery, doctor, palette, panes, recovery, restore};
 use crate::connection::AgentId;
 use crate::model::export::{self, Format};
 use crate::model::lists::{self, List};
@@ -52,13 +52,22 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         }
         Action::ZoomPane => model.zoomed = !model.zoomed,
         Action::NextValueFormat => model.keys.format = model.keys.format.next(),
+        Action::FolderHistory => restore::open_folder_history(model),
+        Action::Versions => restore::open_selected_history(model),
+        Action::NextList => return restore::next_list(model),
         Action::PollNow if model.screen == Screen::Doctor => model.doctor.is_wanted = true,
-        Action::PollNow => return vec![Effect::PollNow(model.active)],
+        Action::PollNow => {
+            model.keys.reading = None;
+            return vec![Effect::PollNow(model.active)];
+        }
         Action::OtherAgent => return next_agent(model),
         Action::Datacenter => palette::open(model, "datacenter "),
         Action::Compare => return compare::choose(model),
         Action::Discover { with_token } => return discovery::begin(model, with_token),
-        Action::Token => return vec![Effect::AskToken],
+        Action::Token => {
+            model.keys.reading = None;
+            return vec![Effect::AskToken];
+        }
         Action::OpenDialog(kind) => return dialog::open(model, kind),
         Action::Mark => mark(model),
         Action::Dialog(key) => return dialog::key(model, key),
@@ -251,10 +260,10 @@ pub(super) fn back(model: &mut Model) -> bool {
         filter.wipe();
     } else if model.zoomed && model.layout() != Layout::Single {
         model.zoomed = false;
-    } else if matches!(model.pane(), Pane::Instances | Pane::Checks | Pane::Value) {
+    } else if matches!(model.pane(), Pane::Instances | Pane::Checks | Pane::Value | Pane::Diff) {
         model.focus.insert(model.screen, 0);
         unpin_elsewhere(model);
-    } else if model.pane() == Pane::Keys && model.keys.up() {
+    } else if go_up(model) {
         return true;
     } else if let Some(screen) = model.opened_from.take() {
         model.screen = screen;
@@ -263,6 +272,16 @@ pub(super) fn back(model: &mut Model) -> bool {
         return false;
     }
     true
+}
+
+/// Opens the folder from which the list was opened. Returns whether there is one.
+fn go_up(model: &mut Model) -> bool {
+    match model.pane() {
+        Pane::Keys => model.keys.up(),
+        Pane::Versions => model.keys.history.close_key(),
+        Pane::Backup => model.keys.browser.up(),
+        _ => false,
+    }
 }
 
 fn filter(model: &mut Model, action: Action) {
@@ -387,5 +406,6 @@ fn next_agent(model: &mut Model) -> Vec<Effect> {
     model.active = AgentId(u8::try_from(next).unwrap_or(0));
     model.is_loading_snapshot = false;
     model.poll_errors.clear();
+    model.keys.reading = None;
     vec![Effect::Attach(model.active)]
 }

@@ -9,7 +9,7 @@ use shared_cluster::timeline::Phase;
 use shared_events::MemberStatus;
 use shared_text::t;
 
-use super::{catalog, compare, dialog, discovery, doctor, log_entries, lookup, operation, panes, task, tour};
+use super::{catalog, compare, dialog, discovery, doctor, log_entries, lookup, operation, panes, restore, task, tour};
 use crate::model::list::SelectionMode;
 use crate::model::panes::{Layout, Pane};
 use crate::model::{Model, Overlay, attention, screens};
@@ -63,6 +63,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
         effects.extend(task::watch_processes(model));
         effects.extend(doctor::examine(model));
         effects.extend(lookup::effects(model));
+        effects.extend(restore::effects(model));
         if let Some(past) = &mut model.past {
             past.lookup.clone_from(&model.lookup);
         }

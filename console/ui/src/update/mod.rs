@@ -32,6 +32,7 @@ pub mod permissions;
 mod polled;
 mod raft_configuration;
 mod recovery;
+mod restore;
 mod server_names;
 mod server_stats;
 pub mod task;
@@ -39,6 +40,7 @@ mod tour;
 
 pub use derived::refresh_derived;
 pub use history::sought;
+pub use restore::open_backup;
 use shared_cluster::mark::Mark;
 use shared_cluster::server;
 use shared_text::t;
@@ -175,6 +177,7 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::Migration { at, event } => task::migration_event(model, at, event),
         Msg::JobDone { at, outcome } => task::job_done(model, at, outcome),
         Msg::LookedUp { lookup, details } => lookup::found(model, &lookup, details),
+        Msg::Replied { at, query, reply } => restore::replied(model, at, &query, reply),
         Msg::Saved { at, result } => recovery::saved(model, at, result),
         Msg::Edited { at, result } => dialog::key_values::edited(model, at, result),
         Msg::NotSuspended { at } => {

@@ -9,6 +9,7 @@ use shared_time::WallTime;
 use super::{dialog, discovery};
 use crate::connection::{AgentId, Route};
 use crate::job::{Job, KeyringStep, MigrationEvent, Outcome};
+use crate::model::dialog::restore::{self, RestoreDialog};
 use crate::model::dialog::{Dialog, tasks};
 use crate::model::event_log::{Kind, NewEntry};
 use crate::model::rollout::{Move, RestartOptions, RollCall, Rollout};
@@ -22,6 +23,12 @@ pub(super) fn open(model: &mut Model, task: Task) -> Vec<Effect> {
         (Some(run), _) => Dialog { shows_task: true, ..Dialog::new(OperationKind::Task(run.task), String::new()) },
         (None, Err(why)) => return dialog::reject(model, why.to_owned()),
         (None, Ok((subject, address))) => {
+            if task.is_restore()
+                && let Ok(origin) = restore::origin(model, task)
+            {
+                model.keys.restore = RestoreDialog::Previewing(origin);
+                model.keys.reading = None;
+            }
             let instances = if task == Task::Deregister { tasks::instances(model) } else { Vec::new() };
             Dialog { address, instances, ..Dialog::new(OperationKind::Task(task), subject) }
         }
@@ -47,9 +54,12 @@ pub(super) fn begin(model: &mut Model, dialog: &Dialog, task: Task) -> Vec<Effec
 
 fn run(model: &mut Model, job: Job) -> Vec<Effect> {
     set_state(model, TaskState::Running(job.clone()));
-    // A server from the member list may lack the token.
-    let agent = if model.has_access_control() { discovery::given_agent(model) } else { model.active };
-    vec![Effect::Run { agent, job }]
+    vec![Effect::Run { agent: agent_with_token(model), job }]
+}
+
+/// A server from the member list may lack the token.
+pub(super) fn agent_with_token(model: &Model) -> AgentId {
+    if model.has_access_control() { discovery::given_agent(model) } else { model.active }
 }
 
 fn set_state(model: &mut Model, state: TaskState) {

@@ -73,7 +73,9 @@ fn details(scene: Scene<'_>) -> (String, Details) {
         Pane::Services | Pane::Instances => instances::details(scene).unwrap_or_else(no_row),
         Pane::Events | Pane::RecentEvents => entry(scene),
         // Their details are a folder or a value, which the screen shows.
-        Pane::Keys | Pane::Value | Pane::Compare | Pane::Metrics => no_row(),
+        Pane::Keys | Pane::Value | Pane::Versions | Pane::Backup | Pane::Diff | Pane::Compare | Pane::Metrics => {
+            no_row()
+        }
         Pane::Sessions | Pane::Tokens | Pane::Policies | Pane::AuthMethods => {
             access::details(scene).unwrap_or_else(no_row)
         }

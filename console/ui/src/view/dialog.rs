@@ -84,7 +84,7 @@ impl DialogView<'_> {
     }
 
     /// `label text`, wrapped with a hanging indent.
-    fn labelled(&self, label: &str, text: &str) -> Vec<Line> {
+    pub(super) fn labelled(&self, label: &str, text: &str) -> Vec<Line> {
         let parts = text_width::wrap(text, self.columns.saturating_sub(9));
         let line = |(at, part): (usize, String)| {
             vec![self.faint(padded(if at == 0 { label } else { "" }, 9)), self.text(part)]

@@ -7,7 +7,7 @@ use shared_cluster::operation::{OperationKind, Task};
 use shared_text::{format, t, translate};
 use shared_time::WallTime;
 
-use super::{Scene, filter_line};
+use super::{Scene, filter_line, restore};
 use crate::connection::AgentKind;
 use crate::keymap::{Binding, Group, TABLE, commands};
 use crate::model::dialog::tasks;
@@ -98,6 +98,8 @@ fn note(scene: Scene<'_>) -> String {
         return note;
     }
     match model.screen {
+        Screen::KeyHistory => restore::history_note(model),
+        Screen::Backup => restore::backup_note(model),
         Screen::Members => slow_member(scene).unwrap_or_default(),
         Screen::Raft if hashicorp => match discovery::unconnected(model).as_slice() {
             [] => t!("HashiCorp's agents do not report elections from before the console was started.").to_owned(),

@@ -12,7 +12,7 @@ use crate::connection::{AgentKind, ConnectionState, Route};
 use crate::model::Recording;
 use crate::model::history::Moment;
 use crate::model::member::Member;
-use crate::model::screens::SCREENS;
+use crate::model::screens::{self, SCREENS};
 use crate::msg::Action;
 use crate::text_width;
 use crate::theme::Part;
@@ -188,8 +188,10 @@ fn tab_pieces(scene: Scene<'_>, titles: Titles) -> Vec<Piece<'static>> {
     let model = scene.model;
     let theme = scene.theme;
     let mut pieces = vec![piece(" ", theme.part(Part::Text))];
+    let tab = SCREENS.iter().find(|row| row.key == screens::row(model.screen).key);
+    let current = tab.map_or(model.screen, |row| row.screen);
     for row in SCREENS {
-        let is_current = row.screen == model.screen;
+        let is_current = row.screen == current;
         let title = translate(if titles == Titles::Full { row.title } else { row.short_title });
         let words = match titles {
             Titles::Current if !is_current => row.key.to_string(),
@@ -198,7 +200,7 @@ fn tab_pieces(scene: Scene<'_>, titles: Titles) -> Vec<Piece<'static>> {
         // Brackets mark the tab where styles do not.
         pieces.push(match titles {
             _ if is_current => piece(format!("[{words}]"), theme.part(Part::Tab)),
-            Titles::Tight if row.screen < model.screen => piece(format!("{words} "), theme.part(Part::Text)),
+            Titles::Tight if row.screen < current => piece(format!("{words} "), theme.part(Part::Text)),
             Titles::Tight => piece(format!(" {words}"), theme.part(Part::Text)),
             _ => piece(format!(" {words} "), theme.part(Part::Text)),
         });

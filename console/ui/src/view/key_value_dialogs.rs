@@ -2,6 +2,7 @@
 
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
+use shared_cluster::value_diff::changed_lines;
 use shared_text::{format, t};
 
 use super::dialog::{DialogView, Line};
@@ -19,8 +20,7 @@ impl DialogView<'_> {
             OperationKind::CreateKey => vec![self.field(t!("Name"), &dialog.address, Field::Address), Vec::new()],
             OperationKind::WriteKey => self.difference(),
             _ => {
-                let text =
-                    t!("Consul keeps no earlier values: U restores it only until your next change, in this console.");
+                let text = t!("Without a history (v), U restores it only until your next change, in this console.");
                 self.marked(Mark::Warning, text)
             }
         };
@@ -58,27 +58,5 @@ impl DialogView<'_> {
         }
         lines.push(Vec::new());
         lines
-    }
-}
-
-/// The differing lines between the common beginning and the common end of two texts.
-fn changed_lines<'a>(before: &'a str, after: &'a str) -> (Vec<&'a str>, Vec<&'a str>) {
-    let (before, after): (Vec<&str>, Vec<&str>) = (before.lines().collect(), after.lines().collect());
-    let start = before.iter().zip(&after).take_while(|(a, b)| a == b).count();
-    let before = &before[start..];
-    let after = &after[start..];
-    let end = before.iter().rev().zip(after.iter().rev()).take_while(|(a, b)| a == b).count();
-    (before[..before.len() - end].to_vec(), after[..after.len() - end].to_vec())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::changed_lines;
-
-    #[test]
-    fn changed_lines_exclude_common_beginning_and_end() {
-        assert_eq!(changed_lines("a\nb\nc", "a\nx\ny\nc"), (vec!["b"], vec!["x", "y"]));
-        assert_eq!(changed_lines("a\na", "a"), (vec!["a"], vec![]));
-        assert_eq!(changed_lines("", "a"), (vec![], vec!["a"]));
     }
 }

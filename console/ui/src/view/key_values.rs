@@ -58,7 +58,7 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     title.extend(super::list::order(scene, Pane::Keys));
     let hint = match (focused, keys.total > NAMES_MAX) {
         (_, true) => t!("only the first names are listed"),
-        (true, _) => t!("enter opens  esc up"),
+        (true, _) => t!("enter opens  esc up  H v history"),
         _ => "",
     };
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);

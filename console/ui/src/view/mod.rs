@@ -39,6 +39,8 @@ mod popup;
 mod raft;
 mod raft_dialogs;
 mod recovery;
+mod restore;
+mod restore_dialog;
 mod services;
 mod task_dialogs;
 mod timeline;
@@ -130,6 +132,7 @@ fn paint(model: &Model, hidden_lines: &Cell<usize>, places: Option<&Places>, are
     footer::status(scene, row(area, area.height - 2), buf);
     footer::draw(scene, row(area, area.height - 1), buf);
     match model.overlay {
+        Overlay::None if model.screen == Screen::Backup => {}
         Overlay::None => no_agent::draw(scene, body, buf),
         Overlay::Help => help::draw(scene, area, buf),
         Overlay::Detail => detail::draw(scene, area, buf),
@@ -156,6 +159,7 @@ fn screen(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         Screen::Doctor => doctor::draw(scene, area, buf),
         Screen::Metrics => metrics::draw(scene, area, buf),
         Screen::Access => access::draw(scene, area, buf),
+        Screen::KeyHistory | Screen::Backup => restore::draw(scene, area, buf),
         Screen::Keys => key_values::draw(scene, area, buf),
     }
 }
@@ -179,6 +183,9 @@ fn pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
         Pane::Sessions | Pane::Tokens | Pane::Policies | Pane::AuthMethods => {
             access::single_pane(scene, pane, area, buf)
         }
+        Pane::Versions => restore::versions(scene, area, buf),
+        Pane::Backup => restore::backup(scene, area, buf),
+        Pane::Diff => restore::diff(scene, area, buf),
         Pane::Compare => compare::draw(scene, area, buf),
         Pane::Keys | Pane::Value => key_values::single_pane(scene, pane, area, buf),
     }

@@ -6,12 +6,18 @@ use shared_text::t;
 
 use super::dialog::{DialogView, Line};
 use crate::job::InstanceAt;
+use crate::model::dialog::restore::RestoreDialog;
 use crate::model::dialog::{Field, tasks};
 use crate::model::task::{TaskRun, TaskState};
 
 impl DialogView<'_> {
     pub(super) fn task(&self, task: Task) -> Vec<Line> {
         let dialog = self.dialog;
+        match &self.scene.model.keys.restore {
+            RestoreDialog::Ready(preview) if preview.plan.total() > 0 => return self.restore(preview),
+            RestoreDialog::Refused(why) => return self.marked(Mark::Failed, why),
+            _ => {}
+        }
         let label = tasks::words(task).1;
         let mut lines: Vec<Line> =
             label.into_iter().flat_map(|it| [self.field(it, &dialog.address, Field::Address), Vec::new()]).collect();
@@ -55,6 +61,7 @@ impl DialogView<'_> {
                 Mark::Good,
                 t!("The key gets back what it had before your last change, unless somebody has changed it since."),
             ),
+            Task::RestoreKeys | Task::RestoreBefore => Vec::new(),
             Task::EndSession => note(Mark::Warning, t!("Its program loses its locks, maybe without noticing.")),
             Task::Datacenters => {
                 note(Mark::Good, t!("Asks each datacenter, and changes nothing. The service is optional."))

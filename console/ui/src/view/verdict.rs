@@ -124,6 +124,9 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     let theme = scene.theme;
     let text = theme.part(Part::Text);
     let faint = theme.part(Part::Faint);
+    if model.agents.is_empty() && model.keys.browser.backup.is_some() {
+        return vec![piece(t!("no cluster: --addr compares with one, and restores into it"), text)];
+    }
     let Some(agent) = model.agent() else { return vec![piece(t!("no agent is configured"), text)] };
     let mut head = Vec::new();
     let mut short_retry = String::new();

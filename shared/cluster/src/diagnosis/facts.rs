@@ -149,6 +149,9 @@ pub struct AgentFacts {
     /// Open file descriptors, and their limit.
     pub descriptors: Option<(u64, u64)>,
     pub disk: Option<Disk>,
+    /// Of servers only.
+    pub backups: Option<Backups>,
+    pub audit: Audit,
     pub leaves_on_terminate: Option<bool>,
     pub dns: Option<Dns>,
     pub is_log_read: bool,
@@ -164,6 +167,25 @@ impl AgentFacts {
     pub(super) fn has_no_leader(&self) -> bool {
         matches!(&self.leader, Some(Ok(address)) if address.is_empty())
     }
+}
+
+/// A server's scheduled backups.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Backups {
+    /// None without the `backup` block.
+    pub interval_us: Option<u64>,
+    /// None if its directory has no good backup.
+    pub age_us: Option<u64>,
+    pub is_failing: bool,
+}
+
+/// The losses of an agent's audit log.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Audit {
+    /// Events lost since the agent's start.
+    pub dropped: u64,
+    /// The last write to a sink has failed.
+    pub is_failing: bool,
 }
 
 /// The IDs of a node's services in the two places that hold them.

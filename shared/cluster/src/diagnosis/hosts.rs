@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use shared_text::{format, t};
 
-use super::Severity::{Critical, Warning};
+use super::Severity::{Advice, Critical, Warning};
 use super::{AgentFacts, Facts, Finding, Trouble, troubles};
 
 /// A mean sync that takes half of autopilot's limit for the contact with a server.
@@ -56,6 +56,21 @@ pub(super) fn descriptors_near_limit(facts: &Facts<'_>) -> Vec<Finding> {
         Some(Finding::new(Warning, &agent.node, evidence, fix))
     };
     troubles::besides(facts, Trouble::Descriptors, facts.survey.agents.iter().filter_map(finding).collect())
+}
+
+/// A past loss is advice: the count stays until a restart, and nothing mends it.
+pub(super) fn audit_events_lost(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |agent: &AgentFacts| {
+        let count = format::count(agent.audit.dropped);
+        let fix = t!("check the space, the speed and the permissions at the `path` of each audit sink");
+        if agent.audit.is_failing {
+            let evidence = t!("it cannot write its audit log; events lost since its start: {count}", count);
+            return Some(Finding::new(Warning, &agent.node, evidence, fix));
+        }
+        let evidence = t!("its audit log has gaps; events lost since its start: {count}", count);
+        (agent.audit.dropped > 0).then(|| Finding::new(Advice, &agent.node, evidence, fix))
+    };
+    facts.survey.agents.iter().filter_map(finding).collect()
 }
 
 /// Compares the agents with each other: the console's own clock may be the wrong one.

@@ -3,6 +3,7 @@
 //! A rule is a pure function of [`Facts`], and a row of [`RULES`]. A front end fills in the facts that it has; a rule
 //! finds nothing in facts that are missing. Each rule has an entry in `troubleshooting.md`.
 
+mod backups;
 mod catalog;
 mod causes;
 mod facts;
@@ -20,8 +21,8 @@ mod well;
 
 pub use causes::merge_effects;
 pub use facts::{
-    AgentFacts, Binding, CatalogNode, CheckReport, Culprit, Disk, Dns, ExpiringToken, Facts, Keyring, Logins,
-    MemberReport, NameConflict, Outage, Registrations, Survey, ValueSize,
+    AgentFacts, Audit, Backups, Binding, CatalogNode, CheckReport, Culprit, Disk, Dns, ExpiringToken, Facts, Keyring,
+    Logins, MemberReport, NameConflict, Outage, Registrations, Survey, ValueSize,
 };
 pub use federation::{Acls, Datacenter};
 use serde::Serialize;
@@ -164,6 +165,10 @@ pub const RULES: &[Rule] = &[
     lasting("slow-disk", hosts::slow_disk),
     lasting("disk-nearly-full", hosts::disk_nearly_full),
     lasting("descriptors-near-limit", hosts::descriptors_near_limit),
+    lasting("backup-not-on-all-servers", backups::not_on_all_servers),
+    lasting("backup-failing", backups::failing),
+    lasting("backup-overdue", backups::overdue),
+    lasting("audit-events-lost", hosts::audit_events_lost),
     lasting("frequent-elections", quorum::frequent_elections),
     lasting("wrong-suspicions", gossip::wrong_suspicions),
     lasting("clock-skew", hosts::clock_skew),

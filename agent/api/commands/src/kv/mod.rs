@@ -1,5 +1,7 @@
 //! The commands `kv get` and `kv delete`. `write` has `kv put`, `tree` has `kv export` and `kv import`.
 
+mod history;
+mod restore;
 mod tree;
 mod write;
 
@@ -24,8 +26,10 @@ pub(super) const GROUP: Group = Group {
         Entry::Command(&DELETE),
         Entry::Command(&tree::EXPORT),
         Entry::Command(&GET),
+        Entry::Command(&history::HISTORY),
         Entry::Command(&tree::IMPORT),
         Entry::Command(&write::PUT),
+        Entry::Command(&restore::RESTORE),
     ],
 };
 

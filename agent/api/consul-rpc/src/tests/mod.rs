@@ -62,6 +62,7 @@ impl Fixture {
         };
         let lan = Gossip::open(options, &server.tasks, mpsc::channel(1).0).await.expect("a pool on loopback");
         let context = Context {
+            audit: None,
             backend: server.backend.clone(),
             lan,
             datacenter: "dc1".to_owned(),
@@ -193,7 +194,7 @@ async fn answers_that_nobody_reads_end_the_stream() {
     let fixture = Fixture::new().await;
     let (mut client, stream) = tokio::io::duplex(256);
     let memory = Arc::new(Semaphore::new(0));
-    let served = connection::serve_stream(stream, &fixture.context, &memory);
+    let served = connection::serve_stream(stream, ([127, 0, 0, 1], 1).into(), &fixture.context, &memory);
     let calls = async { while client.write_all(&bytes(PING)).await.is_ok() {} };
     tokio::join!(served, calls);
     fixture.server.end().await;

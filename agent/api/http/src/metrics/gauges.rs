@@ -39,6 +39,10 @@ fn pools(context: &Context) -> impl Iterator<Item = (&'static str, &Gossip)> {
 pub(super) async fn read_gauges(context: &Context) -> Vec<(Series, f64)> {
     let mut gauges = autopilot(context).await;
     gauges.extend(usage(context));
+    if let Some(audit) = &context.audit {
+        gauges.push((Series::named("quorate.audit.dropped"), audit.dropped() as f64));
+        gauges.push((Series::named("quorate.audit.failing"), audit.failing() as f64));
+    }
     let labels = [("version", context.version), ("pre_release", "")].map(|(name, value)| (name.into(), value.into()));
     gauges.push((Series { name: "consul.version".to_owned(), labels: labels.into() }, 1.0));
     if let Some(raft) = context.backend.status().raft {

@@ -227,6 +227,7 @@ impl TestServer {
         let user_events = UserEvents::start(settings, lan.clone(), from_pool, mpsc::channel(1).0, &tasks);
         let (local, checks) = register_service(&backend, &tasks);
         let context = Context {
+            audit: None,
             prepared_queries: PreparedQueries {
                 backend: backend.clone(),
                 lan: Some(lan.clone()),

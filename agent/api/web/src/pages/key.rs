@@ -1,19 +1,25 @@
 //! The pages that show, write, create and delete keys. Each change checks the index that its page showed, so nobody
 //! overwrites the change of somebody else.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use agent_backend::calls::kv::KvGet;
+use agent_store::history::Selection;
 use agent_store::list::{ListOf, ListQuery};
 use agent_store::query::KvEntry;
+use axum::http::StatusCode;
 use maud::{Markup, html};
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::key_value::{self, ValueFormat};
 use shared_cluster::mark::Mark;
+use shared_cluster::value_syntax;
 use shared_text::{format, t};
 
+use super::history;
 use super::lock::{self, Lock};
 use crate::change::{self, Outcome};
+use crate::diff;
 use crate::elements::{bytes, folders, marked, split_key, text};
 use crate::failure::Failure;
 use crate::notices::Notice;
@@ -23,12 +29,26 @@ use crate::request::{Drawn, PageRequest, PageResult, Scene, Submission, View};
 const SHOWN_BYTES_MAX: usize = 200 << 10;
 
 /// A value in the form.
+#[derive(Hash)]
 struct Draft {
     text: String,
     index: u64,
     flags: u64,
     /// The lines of the value end as in Windows. Browsers send all line ends like that.
     is_crlf: bool,
+}
+
+impl Draft {
+    fn value(&self) -> String {
+        if self.is_crlf { self.text.replace('\n', "\r\n") } else { self.text.clone() }
+    }
+
+    /// Tells whether the text was edited again after its diff was shown.
+    fn fingerprint(&self) -> String {
+        let mut hasher = DefaultHasher::new();
+        self.hash(&mut hasher);
+        hasher.finish().to_string()
+    }
 }
 
 async fn read(request: &PageRequest, key: &str) -> Result<Option<Arc<KvEntry>>, Failure> {
@@ -38,9 +58,7 @@ async fn read(request: &PageRequest, key: &str) -> Result<Option<Arc<KvEntry>>, 
 pub(super) async fn edit(request: PageRequest, key: String) -> PageResult {
     let current = read(&request, &key).await?;
     let (Submission::Genuine(fields) | Submission::Stale(fields)) = &request.submission else {
-        let Some(entry) = current else {
-            return Err(Failure::NotFound(request.say(|| t!("The key {key} does not exist.", key))));
-        };
+        let Some(entry) = current else { return missing(&request, key).await };
         return show(&request, key, entry, None, None).await;
     };
     let draft = Draft {
@@ -53,7 +71,14 @@ pub(super) async fn edit(request: PageRequest, key: String) -> PageResult {
     if matches!(request.submission, Submission::Stale(_)) {
         return show(&request, key, current, Some(draft), None).await;
     }
-    let value = if draft.is_crlf { draft.text.replace('\n', "\r\n") } else { draft.text.clone() };
+    // Only the button sends this field, so the form of a script is written at once.
+    if fields.get("reviewed").is_some_and(|reviewed| reviewed != draft.fingerprint()) {
+        if current.modify_index != draft.index {
+            return conflict(&request, key, draft).await;
+        }
+        return show(&request, key, current, Some(draft), None).await;
+    }
+    let value = draft.value();
     let change = ChangeRequest::WriteKey { key: key.clone(), value, flags: draft.flags, index: draft.index };
     match change::send(&request, &change).await {
         Outcome::Done(_) => {
@@ -61,18 +86,35 @@ pub(super) async fn edit(request: PageRequest, key: String) -> PageResult {
             let notice = Notice { mark: Mark::Good, text: request.say(|| t!("{key} was written", key)) };
             Ok(request.done(&request.links.key(&key, Some("edit")), notice))
         }
-        Outcome::Conflict => {
-            let current = read(&request, &key).await?.unwrap_or_else(|| Arc::new(absent(&key)));
-            let text = request.say(|| {
-                t!("Nothing was written: somebody else changed {key} meanwhile. Its value is below your text.", key)
-            });
-            let draft = Draft { index: current.modify_index, ..draft };
-            show(&request, key, current, Some(draft), Some(Notice { mark: Mark::Failed, text })).await
-        }
+        Outcome::Conflict => conflict(&request, key, draft).await,
         Outcome::Refused(text) => {
             show(&request, key, current, Some(draft), Some(Notice { mark: Mark::Failed, text })).await
         }
     }
+}
+
+/// Offers the draft again, as a change of the value that somebody else wrote.
+async fn conflict(request: &PageRequest, key: String, draft: Draft) -> PageResult {
+    let current = read(request, &key).await?.unwrap_or_else(|| Arc::new(absent(&key)));
+    let text = request
+        .say(|| t!("Nothing was written: somebody else changed {key} meanwhile. Its value is below your text.", key));
+    let draft = Draft { index: current.modify_index, ..draft };
+    show(request, key, current, Some(draft), Some(Notice { mark: Mark::Failed, text })).await
+}
+
+async fn missing(request: &PageRequest, key: String) -> PageResult {
+    let words = request.say(|| t!("The key {key} does not exist.", key));
+    if !history::is_recorded(request, &key).await {
+        return Err(Failure::NotFound(words));
+    }
+    let draw = move |scene: &Scene<'_>| {
+        let content = html! {
+            h1 { (t!("Not found")) }
+            p { (text(&words)) " " a href=(scene.links.history(&Selection::Key(key))) { (t!("History")) } }
+        };
+        Drawn { title: t!("Not found").to_owned(), content }
+    };
+    View { status: StatusCode::NOT_FOUND, ..View::new("kv", draw) }.reply()
 }
 
 fn absent(key: &str) -> KvEntry {
@@ -96,11 +138,14 @@ async fn show(
 
 fn draw(scene: &Scene<'_>, key: &str, entry: &KvEntry, lock: &Lock, draft: Option<Draft>) -> Markup {
     let (folder, name) = split_key(key);
-    let is_conflict = draft.is_some() && entry.modify_index > 0;
+    let is_review = draft.is_some();
     html! {
         div .title {
             h1 { (folders(scene.links, folder)) (text(name)) }
-            div .actions { a href=(scene.links.key(key, Some("delete"))) aria-keyshortcuts="D" { (t!("Delete")) } }
+            div .actions {
+                a href=(scene.links.history(&Selection::Key(key.to_owned()))) { (t!("History")) }
+                a href=(scene.links.key(key, Some("delete"))) aria-keyshortcuts="D" { (t!("Delete")) }
+            }
         }
         dl .facts {
             dt { (t!("Size")) } dd { (bytes(entry.value.len() as u64)) }
@@ -108,14 +153,15 @@ fn draw(scene: &Scene<'_>, key: &str, entry: &KvEntry, lock: &Lock, draft: Optio
             (lock.facts(scene))
             @if entry.flags != 0 { dt { "Flags" } dd { (entry.flags) } }
         }
+        @if let Some(draft) = &draft { (review(&entry.value, &draft.value())) }
         @match draft.or_else(|| editable(entry)) {
-            Some(draft) => (value_form(scene, &draft)),
+            Some(draft) => (value_form(scene, &draft, is_review)),
             None => {
                 p { (marked(Mark::Quiet, t!("This value can only be shown here. To change it:"))) " " code { "agent kv put " (text(key)) " @FILE" } }
                 (value(entry))
             }
         }
-        @if is_conflict { h2 { (t!("Current value")) } (value(entry)) }
+        @if is_review && entry.modify_index > 0 { h2 { (t!("Current value")) } (value(entry)) }
     }
 }
 
@@ -133,7 +179,18 @@ fn editable(entry: &KvEntry) -> Option<Draft> {
     is_uniform.then(draft)
 }
 
-fn value_form(scene: &Scene<'_>, draft: &Draft) -> Markup {
+fn review(before: &[u8], after: &str) -> Markup {
+    let warning = str::from_utf8(before).ok().and_then(|before| value_syntax::regression(before, after));
+    html! {
+        div .dialog {
+            h2 { (t!("Your change, not written yet")) }
+            @if let Some(warning) = warning { p { (marked(Mark::Warning, &warning)) } }
+            (diff::draw(before, after.as_bytes()))
+        }
+    }
+}
+
+fn value_form(scene: &Scene<'_>, draft: &Draft, is_review: bool) -> Markup {
     html! {
         form .dialog method="post" {
             (scene.token.field())
@@ -145,7 +202,11 @@ fn value_form(scene: &Scene<'_>, draft: &Draft) -> Markup {
                 // Browsers skip one line end at the beginning.
                 textarea #value name="value" spellcheck="false" rows="16" { "\n" (draft.text) }
             }
-            div .actions { button { (t!("Write")) } span .faint { (t!("refused if somebody else changes the key before")) } }
+            div .actions {
+                @if is_review { button name="reviewed" value=(draft.fingerprint()) { (t!("Write")) } }
+                @else { button name="reviewed" value="" { (t!("Review the change")) } }
+                span .faint { (t!("refused if somebody else changes the key before")) }
+            }
         }
     }
 }
@@ -245,13 +306,15 @@ pub(super) async fn delete(request: PageRequest, key: String) -> PageResult {
         };
         notice = Some(Notice { mark: Mark::Failed, text });
     }
+    let is_recorded = history::is_recorded(&request, &key).await;
     let draw = move |scene: &Scene<'_>| {
         let content = html! {
             h1 { (t!("Delete")) " " (text(&key)) }
             form .dialog method="post" {
                 (scene.token.field())
                 input type="hidden" name="index" value=(index);
-                p { (marked(Mark::Warning, t!("The value is gone for good: Consul keeps no earlier values."))) }
+                @if is_recorded { p { (marked(Mark::Quiet, t!("The history keeps deleted values, but only within its limits."))) } }
+                @else { p { (marked(Mark::Warning, t!("The value is gone for good: Consul keeps no earlier values."))) } }
                 @if is_folder {
                     p { (marked(Mark::Warning, &t!("All keys below {key} are deleted, however many there are.", key = text(&key)))) }
                     (change::words_field(&key))

@@ -1,12 +1,18 @@
-//! A folder of keys.
+//! A folder of keys, and the search below it.
 
-use agent_store::list::{ListOf, ListPage, ListedKey};
+use std::sync::Arc;
+
+use agent_backend::calls::kv::KvKeys;
+use agent_store::list::{ListOf, ListPage, ListRows, ListedKey};
 use maud::{Markup, html};
 use shared_acl::Resource;
+use shared_cluster::mark::Mark;
+use shared_text::row_filter::RowFilter;
 use shared_text::{format, t};
 
-use crate::elements::{self, Column, bytes, column, folders, split_key, text};
-use crate::links::{Links, ListAddress};
+use super::history;
+use crate::elements::{self, Column, bytes, column, folders, marked, split_key, text};
+use crate::links::{Links, ListAddress, ROWS};
 use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
 
 const COLUMNS: &[Column] = &[
@@ -17,21 +23,57 @@ const COLUMNS: &[Column] = &[
 
 pub(super) async fn page(request: PageRequest, prefix: String) -> PageResult {
     let address = request.list_address(&[]);
-    let page = request.reader.list(ListOf::Keys { prefix: prefix.clone() }, &address).await?;
+    let mut page = request.reader.list(ListOf::Keys { prefix: prefix.clone() }, &address).await?;
+    let filter = RowFilter::parse(address.filter.as_str());
+    let mut is_shallow = filter.is_active();
+    if filter.is_active()
+        && let Some(names) = names_to_search(&request, &prefix, &filter).await
+    {
+        page = Arc::new(with_deeper_keys(&page, names, &prefix, &filter, address.skip()));
+        is_shallow = false;
+    }
     View::new("kv", move |scene| Drawn {
         title: if prefix.is_empty() { t!("Keys").to_owned() } else { prefix.clone() },
-        content: draw(scene, &prefix, &address, &page),
+        content: draw(scene, &prefix, &address, &page, is_shallow),
     })
     .reply()
 }
 
-fn draw(scene: &Scene<'_>, prefix: &str, address: &ListAddress, page: &ListPage) -> Markup {
+/// The names on all levels. None if the filter needs more than names, or if they cannot be listed.
+async fn names_to_search(request: &PageRequest, prefix: &str, filter: &RowFilter) -> Option<Vec<String>> {
+    if !filter.fields().all(|field| matches!(field, None | Some("key" | "name"))) {
+        return None;
+    }
+    request.reader.read(KvKeys { prefix: prefix.to_owned(), separator: String::new() }).await.ok()
+}
+
+/// Continues the list of a folder with the matching keys of its subfolders.
+fn with_deeper_keys(own: &ListPage, names: Vec<String>, prefix: &str, filter: &RowFilter, skip: u32) -> ListPage {
+    let mut total = own.total;
+    let mut matched = own.matched;
+    let mut rows = own.rows.keys().to_vec();
+    for key in names {
+        let name = key.strip_prefix(prefix).unwrap_or_default();
+        let is_deeper = name.split_once('/').is_some_and(|(_, rest)| !rest.is_empty());
+        total += u32::from(is_deeper);
+        if is_deeper && filter.matches(|_, test| test(name)) {
+            matched += 1;
+            if matched > skip && rows.len() < ROWS as usize {
+                rows.push(ListedKey { key, entry: None });
+            }
+        }
+    }
+    ListPage { total, matched, rows: ListRows::Keys(rows), ..ListPage::default() }
+}
+
+fn draw(scene: &Scene<'_>, prefix: &str, address: &ListAddress, page: &ListPage, is_shallow: bool) -> Markup {
     let rows = page.rows.keys();
     let (parent, name) = split_key(prefix);
     html! {
         div .title {
             h1 { (folders(scene.links, parent)) (text(name)) }
             div .actions {
+                (history::tabs(scene.links, prefix, None))
                 a href=(scene.links.key(prefix, Some("create"))) aria-keyshortcuts="n" { (t!("New key")) }
                 @if !prefix.is_empty() && page.total > 0 {
                     a href=(scene.links.key(prefix, Some("delete-folder"))) { (t!("Delete folder")) }
@@ -39,6 +81,7 @@ fn draw(scene: &Scene<'_>, prefix: &str, address: &ListAddress, page: &ListPage)
             }
         }
         (elements::filter(scene, &[Resource::Key], address, page, &elements::FilterHelp { example: "", fields: "key name flags" }))
+        @if is_shallow { p { (marked(Mark::Unknown, t!("subfolders were not searched"))) } }
         (elements::table(COLUMNS, address, "key", rows.iter().map(|row| key_row(scene.links, prefix, row))))
         @if rows.is_empty() { (elements::empty(scene, &[Resource::Key], page.total, t!("no keys"))) }
         (elements::pager(address, page.matched))
@@ -46,12 +89,13 @@ fn draw(scene: &Scene<'_>, prefix: &str, address: &ListAddress, page: &ListPage)
 }
 
 fn key_row(links: &Links, prefix: &str, row: &ListedKey) -> Markup {
-    let action = row.entry.is_some().then_some("edit");
+    let is_key = row.entry.is_some() || !row.key.ends_with('/');
+    let action = is_key.then_some("edit");
     let name = row.key.strip_prefix(prefix).unwrap_or(&row.key);
     html! {
         tr data-key=(row.key) {
             th .name scope="row" {
-                a href=(links.key(&row.key, action)) { @if name.is_empty() { (text(&row.key)) } @else { (text(name)) } }
+                a href=(links.key(&row.key, action)) title=(text(&row.key)) { @if name.is_empty() { (text(&row.key)) } @else { (text(name)) } }
             }
             @match &row.entry {
                 Some(entry) => {

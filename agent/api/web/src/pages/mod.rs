@@ -10,6 +10,7 @@ mod acls;
 mod datacenters;
 mod elections;
 mod events;
+mod history;
 mod join;
 mod key;
 mod keys;
@@ -19,6 +20,7 @@ mod node_changes;
 mod node_record;
 mod nodes;
 mod overview;
+mod restore;
 mod service;
 mod services;
 mod session;
@@ -50,6 +52,8 @@ pub(super) static PAGES: &[Entry] = pages![
     "2" t!("Nodes"),     "nodes"     => nodes,
     "3" t!("Services"),  "services"  => services,
     "4" t!("Keys"),      "kv"        => keys,
+    ""  t!("History"),   "history"   => history::page,
+    ""  t!("Restore"),   "restore"   => restore::page,
     "5" t!("Elections"), "elections" => elections::page,
     "6" t!("Events"),    "events"    => events::page,
     "7" t!("Sessions"),  "sessions"  => sessions,

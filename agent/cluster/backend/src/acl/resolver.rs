@@ -19,7 +19,7 @@ use lru::LruCache;
 use metrics::Histogram;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
-use shared_acl::{Authorizer, DefaultPolicy, Denial, DownPolicy, Holder, Rules};
+use shared_acl::{Authorizer, DefaultPolicy, Denial, DownPolicy, Holder, Rules, TokenInfo};
 use shared_time::{Moment, WallTime};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
@@ -37,6 +37,8 @@ const NO_CERTIFICATE: &str = "this client has no valid certificate (auto_encrypt
     give it a token that may write its node with `acl set-agent-token agent`";
 /// Tokens that are remembered. Beyond it, the least recently used one is forgotten.
 const TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(4096).expect("not 0");
+/// Each recorded write and each line of the audit log repeats the description of its token.
+const DESCRIPTION_CHARS_MAX: usize = 256;
 /// How long a request on a client waits for the servers to say what its token may do.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 /// How many servers are asked for a token before a client goes by `acl.down_policy`.
@@ -138,7 +140,7 @@ impl Known {
     fn new(identity: Arc<AclIdentity>, before: Option<Self>, default: DefaultPolicy, valid: Valid) -> Self {
         let authorizer = match before {
             Some(before) if before.identity == identity => before.authorizer,
-            _ => Arc::new(compile(&identity, default).held_by(holder(&identity))),
+            _ => named_authorizer(&identity, default),
         };
         Self { identity, authorizer, valid }
     }
@@ -149,6 +151,15 @@ impl Known {
             _ => Ok(Arc::clone(&self.authorizer)),
         }
     }
+}
+
+fn named_authorizer(identity: &AclIdentity, default: DefaultPolicy) -> Arc<Authorizer> {
+    let token = TokenInfo {
+        accessor: identity.accessor.to_string(),
+        description: identity.description.chars().take(DESCRIPTION_CHARS_MAX).collect(),
+        create_time: identity.create_time,
+    };
+    Arc::new(compile(identity, default).held_by(holder(identity)).described_as(token))
 }
 
 fn holder(identity: &AclIdentity) -> Holder {
@@ -290,7 +301,7 @@ impl AccessControl {
 
     pub(crate) fn compile(&self, identity: &AclIdentity) -> Arc<Authorizer> {
         let default = self.settings().map_or(DefaultPolicy::Deny, |settings| settings.default_policy);
-        Arc::new(compile(identity, default).held_by(holder(identity)))
+        named_authorizer(identity, default)
     }
 
     /// Resolves a token by the state of this server. None: access control is off.

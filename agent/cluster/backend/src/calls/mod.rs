@@ -12,6 +12,7 @@ pub mod ca;
 pub mod catalog;
 pub mod health;
 pub mod kv;
+pub(crate) mod kv_history;
 pub(crate) mod list;
 pub mod login;
 pub mod operator;
@@ -44,12 +45,13 @@ use crate::routing::secondary::AnsweredBy;
 use crate::wire::Response;
 use crate::{AttemptError, Backend, Error, LazyAnswer, ReadOptions, Reply};
 
-static FAMILIES: [&[Row]; 12] = [
+static FAMILIES: [&[Row]; 13] = [
     acl::ROWS,
     ca::ROWS,
     catalog::ROWS,
     health::ROWS,
     kv::ROWS,
+    kv_history::ROWS,
     list::ROWS,
     login::ROWS,
     operator::ROWS,

@@ -9,11 +9,13 @@ use agent_store::command::{
     CheckFields, CheckStatus, Command, Deregistration, KvCommand, LockFields, LoginCommand, NodeFields, Outcome,
     PreparedQueryCommand, PreparedQueryFields, Registration, ServiceFields, SessionCommand, SessionFields, TxnRead,
 };
+use agent_store::history::{HistoryCommand, HistoryQuery, Point, RestoreTarget, Selection};
 use agent_store::list::{ListOf, ListQuery};
 use agent_store::query::NodeMeta;
 use agent_store::{Store, Topic};
 use bytes::Bytes;
 use shared_api::ca::{Authority, Root};
+use shared_api::kv_history::{Limits, View};
 use shared_api::login::{AuthMethod, BindingRule};
 use shared_time::WallTime;
 use uuid::Uuid;
@@ -87,6 +89,7 @@ fn log() -> Vec<Command> {
         Registration { checks: checks(CheckStatus::Critical), ..registration.clone() }.into(),
         Registration { checks: checks(CheckStatus::Warning), ..registration }.into(),
         Registration { node: node(zone("y")), ..Registration::default() }.into(),
+        HistoryCommand::Enable { prefix: text("a"), limits: Limits::DEFAULT }.into(),
         set("a/b", "1"),
         Command::Session(SessionCommand::Create(Box::new(session))),
         Command::Kv(KvCommand::Lock(lock())),
@@ -116,6 +119,8 @@ macro_rules! for_each_call {
             ChecksInState::default(), ChecksInState { state: Some(CheckStatus::Warning), node_meta: zone("y") },
             ServiceHealth::of("Web"), ServiceHealth { node_meta: zone("y"), ..ServiceHealth::of("web") },
             KvGet { key: text("a/b") }, KvList { prefix: text("a") }, KvKeys { prefix: text("a"), separator: text("/") },
+            HistoryQuery { keys: Selection::Prefix(text("a/")), view: View::Versions, offset: 0, limit: 10 },
+            RestoreTarget { keys: Selection::Key(text("a/b")), point: Point::Index(1) },
             SessionGet { id: ID }, SessionList, NodeSessions { node: text("N") },
             QueryGet { id: ID }, QueryList, QueryResolve { id_or_name: text("q") },
             AutopilotGet, Usage, ConnectHealth { service: text("Web"), node_meta: zone("y") },
@@ -170,6 +175,7 @@ async fn another_agent_gets_the_same_reply_in_the_current_and_the_released_form(
             let request = reading.request(format).expect("a request");
             // No release has these calls.
             let is_new = [MatchingServices::METHOD, Usage::METHOD, ConnectHealth::METHOD].contains(&C::METHOD)
+                || call.topic() == Topic::KvHistory
                 || ["ACL.AuthMethod", "ACL.BindingRule", "ConnectCA."].iter().any(|it| C::METHOD.starts_with(it));
             assert!(request.format() <= format || is_new, "{call:?}");
             let request: Request = payload::decode(&payload::encode(&request)).expect("a request");

@@ -32,6 +32,8 @@ impl Identity {
             identity: AclIdentity {
                 accessor: fields.accessor,
                 expires_at: fields.expires_at,
+                description: fields.description.clone(),
+                create_time: fields.create_time,
                 ..AclIdentity::default()
             },
             is_local: fields.is_local,

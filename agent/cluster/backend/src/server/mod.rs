@@ -4,6 +4,7 @@
 
 mod bootstrap;
 mod handlers;
+mod kv_history;
 pub(crate) mod latencies;
 mod raft;
 mod read;

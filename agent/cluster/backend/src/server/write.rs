@@ -6,6 +6,7 @@ use agent_raft::WriteError;
 use agent_runtime::clock;
 use agent_store::command::{AclCommand, Command, EncodedCommand, KvCommand, Outcome, SessionCommand};
 use futures_util::FutureExt;
+use shared_acl::TokenInfo;
 use shared_time::{Moment, WallTime};
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
@@ -13,6 +14,7 @@ use tokio::time::timeout;
 use super::{millis, session_ttl, too_large};
 use crate::acl::identity::Permissions;
 use crate::routing::secondary::keeping_replicated_acls;
+use crate::server::kv_history::{authored, restores_by_time};
 use crate::server::token_expiry::date_tokens;
 use crate::server::{Invocation, LocalServer};
 use crate::wire::compatibility;
@@ -30,6 +32,9 @@ impl LocalServer {
         hold_until: Moment,
         permissions: Permissions<'_>,
     ) -> Result<Written, AttemptError> {
+        if matches!(command, Command::Authored(_)) {
+            return Err(AttemptError::refused("only the leader names the author of a write"));
+        }
         let is_secondary = permissions.is_secondary();
         if let Command::Acl(acl) = command
             && let AclCommand::Bootstrap { accessor, secret, .. } = &**acl
@@ -44,8 +49,13 @@ impl LocalServer {
             Decision::Refused(reason) => return Err(AttemptError::refused(reason)),
             Decision::Outcome(outcome) => return Ok((0, outcome)),
         }
+        let is_recorded = view.may_record(command);
+        let author = token.as_ref().filter(|_| is_recorded).and_then(|token| token.token());
         let adapted = if is_secondary { keeping_replicated_acls(command, &view) } else { None };
         drop(view);
+        if is_recorded && restores_by_time(command) {
+            self.check_log_time().boxed().await?;
+        }
         let mut proposed = adapted.unwrap_or_else(|| command.clone());
         if let Command::Acl(acl) = &mut proposed
             && let AclCommand::Login(login) = &mut **acl
@@ -57,7 +67,7 @@ impl LocalServer {
             let invocation = Invocation { server: self, token: token.as_deref(), is_secondary, hold_until };
             *login = validator.complete(login.clone(), invocation).await?;
         }
-        let (index, outcome) = self.write(proposed).await?;
+        let (index, outcome) = self.write_as(author, proposed).await?;
         match token {
             Some(token) => Ok((index, change(command).filter(outcome, &token))),
             None => Ok((index, outcome)),
@@ -65,7 +75,11 @@ impl LocalServer {
     }
 
     /// Writes a command that needs no authorization. Fails unless this server leads.
-    pub async fn write(&self, mut command: Command) -> Result<Written, AttemptError> {
+    pub async fn write(&self, command: Command) -> Result<Written, AttemptError> {
+        self.write_as(None, command).await
+    }
+
+    async fn write_as(&self, author: Option<&TokenInfo>, mut command: Command) -> Result<Written, AttemptError> {
         let now = clock::wall();
         date_tokens(&mut command, &self.store(), now);
         command = match command {
@@ -91,6 +105,9 @@ impl LocalServer {
             return Err(AttemptError::Permanent(Error::Refused(reason)));
         }
         self.store().check_command(&command).map_err(too_large)?;
+        if let Some(author) = author {
+            command = authored(author, command);
+        }
         let command = EncodedCommand::from(command);
         command.check_depth().map_err(AttemptError::refused)?;
         match timeout(WRITE_TIME_MAX, self.raft.write_encoded(command)).await {

@@ -7,6 +7,7 @@ use agent_store::command::{AclOutcome, Outcome, TxnOutcome};
 use agent_store::query::{AclPolicy, AclRoleRow, AclTokenRow, Session};
 use bytes::Bytes;
 use shared_api::ca::IssuedCert;
+use shared_api::kv_history::RestorePlan;
 use shared_api::login::{AuthMethod, BindingRule};
 use shared_api::operator::OperatorHealth;
 use uuid::Uuid;
@@ -73,6 +74,7 @@ expected!(Response {
 expected!(Outcome {
     Option<bool> { Outcome::Done => Ok(None), Outcome::Cas(is_met) => Ok(Some(is_met)) }
     Option<Uuid> { Outcome::Done => Ok(None), Outcome::Created(id) => Ok(Some(id)) }
+    Option<RestorePlan> { Outcome::Done => Ok(None), Outcome::KeysRestored(plan) => Ok(Some(*plan)) }
     TxnOutcome { Outcome::Txn(outcome) => Ok(*outcome) }
     AclTokenRow { Outcome::Acl(outcome) => Self::take(*outcome) }
     Arc<AclPolicy> { Outcome::Acl(outcome) => Self::take(*outcome) }

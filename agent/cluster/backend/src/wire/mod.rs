@@ -6,6 +6,7 @@ pub(crate) mod compatibility;
 mod dispatch;
 pub(crate) mod expected;
 pub(crate) mod released;
+pub(crate) mod sent_change;
 
 use std::fmt::Debug;
 use std::sync::Arc;

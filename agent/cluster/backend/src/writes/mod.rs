@@ -7,6 +7,7 @@
 pub mod acl;
 pub mod catalog;
 pub mod kv;
+mod kv_history;
 pub mod login;
 pub mod operator;
 pub mod prepared_query;
@@ -98,6 +99,8 @@ pub(crate) fn change(command: &Command) -> &dyn Change {
         Command::Restore(command) => command,
         Command::Acl(command) => &**command,
         Command::Ca(command) => command,
+        Command::History(command) => &**command,
+        Command::Authored(authored) => change(&authored.command),
     }
 }
 

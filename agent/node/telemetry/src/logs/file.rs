@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -22,9 +22,11 @@ pub struct FileSettings {
     pub age_max: Duration,
     /// Older files to keep: 0 for all, less for none.
     pub archives_max: i64,
+    /// Permissions of a new file, before the umask.
+    pub mode: u32,
 }
 
-pub(super) struct LogFile {
+pub struct LogFile {
     settings: FileSettings,
     directory: PathBuf,
     /// The stem of the name, and its extension.
@@ -35,18 +37,22 @@ pub(super) struct LogFile {
     opened_at: Moment,
     /// The age of the file at that time.
     age_when_opened: Duration,
+    /// A device, a pipe, or a link such as `/dev/stdout`, which a rotation must not rename.
+    is_stream: bool,
 }
 
 impl LogFile {
-    pub(super) fn open(settings: FileSettings) -> io::Result<Self> {
+    pub fn open(settings: FileSettings) -> io::Result<Self> {
         let (directory, name) = split(&settings.path);
-        // A rotation must not rename a folder or a device such as `/dev/stdout`.
-        let is_special = is_folder(&settings.path) || settings.path.symlink_metadata().is_ok_and(|it| !it.is_file());
-        let current = if is_special { directory.join(format!("{}.{}", name.0, name.1)) } else { settings.path.clone() };
-        let file = create(&current)?;
+        let names_folder = is_folder(&settings.path) || settings.path.is_dir();
+        let current =
+            if names_folder { directory.join(format!("{}.{}", name.0, name.1)) } else { settings.path.clone() };
+        let file = create(&current, settings.mode)?;
         let metadata = file.metadata()?;
         let age_when_opened = metadata.created().ok().and_then(|time| time.elapsed().ok()).unwrap_or_default();
+        let is_device_link = current.is_symlink() && current.starts_with("/dev");
         let log = Self {
+            is_stream: is_device_link || !metadata.is_file(),
             settings,
             directory,
             name,
@@ -61,9 +67,10 @@ impl LogFile {
         Ok(log)
     }
 
-    pub(super) fn write(&mut self, line: &str) -> io::Result<()> {
+    pub fn write(&mut self, line: &str) -> io::Result<()> {
         // Without a new file the log goes on in the old one.
-        if self.is_full()
+        if !self.is_stream
+            && self.is_full()
             && let Ok(file) = self.rotate()
         {
             (self.file, self.bytes, self.opened_at) = (file, 0, clock::now());
@@ -74,6 +81,7 @@ impl LogFile {
         let written = self.file.write_all(line.as_bytes());
         match written {
             Ok(()) => self.bytes += line.len() as u64,
+            Err(_) if self.is_stream => {}
             // No part of a line stays in front of the next one, unless another program has changed the file.
             Err(_) if (self.bytes..self.bytes + line.len() as u64).contains(&self.file.metadata()?.len()) => {
                 self.file.set_len(self.bytes)?
@@ -83,13 +91,19 @@ impl LogFile {
         written
     }
 
+    /// Whether another program has renamed or removed the current file.
+    pub fn was_moved(&self) -> bool {
+        let inode = |metadata: io::Result<fs::Metadata>| metadata.ok().map(|metadata| metadata.ino());
+        inode(self.current.metadata()) != inode(self.file.metadata())
+    }
+
     /// Gives the current file its time, and returns the next.
     fn rotate(&self) -> io::Result<File> {
         let (stem, extension) = &self.name;
         let older = self.directory.join(format!("{stem}-{}.{extension}", clock::wall().micros() * 1_000));
         match fs::rename(&self.current, older) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => create(&self.current),
+            _ => create(&self.current, self.settings.mode),
         }
     }
 
@@ -133,8 +147,8 @@ fn is_folder(path: &Path) -> bool {
     path.as_os_str().as_encoded_bytes().ends_with(b"/")
 }
 
-fn create(path: &Path) -> io::Result<File> {
-    let file = OpenOptions::new().create(true).append(true).mode(0o640).open(path);
+fn create(path: &Path, mode: u32) -> io::Result<File> {
+    let file = OpenOptions::new().create(true).append(true).mode(mode).open(path);
     file.map_err(|error| {
         let text = shared_go::os::error_text(&error);
         io::Error::new(error.kind(), format!("open {}: {text}", path.display()))
@@ -168,7 +182,7 @@ mod tests {
             let folder = tempfile::tempdir().expect("a folder");
             fs::write(folder.path().join("x-notes.log"), "").expect("another file");
             let path = folder.path().join("x.log");
-            let settings = FileSettings { path, bytes_max: 10, age_max: Duration::ZERO, archives_max };
+            let settings = FileSettings { path, bytes_max: 10, age_max: Duration::ZERO, archives_max, mode: 0o640 };
             let mut log = LogFile::open(settings).expect("a log file");
             for n in 0..10 {
                 log.write(&format!("line {n}")).expect("written");
@@ -186,7 +200,8 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         (1..=3).for_each(|time| fs::write(folder.path().join(format!("x-{time}.log")), "").expect("an old file"));
         let path = folder.path().join("x.log");
-        LogFile::open(FileSettings { path, bytes_max: 0, age_max: Duration::ZERO, archives_max: 1 }).expect("opened");
+        LogFile::open(FileSettings { path, bytes_max: 0, age_max: Duration::ZERO, archives_max: 1, mode: 0o640 })
+            .expect("opened");
         let names = names(folder.path());
         assert!(names.len() == 2 && names.contains(&"x-3.log".to_owned()), "{names:?}");
     }
@@ -195,7 +210,8 @@ mod tests {
     fn a_restart_continues_the_current_file_up_to_its_size() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("x");
-        let settings = FileSettings { path: path.clone(), bytes_max: 4, age_max: Duration::ZERO, archives_max: 0 };
+        let settings =
+            FileSettings { path: path.clone(), bytes_max: 4, age_max: Duration::ZERO, archives_max: 0, mode: 0o640 };
         for (line, expected) in [("a", "a\n"), ("b", "a\nb\n"), ("c", "c\n")] {
             LogFile::open(settings.clone()).expect("opened").write(line).expect("written");
             assert_eq!(fs::read_to_string(&path).expect("text"), expected);
@@ -205,7 +221,7 @@ mod tests {
     #[test]
     fn a_missing_folder_is_named() {
         let path = PathBuf::from("/nonexistent/x.log");
-        let settings = FileSettings { path, bytes_max: 0, age_max: Duration::ZERO, archives_max: 0 };
+        let settings = FileSettings { path, bytes_max: 0, age_max: Duration::ZERO, archives_max: 0, mode: 0o640 };
         let error = LogFile::open(settings).err().expect("no folder").to_string();
         assert!(
             error.starts_with("open /nonexistent/x.log") && error.ends_with(": no such file or directory"),

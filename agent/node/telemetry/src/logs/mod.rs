@@ -28,8 +28,7 @@ use tracing::{Event, Metadata, Subscriber};
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
 use tracing_subscriber::{Layer, Registry};
 
-pub use self::file::FileSettings;
-use self::file::LogFile;
+pub use self::file::{FileSettings, LogFile};
 use self::outputs::Outputs;
 use self::syslog::Syslog;
 

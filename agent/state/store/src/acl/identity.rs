@@ -26,6 +26,8 @@ impl Acl {
         Some(AclIdentity {
             accessor: token.fields.accessor,
             expires_at: token.fields.expires_at,
+            description: token.fields.description.clone(),
+            create_time: token.fields.create_time,
             rules: policies
                 .filter(|policy| is_here(&policy.fields.datacenters))
                 .map(|policy| policy.fields.rules.clone())

@@ -11,6 +11,7 @@ mod txn;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shared_api::ca::Authority;
+use shared_api::kv_history::RestorePlan;
 use shared_api::service_options::ServiceOptions;
 use uuid::Uuid;
 
@@ -20,6 +21,7 @@ pub use self::acl::{
 };
 pub use self::encoded::EncodedCommand;
 pub use self::txn::{TxnError, TxnOp, TxnOutcome, TxnRead, TxnResult};
+use super::history::{Authored, HistoryCommand};
 pub use super::record::{
     AclPolicyFields, AutopilotFields, CheckFields, CheckStatus, CheckTiming, LOCK_DELAY_MAX, NodeFields,
     PreparedQueryFields, Secret, ServiceFields, SessionBehavior, SessionFields, upper_case_spelling,
@@ -44,6 +46,8 @@ pub enum Command {
     /// Boxed: it is larger than the others, and rare.
     Acl(Box<AclCommand>),
     Ca(CaCommand),
+    History(Box<HistoryCommand>),
+    Authored(Box<Authored>),
 }
 
 /// The newest format that this version reads.
@@ -57,7 +61,11 @@ pub enum Command {
 /// 5. Restores and deletions of auth methods that keep a secondary's copy of the primary's ACLs.
 ///    The locality of a node, checks that follow a session, and the failover targets of a prepared query.
 ///    Tokens that have a name or last more than a day, policies with a slash, and roles with long names.
+///    The history of keys.
 pub const FORMAT: u32 = 5;
+
+/// The format with the history of keys.
+pub const HISTORY_FORMAT: u32 = 5;
 
 impl Command {
     /// The format that a server must read to apply this command. The state keeps the highest one, so the number of a
@@ -88,6 +96,8 @@ impl Command {
             Self::Session(_) | Self::PreparedQuery(_) | Self::Restore(_) => 2,
             Self::Acl(command) => of_acl(command),
             Self::Ca(_) => 4,
+            Self::History(_) => HISTORY_FORMAT,
+            Self::Authored(authored) => authored.command.format().max(HISTORY_FORMAT),
         }
     }
 
@@ -179,6 +189,12 @@ fn of_acl(command: &AclCommand) -> u32 {
 impl From<AclCommand> for Command {
     fn from(command: AclCommand) -> Self {
         Self::Acl(Box::new(command))
+    }
+}
+
+impl From<HistoryCommand> for Command {
+    fn from(command: HistoryCommand) -> Self {
+        Self::History(Box::new(command))
     }
 }
 
@@ -349,4 +365,5 @@ pub enum Outcome {
     Acl(Box<AclOutcome>),
     /// The entry was created with this ID instead of the one in the command. Only HashiCorp's servers choose IDs.
     Created(Uuid),
+    KeysRestored(Box<RestorePlan>),
 }

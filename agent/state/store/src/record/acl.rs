@@ -173,4 +173,9 @@ pub struct AclIdentity {
     pub rules: Vec<String>,
     pub service_identities: Vec<String>,
     pub node_identities: Vec<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub description: String,
+    /// In microseconds.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub create_time: i64,
 }

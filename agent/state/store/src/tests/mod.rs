@@ -4,6 +4,7 @@ mod acl;
 mod acl_formats;
 mod expansion;
 mod formats;
+mod history;
 mod lists;
 mod lock_properties;
 mod login;

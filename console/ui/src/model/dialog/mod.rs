@@ -4,6 +4,7 @@
 pub mod key_values;
 pub mod maintenance;
 pub mod raft_servers;
+pub mod restore;
 pub mod tasks;
 
 use maintenance::ServiceInstance;
@@ -294,6 +295,9 @@ impl Dialog {
 
     /// Confirmation required by the current state of the cluster.
     pub fn required_confirmation(&self, model: &Model) -> Confirmation {
+        if matches!(self.kind, OperationKind::Task(task) if task.is_restore()) {
+            return model.keys.restore.confirmation();
+        }
         if self.instances.len() > 1 {
             return Confirmation::Words(self.instances.len().to_string());
         }
@@ -463,7 +467,9 @@ pub fn node_agent_address(model: &Model, node: &str) -> (String, Option<Identity
 /// Why the agent in use cannot take this operation, if it cannot.
 pub fn route_refusal(model: &Model, kind: OperationKind) -> Option<String> {
     use OperationKind::{ForceLeave, Join, Leave, Maintain, Prune, Transfer};
-    let agent = model.agent()?;
+    let Some(agent) = model.agent() else {
+        return Some(t!("no cluster: --addr compares with one, and restores into it").to_owned());
+    };
     // The addresses of its members may mean other hosts here, even with the same names.
     let needs_local_agent =
         matches!(kind, Join | Leave | Maintain | ForceLeave | Prune | Transfer | OperationKind::Task(Task::Deregister));
@@ -514,6 +520,7 @@ pub fn selected_member(model: &Model) -> Option<String> {
         Pane::Checks => model.checks.selected().map(|check| check.node.clone()),
         Pane::Instances => model.instances.selected().map(|row| row.node.clone()),
         Pane::Sessions => model.access.selected_session(Pane::Sessions).map(|session| session.node.clone()),
+        Pane::Versions | Pane::Backup | Pane::Diff => None,
         Pane::Findings | Pane::Metrics | Pane::Tokens | Pane::Policies | Pane::AuthMethods => None,
         Pane::Elections | Pane::Events | Pane::RecentEvents | Pane::Services | Pane::Keys | Pane::Value => None,
     }

@@ -3,6 +3,7 @@
 //! A list implements [`Rows`]; [`List`] follows from it. `view::list` draws any of them.
 
 pub mod access;
+pub mod backup;
 pub mod checks;
 pub mod column;
 pub mod elections;
@@ -13,6 +14,7 @@ pub mod keys;
 pub mod members;
 pub mod servers;
 pub mod services;
+pub mod versions;
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -46,7 +48,15 @@ pub fn of(pane: Pane) -> Option<&'static dyn List> {
         Pane::Tokens => Some(&access::TokenRows),
         Pane::Policies => Some(&access::PolicyRows),
         Pane::AuthMethods => Some(&access::MethodRows),
-        Pane::Metrics | Pane::RecentEvents | Pane::Value | Pane::Suspicions | Pane::RoundTrips | Pane::Compare => None,
+        Pane::Versions => Some(&versions::VersionRows),
+        Pane::Backup => Some(&backup::BackupRows),
+        Pane::Diff
+        | Pane::Metrics
+        | Pane::RecentEvents
+        | Pane::Value
+        | Pane::Suspicions
+        | Pane::RoundTrips
+        | Pane::Compare => None,
     }
 }
 

@@ -2,13 +2,14 @@
 
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
+use shared_cluster::value_syntax;
 use shared_text::t;
 use shared_time::WallTime;
 
 use super::{reject, show};
 use crate::model::dialog::{Dialog, key_values};
 use crate::model::key_values::Draft;
-use crate::model::{Model, StatusMessage, value_syntax};
+use crate::model::{Model, StatusMessage};
 use crate::msg::Effect;
 
 /// Opens the dialog for a new key or a deletion, or the editor for the selected key.

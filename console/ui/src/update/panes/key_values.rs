@@ -29,18 +29,7 @@ pub(super) static KEYS: PaneHandler = PaneHandler {
 
 pub(super) static VALUE: PaneHandler = PaneHandler {
     select: |model, motion| {
-        let top = &mut model.keys.value_top;
-        let page = usize::from(model.height / 2);
-        *top = match motion {
-            Motion::Stay => *top,
-            Motion::Up => top.saturating_sub(1),
-            Motion::Down => *top + 1,
-            Motion::HalfUp | Motion::PageUp => top.saturating_sub(page),
-            Motion::HalfDown | Motion::PageDown => *top + page,
-            Motion::Top => 0,
-            // Limited when the value is wrapped.
-            Motion::End => usize::MAX / 2,
-        };
+        model.keys.value_top = scrolled(model.keys.value_top, motion, usize::from(model.height / 2))
     },
     refreshed: |model, page, _| {
         let columns = panes::value_width(model.width, model.is_single() || model.layout() != Layout::Wide);
@@ -59,6 +48,20 @@ pub(super) static VALUE: PaneHandler = PaneHandler {
     command,
     ..PaneHandler::EMPTY
 };
+
+/// The first visible line of a text after a motion.
+pub(super) fn scrolled(top: usize, motion: Motion, page: usize) -> usize {
+    match motion {
+        Motion::Stay => top,
+        Motion::Up => top.saturating_sub(1),
+        Motion::Down => top + 1,
+        Motion::HalfUp | Motion::PageUp => top.saturating_sub(page),
+        Motion::HalfDown | Motion::PageDown => top + page,
+        Motion::Top => 0,
+        // Limited when the value is wrapped.
+        Motion::End => usize::MAX / 2,
+    }
+}
 
 fn command(model: &Model) -> Option<(&'static str, String)> {
     Some(match (model.keys.selected_key(), model.keys.selected_folder()) {

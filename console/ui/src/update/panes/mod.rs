@@ -9,6 +9,7 @@ mod members;
 mod network;
 mod overview;
 mod raft;
+mod restore;
 mod services;
 
 use crate::model::list::SelectionMode;
@@ -63,6 +64,9 @@ pub(super) fn handler(pane: Pane) -> &'static PaneHandler {
         Pane::Events => &events::EVENTS,
         Pane::Keys => &key_values::KEYS,
         Pane::Value => &key_values::VALUE,
+        Pane::Versions => &restore::VERSIONS,
+        Pane::Backup => &restore::BACKUP,
+        Pane::Diff => &restore::DIFF,
         Pane::Findings => &doctor::FINDINGS,
         Pane::Metrics => &PaneHandler::EMPTY,
         Pane::Sessions => &access::SESSIONS,

@@ -206,6 +206,35 @@ fn every_rule_has_an_entry_in_the_manual() {
 }
 
 #[test]
+fn backups_are_judged_by_the_newest_of_all_servers() {
+    let hourly = |minutes: u64| {
+        Some(Backups { interval_us: Some(3_600_000_000), age_us: Some(minutes * 60_000_000), is_failing: false })
+    };
+    let off = Some(Backups::default());
+    let plant = |all: [Option<Backups>; 3]| {
+        move |it: &mut Cluster| it.survey.agents.iter_mut().zip(all).for_each(|(agent, own)| agent.backups = own)
+    };
+    let id = "backup-overdue";
+    check(id, plant([hourly(900), hourly(121), None]), &[(Warning, "srv-1: the last good backup is 2h01m old")]);
+    check(id, plant([hourly(900), hourly(119), None]), &[]);
+    check(id, plant([None, hourly(900), hourly(900)]), &[]);
+    check(id, plant([off; 3]), &[]);
+    let id = "backup-not-on-all-servers";
+    check(id, plant([hourly(1), None, off]), &[(Warning, "srv-3: no backup")]);
+    check(id, plant([hourly(1), None, hourly(1)]), &[]);
+    check(id, plant([off; 3]), &[]);
+    let failing = hourly(1).map(|it| Backups { is_failing: true, ..it });
+    check("backup-failing", plant([failing, hourly(1), off]), &[(Warning, "srv-1: its last attempt")]);
+}
+
+#[test]
+fn lost_audit_events_are_a_warning_while_a_sink_fails() {
+    let id = "audit-events-lost";
+    check(id, |it| it.agent(3).audit = Audit { dropped: 0, is_failing: true }, &[(Warning, "web-1: it cannot write")]);
+    check(id, |it| it.agent(3).audit = Audit { dropped: 7, is_failing: false }, &[(Advice, "since its start: 7")]);
+}
+
+#[test]
 fn a_cluster_that_has_not_formed_says_what_it_waits_for() {
     let id = "bootstrap-waiting";
     check(id, |it| it.unform(&[3, 3]), &[(Critical, "waiting for 3 servers, 2 are here: srv-1, srv-2")]);

@@ -1,0 +1,186 @@
+//! The command `kv history`.
+
+use serde::de::DeserializeOwned;
+use shared_api::kv_history::{HISTORY_PATH, History, PURGE_PATH, Prefix, Version, View};
+use shared_client::{Client, Request};
+use shared_go::flags::{Flag, Kind};
+use shared_text::format::clean;
+
+use crate::table::{columns, row};
+use crate::{Call, Command, Output, Target, failure, format};
+
+const VALUE_CHARS_SHOWN: usize = 40;
+const LIMITS: [&str; 3] = ["max-age", "max-bytes", "max-versions"];
+
+/// Each flag that chooses what the command does, with the flags that go with it.
+const MODES: [(&str, &[&str]); 4] =
+    [("disable", &[]), ("enable", &LIMITS), ("purge", &["recurse"]), ("status", &["format"])];
+const LIST_FLAGS: &[&str] = &["deleted", "format", "limit", "offset", "recurse"];
+
+pub(super) const HISTORY: Command = Command {
+    path: "kv history",
+    synopsis: "Lists the versions of keys, and who wrote them",
+    arguments: "[options] [KEY_OR_PREFIX]",
+    description: "  Lists the versions of a key, the newest first. First turn the history on\n  \
+            for a prefix; \"/\" stands for all keys:\n\n      $ {program} kv history -enable app/\n\n      \
+            $ {program} kv history app/db/url\n\n  \
+            List the latest writes below a prefix:\n\n      $ {program} kv history -recurse app/",
+    flags: &[
+        Flag::new("deleted", Kind::Bool, "List the keys with the prefix that were deleted."),
+        Flag::new("disable", Kind::Bool, "Turn the history of the prefix off, and drop it."),
+        Flag::new("enable", Kind::Bool, "Turn the history of the prefix on, or change its limits."),
+        format::FLAG,
+        Flag::new("limit", Kind::Uint, "Number of rows to list, instead of 100."),
+        Flag::new("max-age", Kind::String, "With -enable: how long versions are kept, such as 720h.").value("duration"),
+        Flag::new("max-bytes", Kind::Uint, "With -enable: memory for the versions of all keys of the prefix."),
+        Flag::new("max-versions", Kind::Uint, "With -enable: versions kept for all keys of the prefix together."),
+        Flag::new("offset", Kind::Uint, "Number of rows to skip."),
+        Flag::new("purge", Kind::Bool, "Erase the former values of the key. Overwrite or delete it first."),
+        Flag::new("recurse", Kind::Bool, "Take the argument as a prefix."),
+        Flag::new("status", Kind::Bool, "List the prefixes that have a history, with limits and reach."),
+    ],
+    target: Target::Servers,
+    run: |call| Box::pin(async move { Output::from_result(history(call).await) }),
+};
+
+async fn history(call: &Call) -> Result<Output, Output> {
+    let mode = mode(call)?;
+    let is_json = format::is_json(call)?;
+    let name = if mode == Some("status") && call.flags.rest().is_empty() { "" } else { key_argument(call)? };
+    let client = call.client()?;
+    let path = format!("{HISTORY_PATH}{name}");
+    let (request, done) = match mode {
+        None => return list(call, &client, name, is_json).await,
+        Some("status") => {
+            let request = call.scoped(client.get(&path)).query("recurse", "").query("limit", 0);
+            let prefixes = answer::<History>(request).await?.prefixes;
+            return if is_json { format::json(&prefixes) } else { Ok(status(&prefixes)) };
+        }
+        Some("enable") => {
+            let request = client.put(&path).query_some("max-age", call.flags.given_text("max-age"));
+            (with_numbers(call, request, &["max-bytes", "max-versions"]), "Enabled the history of")
+        }
+        Some("disable") => (client.delete(&path), "Disabled and dropped the history of"),
+        Some(_) => {
+            let request = client.put(&format!("{PURGE_PATH}{name}")).query("recurse", call.flags.is_on("recurse"));
+            (request, "Purged the former values, but not the current ones, of")
+        }
+    };
+    answer::<bool>(call.scoped_to_datacenter(request)).await?;
+    Ok(Output::success(format!("Success! {done}: {}\n", shown_prefix(name))))
+}
+
+/// None: it lists versions.
+fn mode(call: &Call) -> Result<Option<&'static str>, Output> {
+    let chosen = MODES.into_iter().find(|(mode, _)| call.flags.is_on(mode));
+    let mode = chosen.map(|(mode, _)| mode);
+    let permitted = chosen.map_or(LIST_FLAGS, |(_, flags)| flags);
+    let mut given = call.command.flags.iter().map(|flag| flag.name).filter(|name| call.flags.is_given(name));
+    match (given.find(|name| Some(*name) != mode && !permitted.contains(name)), mode) {
+        (None, _) => Ok(mode),
+        (Some(flag), Some(mode)) => Err(Output::failure(format!("Error! Cannot use -{flag} with -{mode}"))),
+        (Some(flag), None) => Err(Output::failure(format!("Error! Cannot use -{flag} to list versions: see -help"))),
+    }
+}
+
+async fn list(call: &Call, client: &Client, name: &str, is_json: bool) -> Result<Output, Output> {
+    let lists_deleted = call.flags.is_on("deleted");
+    let is_prefix = lists_deleted || call.flags.is_on("recurse");
+    let view = if lists_deleted {
+        View::Deleted
+    } else if is_prefix && !is_json {
+        View::Writes
+    } else {
+        View::Versions
+    };
+    let request = call.scoped(client.get(&format!("{HISTORY_PATH}{name}"))).query("recurse", is_prefix);
+    let history: History = answer(with_numbers(call, request.query("view", view), &["limit", "offset"])).await?;
+    if history.prefixes.is_empty() && history.total == 0 {
+        let advice = format!("turn it on with `{} kv history -enable PREFIX`", call.program);
+        return Err(Output::failure(format!("Error! The history is off for {}: {advice}", shown_prefix(name))));
+    }
+    let output = if is_json { format::json(&history.versions)? } else { table(&history.versions) };
+    let listed = call.flags.uint("offset") + history.versions.len() as u64;
+    let stderr = match history.total as u64 {
+        0 if !is_prefix => "The history has no such key; for a folder, add -recurse".to_owned(),
+        total if total > listed => format!("{} more: continue with -offset={listed}, or raise -limit", total - listed),
+        _ => String::new(),
+    };
+    Ok(Output { stderr, ..output })
+}
+
+fn table(versions: &[Version]) -> Output {
+    let mut rows = vec![row(["Index", "Time", "Operation", "Key", "Author", "Flags", "Value"])];
+    for version in versions {
+        let author = version.author.as_ref().map(|it| format!("{} {}", it.accessor_id, clean(&it.description)));
+        let others = if version.keys > 1 { format!(" and {} more", version.keys - 1) } else { String::new() };
+        rows.push([
+            version.index.to_string(),
+            version.time.map_or_else(|| "-".to_owned(), |time| time.to_string()),
+            version.operation.to_string(),
+            format!("{}{others}", clean(&version.key)),
+            author.unwrap_or_else(|| "-".to_owned()),
+            version.flags.to_string(),
+            shown_value(version),
+        ]);
+    }
+    Output::success(columns(&rows))
+}
+
+fn shown_value(version: &Version) -> String {
+    match std::str::from_utf8(&version.value) {
+        _ if version.deleted => "(deleted)".to_owned(),
+        _ if version.purged => "(purged)".to_owned(),
+        Ok(text) => match text.char_indices().nth(VALUE_CHARS_SHOWN) {
+            Some((end, _)) => format!("{}... ({} bytes)", clean(&text[..end]), text.len()),
+            None => clean(text).into_owned(),
+        },
+        Err(_) => format!("({} bytes of binary data)", version.value.len()),
+    }
+}
+
+fn status(prefixes: &[Prefix]) -> Output {
+    let mut rows = vec![row(["Prefix", "Versions", "Bytes", "MaxAge", "SinceIndex", "SinceTime"])];
+    for prefix in prefixes {
+        rows.push([
+            shown_prefix(&prefix.prefix),
+            format!("{}/{}", prefix.versions, prefix.limits.versions),
+            format!("{}/{}", prefix.bytes, prefix.limits.bytes),
+            shared_go::duration::format(std::time::Duration::from_nanos(prefix.limits.age.unsigned_abs())),
+            prefix.since_index.to_string(),
+            prefix.since_time.to_string(),
+        ]);
+    }
+    Output::success(columns(&rows))
+}
+
+fn shown_prefix(prefix: &str) -> String {
+    if prefix.is_empty() { "/".to_owned() } else { clean(prefix).into_owned() }
+}
+
+fn with_numbers<'a>(call: &Call, request: Request<'a>, flags: &[&'static str]) -> Request<'a> {
+    flags.iter().fold(request, |request, flag| request.query_some(flag, number(call, flag)))
+}
+
+pub(super) fn number(call: &Call, flag: &str) -> Option<u64> {
+    call.flags.is_given(flag).then(|| call.flags.uint(flag))
+}
+
+/// An empty argument may be an unset variable of a script, so all keys are named by a slash.
+pub(super) fn key_argument(call: &Call) -> Result<&str, Output> {
+    match call.at_most_one()? {
+        None | Some("") => Err(Output::failure("Error! Missing KEY argument; \"/\" is the prefix of all keys")),
+        Some(name) => Ok(name.strip_prefix('/').unwrap_or(name)),
+    }
+}
+
+pub(super) async fn answer<T: DeserializeOwned>(request: Request<'_>) -> Result<T, Output> {
+    let failed = failure("Error querying the history");
+    let answer = request.send_any().await.map_err(&failed)?;
+    match answer.status() {
+        200 => answer.json().await.map_err(&failed),
+        400 | 409 => Err(Output::failure(format!("Error! {}", clean(answer.text().await.map_err(&failed)?.trim())))),
+        404 => Err(Output::failure("Error! This agent has no history of keys: ask a current agent of Quorate")),
+        _ => Err(failed(answer.into_error().await)),
+    }
+}

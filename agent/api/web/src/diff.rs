@@ -1,0 +1,89 @@
+//! The diff of two values of a key, as a part of a page. Pure.
+
+use maud::{Markup, html};
+use shared_cluster::key_value::{self, ValueFormat};
+use shared_cluster::value_diff::changed_lines;
+use shared_text::t;
+
+use super::elements::{bytes, text};
+
+/// For the removed lines, and again for the added ones. A page of versions has many diffs.
+const SHOWN_BYTES_MAX: usize = 16 << 10;
+
+pub(super) fn draw(before: &[u8], after: &[u8]) -> Markup {
+    if before == after {
+        return note(if after.is_empty() { t!("the value is empty") } else { t!("the value is unchanged") });
+    }
+    let size = |value: &[u8]| bytes(value.len() as u64);
+    match (str::from_utf8(before), str::from_utf8(after)) {
+        _ if is_compact_json(before) && is_compact_json(after) => of_texts(&indented(before), &indented(after)),
+        (Ok(before), Ok(after)) => of_texts(before, after),
+        _ => note(&t!("binary value: {before} before, {after} after", before = size(before), after = size(after))),
+    }
+}
+
+/// Stands in the place of a diff.
+pub(super) fn note(words: &str) -> Markup {
+    html! { p .faint { (words) } }
+}
+
+/// JSON on one line is indented first, so that the diff shows the field that changed.
+fn is_compact_json(value: &[u8]) -> bool {
+    let is_one_line = value.len() <= SHOWN_BYTES_MAX && !value.trim_ascii().contains(&b'\n');
+    is_one_line && ValueFormat::Auto.resolve(value) == ValueFormat::Json
+}
+
+fn indented(json: &[u8]) -> String {
+    key_value::lines(json, ValueFormat::Json).join("\n")
+}
+
+fn of_texts(before: &str, after: &str) -> Markup {
+    let (removed, added) = changed_lines(before, after);
+    if removed.is_empty() && added.is_empty() {
+        return note(t!("only white space or line ends differ"));
+    }
+    html! { div .diff { (side('-', "failed", &removed)) (side('+', "good", &added)) } }
+}
+
+fn side(sign: char, class: &str, lines: &[&str]) -> Markup {
+    let mut shown = String::new();
+    for line in lines {
+        shown += &format!("{sign} {}\n", text(line));
+        if shown.len() > SHOWN_BYTES_MAX {
+            break;
+        }
+    }
+    let end = (0..=SHOWN_BYTES_MAX).rfind(|at| shown.is_char_boundary(*at)).unwrap_or(0);
+    html! {
+        @if end > 0 { pre class=(class) { (shown[..end]) } }
+        @if end < shown.len() { (note(&t!("only the first {count} are shown", count = bytes(end as u64)))) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn check(before: &[u8], after: &[u8], expected: &str) {
+        let page = draw(before, after).into_string();
+        let outside_tags: String = page.split(['<', '>']).step_by(2).collect();
+        assert_eq!(outside_tags, expected);
+    }
+
+    #[test]
+    fn every_difference_is_shown_or_named() {
+        check(b"a\nb\nc", b"a\n<x>\x1b\nc", "- b\n+ &lt;x&gt;\\u{1b}\n");
+        check(b"[1,2,3]", b"[1,5,3]", "-   2,\n+   5,\n");
+        check(b"[1,2]", b"[1,2", "- [1,2]\n+ [1,2\n");
+        check(b"a\r\n", b"a", "only white space or line ends differ");
+        check(b"\xff", b"ab", "binary value: 1 B before, 2 B after");
+        check(b"a", b"a", "the value is unchanged");
+    }
+
+    #[test]
+    fn a_long_diff_is_cut_between_characters() {
+        let expected = format!("+ {}only the first 16,382 B are shown", "京".repeat(5_460));
+        check(b"", "京".repeat(100_000).as_bytes(), &expected);
+    }
+}

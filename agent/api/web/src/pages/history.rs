@@ -1,0 +1,217 @@
+//! The history of keys: the versions of one, or the writes and the deleted keys below a folder.
+
+use agent_store::history::{HistoryQuery, Selection};
+use maud::{Markup, html};
+use shared_acl::Resource;
+use shared_api::kv_history::{History, Prefix, Version, View as Rows};
+use shared_cluster::change_request::quoted;
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
+
+use crate::diff;
+use crate::elements::{self, Clock, Column, column, folders, marked, text};
+use crate::failure::Failure;
+use crate::links::{Links, ListAddress, ROWS};
+use crate::request::{Drawn, PageRequest, PageResult, Scene, View};
+
+/// Versions of one key on a page, each with its diff.
+const VERSIONS_MAX: usize = 20;
+
+const COLUMNS: &[Column] = &[
+    column("INDEX", "", "number rank-2"),
+    column("TIME", "", ""),
+    column("OPERATION", "", ""),
+    column("KEY", "", "wide"),
+    column("AUTHOR", "", "wide"),
+    column("STATE BEFORE", "", ""),
+];
+
+pub(super) async fn page(request: PageRequest) -> PageResult {
+    let keys = selection(&request)?;
+    let view = match (&keys, request.parameter("view")) {
+        (Selection::Key(_), None | Some("versions")) => Rows::Versions,
+        (Selection::Prefix(_), None | Some("writes")) => Rows::Writes,
+        (Selection::Prefix(_), Some("deleted")) => Rows::Deleted,
+        _ => return Err(Failure::InvalidParameter("view")),
+    };
+    let offset = request.parameter("offset").unwrap_or("0");
+    let offset: u32 = offset.parse().map_err(|_| Failure::InvalidParameter("offset"))?;
+    // The last diff needs one more version.
+    let limit = if view == Rows::Versions { VERSIONS_MAX + 1 } else { ROWS as usize };
+    let query = HistoryQuery { keys, view, offset: offset as usize, limit };
+    let history = request.reader.read(query.clone()).await?;
+    View::new("kv", move |scene| Drawn {
+        title: format!("{} {}", t!("History"), query.keys.name()),
+        content: draw(scene, &query, &history),
+    })
+    .reply()
+}
+
+/// The keys that the address names: all, if it names none.
+pub(super) fn selection(request: &PageRequest) -> Result<Selection, Failure> {
+    match (request.parameter("key"), request.parameter("prefix")) {
+        (None, prefix) => Ok(Selection::Prefix(prefix.unwrap_or_default().to_owned())),
+        (Some(key), None) if !key.is_empty() => Ok(Selection::Key(key.to_owned())),
+        _ => Err(Failure::InvalidParameter("key")),
+    }
+}
+
+/// Whether a history is known to record this key, or all keys of this folder.
+pub(super) async fn is_recorded(request: &PageRequest, name: &str) -> bool {
+    let query = HistoryQuery { keys: Selection::Key(name.to_owned()), view: Rows::Versions, offset: 0, limit: 0 };
+    request.reader.read(query).await.is_ok_and(|history| !history.prefixes.is_empty())
+}
+
+/// The links to the two histories of a folder.
+pub(super) fn tabs(links: &Links, prefix: &str, here: Option<Rows>) -> Markup {
+    let keys = Selection::Prefix(prefix.to_owned());
+    html! {
+        @for (view, title) in [(Rows::Writes, t!("History")), (Rows::Deleted, t!("Deleted keys"))] {
+            a href=(links.history_page(&keys, view, 0)) aria-current=[(Some(view) == here).then_some("true")] { (title) }
+        }
+    }
+}
+
+/// The change of value and flags between two versions. None: the key did not exist.
+pub(super) fn difference(before: Option<&Version>, after: Option<&Version>) -> Markup {
+    let absent = Version { deleted: true, ..Version::default() };
+    let before = before.unwrap_or(&absent);
+    let after = after.unwrap_or(&absent);
+    if after.purged {
+        return diff::note(t!("this value was purged"));
+    }
+    let has_value_to_show = !before.purged || !after.deleted;
+    let has_new_flags = !after.deleted && before.flags != after.flags;
+    html! {
+        @if before.purged { (diff::note(t!("the value before it was purged"))) }
+        @if has_value_to_show { (diff::draw(&before.value, &after.value)) }
+        @if has_new_flags { p { "Flags " (before.flags) " → " (after.flags) } }
+    }
+}
+
+/// The last argument of a command, which must not pass for a flag.
+pub(super) fn argument(name: &str) -> String {
+    if name.starts_with('-') { format!("-- {}", quoted(name)) } else { quoted(name) }
+}
+
+fn draw(scene: &Scene<'_>, query: &HistoryQuery, history: &History) -> Markup {
+    let links = scene.links;
+    let path = query.keys.name();
+    let (folder, name) = path.split_at(path.rfind('/').map_or(0, |at| at + 1));
+    let is_key = query.view == Rows::Versions;
+    html! {
+        div .title {
+            h1 {
+                (folders(links, folder))
+                @if !name.is_empty() {
+                    @if is_key { a href=(links.key(path, Some("edit"))) { (text(name)) } } @else { (text(name)) }
+                    " / "
+                }
+                (if query.view == Rows::Deleted { t!("Deleted keys") } else { t!("History") })
+            }
+            @if !is_key { nav .actions aria-label=(t!("Lists")) { (tabs(links, path, Some(query.view))) } }
+        }
+        @if !is_key { (elements::partial(scene, &[Resource::Key])) }
+        @if history.prefixes.is_empty() {
+            @let prefix = if folder.is_empty() { "PREFIX".to_owned() } else { argument(folder) };
+            p {
+                (marked(Mark::Quiet, t!("The history is off here. To record changes from now on:")))
+                " " code { "agent kv history -enable " (text(&prefix)) }
+            }
+        } @else {
+            div { @for prefix in &history.prefixes { (reach(prefix)) } }
+            @if history.versions.is_empty() { p .empty { (t!("none")) } }
+            (if is_key { versions(links, query, history) } else { writes(links, query, history) })
+        }
+    }
+}
+
+fn reach(prefix: &Prefix) -> Markup {
+    let name = if prefix.prefix.is_empty() { t!("all keys") } else { &prefix.prefix };
+    let words = t!("{name}: recorded since index {index}", name, index = prefix.since_index);
+    html! { p .faint { (text(&words)) ", " (Clock(prefix.since_time)) } }
+}
+
+fn versions(links: &Links, query: &HistoryQuery, history: &History) -> Markup {
+    let versions = &history.versions;
+    let has_oldest = query.offset + versions.len() >= history.total;
+    let shown = if has_oldest { versions.len() } else { versions.len().saturating_sub(1).max(1) };
+    html! {
+        @for (at, version) in versions.iter().enumerate().take(shown) {
+            @let is_current = query.offset + at == 0;
+            @let before = versions.get(at + 1);
+            section .panel data-key=(version.index) {
+                header {
+                    h2 { (version.index) " " (version.operation) }
+                    @if let Some(time) = version.time { (Clock(time)) }
+                    span .wide { (author(version)) }
+                    @if version.deleted { (marked(Mark::Failed, t!("deleted"))) }
+                    @else if is_current { (marked(Mark::Good, t!("Current value"))) }
+                    @else if !version.purged { a href=(links.restore(&query.keys, version.index)) { (t!("Restore")) } }
+                }
+                @if before.is_some() || has_oldest { (difference(before, Some(version))) }
+                @else { (diff::note(t!("the history is too large for a diff here"))) }
+            }
+        }
+        (pager(links, query, shown, history.total))
+    }
+}
+
+fn writes(links: &Links, query: &HistoryQuery, history: &History) -> Markup {
+    let folder = query.keys.name();
+    let row = |version: &Version| {
+        let key = Selection::Key(version.key.clone());
+        let (keys, action) = match query.view {
+            Rows::Deleted => (key.clone(), t!("Restore")),
+            _ => (Selection::Prefix(recorded_part(folder, &version.key, history).to_owned()), t!("Restore folder")),
+        };
+        html! {
+            tr data-key={ (version.index) " " (version.key) } {
+                td .number .rank-2 { (version.index) }
+                td { @if let Some(time) = version.time { (Clock(time)) } }
+                td { (version.operation) }
+                th .wide scope="row" {
+                    a href=(links.history(&key)) { (text(&version.key)) }
+                    @if version.keys > 1 { " " (t!("and {count} more", count = format::count(version.keys as u64 - 1))) }
+                }
+                td .wide { (author(version)) }
+                td { a href=(links.restore(&keys, version.index.saturating_sub(1))) { (action) } }
+            }
+        }
+    };
+    html! {
+        @if !history.versions.is_empty() {
+            (elements::table(COLUMNS, &ListAddress::default(), "", history.versions.iter().map(row)))
+        }
+        (pager(links, query, history.versions.len(), history.total))
+    }
+}
+
+/// The largest part of `folder` around `key` that one history records, since a restore cannot span several.
+fn recorded_part<'a>(folder: &'a str, key: &str, history: &'a History) -> &'a str {
+    let prefixes = history.prefixes.iter().map(|it| it.prefix.as_str());
+    let widest = prefixes.filter(|prefix| key.starts_with(prefix)).min();
+    widest.filter(|prefix| prefix.len() > folder.len()).unwrap_or(folder)
+}
+
+fn author(version: &Version) -> Markup {
+    html! {
+        @if let Some(author) = &version.author { (text(&author.description)) " " span .faint { (text(&author.accessor_id)) } }
+    }
+}
+
+/// Pages have no numbers, since large values make them shorter.
+fn pager(links: &Links, query: &HistoryQuery, shown: usize, total: usize) -> Markup {
+    let link = |offset| links.history_page(&query.keys, query.view, offset);
+    let count = |count: usize| format::count(count as u64);
+    let end = query.offset + shown;
+    html! {
+        @if shown < total {
+            nav .tools aria-label=(t!("Pages of the list")) {
+                @if query.offset > 0 { a href=(link(0)) { "← " (t!("newest")) } }
+                @if shown > 0 { span .faint { (count(query.offset + 1)) "–" (count(end)) " / " (count(total)) } }
+                @if end < total { a rel="next" href=(link(end)) { (t!("older")) " →" } }
+            }
+        }
+    }
+}

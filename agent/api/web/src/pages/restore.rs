@@ -1,0 +1,131 @@
+//! The dialog that restores a key or a folder from the history. Its form has the index of the preview that it shows, so
+//! the servers make these changes or none.
+
+use agent_store::history::{HistoryQuery, Point, RestoreTarget, Selection};
+use axum::http::StatusCode;
+use maud::{Markup, html};
+use shared_api::kv_history::{Action, History, RESTORE_PATH, RestorePlan, View as Rows};
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::Confirmation;
+use shared_go::url;
+use shared_text::{format, t};
+
+use super::history;
+use crate::change::{self, Outcome};
+use crate::diff;
+use crate::elements::{marked, text};
+use crate::failure::Failure;
+use crate::form::Fields;
+use crate::links::ROWS;
+use crate::notices::Notice;
+use crate::request::{Drawn, PageRequest, PageResult, Scene, Submission, View};
+
+/// Versions of a key that are searched for the value to restore.
+const VERSIONS_MAX: usize = 1_000;
+
+pub(super) async fn page(request: PageRequest) -> PageResult {
+    let keys = history::selection(&request)?;
+    let index = request.parameter("to-index").and_then(|index| index.parse::<u64>().ok());
+    let index = index.ok_or(Failure::InvalidParameter("to-index"))?;
+    let query = |limit| HistoryQuery { keys: keys.clone(), view: Rows::Versions, offset: 0, limit };
+    let mut notice = None;
+    if let Submission::Genuine(fields) = &request.submission {
+        let outcome = send(&request, &keys, index, fields).await;
+        // A new preview, too, must have the change that was in the way.
+        request.reader.settle(query(0)).await;
+        let Outcome::Refused(text) = outcome else {
+            let text = request.say(|| t!("{name}: restored to index {index}", name = name(&keys), index));
+            return Ok(request.done(&request.links.history(&keys), Notice { mark: Mark::Good, text }));
+        };
+        notice = Some(Notice { mark: Mark::Failed, text });
+    }
+    let plan = request.reader.read(RestoreTarget { keys: keys.clone(), point: Point::Index(index) }).await?;
+    // Read after the plan, so that a write between the two refuses the restore.
+    let versions = match keys {
+        Selection::Key(_) => Some(request.reader.read(query(VERSIONS_MAX)).await?),
+        Selection::Prefix(_) => None,
+    };
+    let status = if plan.is_ok() { StatusCode::OK } else { StatusCode::CONFLICT };
+    let draw = move |scene: &Scene<'_>| {
+        let title = t!("Restore {name} to index {index}", name = name(&keys), index);
+        let back = html! { p { a .button href=(scene.links.history(&keys)) { (t!("Back")) } } };
+        let content = html! {
+            h1 { (text(&title)) }
+            @match &plan {
+                Err(error) => { p { (marked(Mark::Failed, &error.to_string())) } (back) }
+                Ok(plan) if plan.total() == 0 => { p { (marked(Mark::Quiet, t!("Nothing differs from that state."))) } (back) }
+                Ok(plan) => (form(scene, &keys, index, plan, versions.as_ref())),
+            }
+        };
+        Drawn { title, content }
+    };
+    View { status, notice, ..View::new("", draw) }.reply()
+}
+
+async fn send(request: &PageRequest, keys: &Selection, index: u64, fields: &Fields) -> Outcome {
+    if !change::is_confirmed(&Confirmation::Yes, fields.text("confirm")) {
+        return Outcome::unconfirmed(request);
+    }
+    let is_prefix = matches!(keys, Selection::Prefix(_));
+    // The API refuses an empty one.
+    let cas = url::query(fields.text("cas"));
+    let target = format!("{RESTORE_PATH}{}?recurse={is_prefix}&to-index={index}&cas={cas}", url::path(keys.name()));
+    match change::call(request, "PUT", &target, String::new()).await {
+        Ok(_) => Outcome::Done(None),
+        Err(error) => Outcome::Refused(request.say(|| error.to_string())),
+    }
+}
+
+fn name(keys: &Selection) -> &str {
+    if keys.name().is_empty() { t!("all keys") } else { keys.name() }
+}
+
+/// The preview is inside the form, which a live page leaves alone once it is confirmed.
+fn form(scene: &Scene<'_>, keys: &Selection, index: u64, plan: &RestorePlan, versions: Option<&History>) -> Markup {
+    let is_prefix = matches!(keys, Selection::Prefix(_));
+    let recurse = if is_prefix { " -recurse" } else { "" };
+    let argument = history::argument(keys.name());
+    let command = format!("agent kv restore{recurse} -index={index} -preview-index={} {argument}", plan.preview_index);
+    html! {
+        form .dialog method="post" {
+            (scene.token.field())
+            input type="hidden" name="cas" value=(plan.preview_index);
+            @if is_prefix { p { (marked(Mark::Warning, t!("This undoes all later writes of these keys."))) } }
+            (changes(plan))
+            @if let Some(versions) = versions { (difference(versions, index)) }
+            p { (marked(Mark::Good, t!("one new write, refused if a key has changed since this preview"))) }
+            p { span .faint { (t!("command")) } " " code { (text(&command)) } }
+            (change::confirmation(&Confirmation::Yes))
+            (change::buttons(t!("Restore"), &scene.links.history(keys)))
+        }
+    }
+}
+
+/// Lists the keys by action, so that thousands of created keys cannot hide a deleted one.
+fn changes(plan: &RestorePlan) -> Markup {
+    let groups = [
+        (Action::Delete, plan.deleted, Mark::Failed, t!("keys to delete")),
+        (Action::Update, plan.updated, Mark::Warning, t!("keys to overwrite")),
+        (Action::Create, plan.created, Mark::Good, t!("keys to create")),
+    ];
+    html! {
+        @for (action, total, mark, title) in groups.into_iter().filter(|(_, total, ..)| *total > 0) {
+            @let listed = plan.changes.iter().filter(|change| change.action == action).take(ROWS as usize);
+            @let names = listed.map(|change| text(&change.key)).collect::<Vec<_>>();
+            @let more = total.saturating_sub(names.len());
+            div .check {
+                p { (marked(mark, &format!("{title}: {}", format::count(total as u64)))) }
+                pre tabindex="0" { (names.join("\n")) }
+                @if more > 0 { p .faint { (t!("and {count} more", count = format::count(more as u64))) } }
+            }
+        }
+    }
+}
+
+fn difference(history: &History, index: u64) -> Markup {
+    let then = history.versions.iter().find(|version| version.index <= index);
+    if then.is_none() && history.versions.len() < history.total {
+        return diff::note(t!("the history is too large for a diff here"));
+    }
+    history::difference(history.versions.first(), then)
+}

@@ -1,0 +1,130 @@
+//! The lines of one request.
+
+use std::net::SocketAddr;
+
+use agent_runtime::clock;
+use serde::Serialize;
+use serde_json::{Map, Value};
+use shared_acl::Authorizer;
+use shared_time::WallTime;
+use uuid::Uuid;
+
+/// Of each text that the caller chose.
+const TEXT_BYTES_MAX: usize = 2_048;
+/// Enough for the largest transaction.
+const PARAMS_MAX: usize = 512;
+
+const RPC: &str = "RPC";
+
+#[derive(Serialize)]
+pub struct Request {
+    /// The HTTP method, or [`RPC`].
+    operation: String,
+    endpoint: String,
+    remote_addr: SocketAddr,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    user_agent: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    host: String,
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    query_params: Map<String, Value>,
+    #[serde(skip)]
+    kind: &'static str,
+}
+
+impl Request {
+    pub fn http(method: &str, path: &str, peer: SocketAddr, host: &str, user_agent: &str) -> Self {
+        Self {
+            operation: cut(method),
+            endpoint: cut(path),
+            remote_addr: peer,
+            user_agent: cut(user_agent),
+            host: cut(host),
+            query_params: Map::new(),
+            kind: "HTTPEvent",
+        }
+    }
+
+    pub fn rpc(method: &str, peer: SocketAddr) -> Self {
+        Self { kind: "RPCEvent", ..Self::http(RPC, method, peer, "", "") }
+    }
+
+    /// The first value of a name counts, as for the API.
+    pub fn add_param(&mut self, name: &str, value: &str) {
+        if self.query_params.len() < PARAMS_MAX {
+            self.query_params.entry(cut(name)).or_insert_with(|| cut(value).into());
+        }
+    }
+}
+
+#[derive(Serialize)]
+pub(crate) struct Event {
+    id: Uuid,
+    version: &'static str,
+    r#type: &'static str,
+    timestamp: WallTime,
+    auth: Auth,
+    request: Request,
+}
+
+#[derive(Default, Serialize)]
+struct Auth {
+    accessor_id: String,
+    description: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    create_time: Option<WallTime>,
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    created_at: WallTime,
+    event_type: &'static str,
+    payload: Payload<'a>,
+}
+
+#[derive(Serialize)]
+struct Payload<'a> {
+    #[serde(flatten)]
+    event: &'a Event,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    response: Option<Response>,
+    stage: &'static str,
+}
+
+#[derive(Serialize)]
+struct Response {
+    status: String,
+}
+
+impl Event {
+    /// `authorizer` is None for a token that could not be resolved.
+    pub(crate) fn new(authorizer: Option<&Authorizer>, has_acls: bool, request: Request) -> Self {
+        let unnamed = |description: &str| Auth { description: description.to_owned(), ..Auth::default() };
+        let auth = match authorizer.map(Authorizer::token) {
+            Some(Some(token)) => Auth {
+                accessor_id: token.accessor.clone(),
+                description: token.description.clone(),
+                create_time: (token.create_time > 0).then(|| WallTime::from_micros(token.create_time)),
+            },
+            Some(None) if has_acls => unnamed("agent recovery token, or acl.down_policy"),
+            Some(None) => unnamed("ACLs are disabled"),
+            None => unnamed("unknown token"),
+        };
+        Self { id: Uuid::new_v4(), version: "1", r#type: request.kind, timestamp: clock::wall(), auth, request }
+    }
+
+    /// The first line has no status.
+    pub(crate) fn line(&self, status: Option<u16>) -> String {
+        let response = status.map(|status| Response { status: status.to_string() });
+        let stage = if response.is_some() { "OperationComplete" } else { "OperationStart" };
+        let payload = Payload { event: self, response, stage };
+        let line = Line { created_at: clock::wall(), event_type: "audit", payload };
+        // serde_json fails only for a map whose keys are no texts.
+        serde_json::to_string(&line).expect("all keys are texts")
+    }
+}
+
+fn cut(text: &str) -> String {
+    let end = text.floor_char_boundary(TEXT_BYTES_MAX);
+    if end < text.len() { format!("{}...", &text[..end]) } else { text.to_owned() }
+}

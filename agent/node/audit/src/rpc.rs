@@ -1,0 +1,122 @@
+//! Audits the changes that other agents send. Only the fields that are listed here leave their arguments.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use agent_backend::{Backend, Error, SentChange};
+use agent_rpc::msgpack::{decode, field, items};
+use agent_rpc::{Call, Handler, HandlerResult};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+
+use crate::{Audit, HIDDEN, Pending, Request, is_accessor};
+
+#[rustfmt::skip]
+const NAMES: [&str; 22] = [
+    "Datacenter", "Op", "Operation", "DirEnt.Key", "Node", "Address", "Service.ID", "ServiceID", "Check.CheckID",
+    "CheckID", "Session.Node", "Query.Name", "Policy.Name", "PolicyID", "Role.Name", "RoleID", "Auth.AuthMethod",
+    "AuthMethod.Name", "AuthMethodName", "BindingRule.AuthMethod", "BindingRuleID", "Name",
+];
+/// These count only for the methods with this prefix: the `Key` of a keyring operation is a secret.
+const NAMES_BY_METHOD: [(&str, &str); 2] = [("KeyHistory.", "Key"), ("Operator.Raft", "ID")];
+const ACCESSORS: [&str; 2] = ["ACLToken.AccessorID", "TokenID"];
+#[rustfmt::skip]
+const NAMES_IN_TXN: [&str; 10] = [
+    "KV.Verb", "KV.DirEnt.Key", "Node.Verb", "Node.Node.Node", "Service.Verb", "Service.Node", "Service.Service.ID",
+    "Check.Verb", "Check.Check.Node", "Check.Check.CheckID",
+];
+
+/// The result of a call, as the status that HTTP has for it. An error's text may quote the request, and is not logged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RpcResult {
+    Done = 200,
+    Denied = 403,
+    RolledBack = 409,
+    Failed = 500,
+}
+
+impl From<&Error> for RpcResult {
+    fn from(error: &Error) -> Self {
+        if matches!(error.origin(), Error::PermissionDenied(_) | Error::AclNotFound(_)) {
+            Self::Denied
+        } else {
+            Self::Failed
+        }
+    }
+}
+
+impl Pending {
+    pub fn complete_rpc(self, result: RpcResult) {
+        self.complete(result as u16);
+    }
+}
+
+impl Audit {
+    /// `arguments` are those of Consul's RPC.
+    pub fn begin_rpc<'a>(
+        &'a self,
+        caller: &'a Backend,
+        peer: SocketAddr,
+        method: &'a str,
+        arguments: &'a [u8],
+    ) -> BoxFuture<'a, Pending> {
+        async move {
+            let mut request = describe(peer, method, arguments);
+            for path in ACCESSORS {
+                if let Some(id) = text_at(arguments, path) {
+                    request.add_param(path, if is_accessor(caller, &id).await { &id } else { HIDDEN });
+                }
+            }
+            self.begin(caller, request).await
+        }
+        .boxed()
+    }
+}
+
+/// The backend's handler of our agents' requests, audited if that is on.
+pub fn rpc_handler(audit: Option<&Audit>, backend: &Backend) -> Handler {
+    let handler = backend.handler();
+    let Some(audit) = audit.filter(|audit| audit.records_rpc()).cloned() else { return handler };
+    let backend = backend.clone();
+    Arc::new(move |call| match SentChange::of(&call.payload) {
+        Some(change) => audited(audit.clone(), backend.clone(), change, call).boxed(),
+        None => handler(call),
+    })
+}
+
+async fn audited(audit: Audit, backend: Backend, change: SentChange, call: Call) -> HandlerResult {
+    let caller = backend.with_sent_token(change.token.as_str());
+    let pending = audit.begin_rpc(&caller, call.peer, change.method, &change.arguments).await;
+    drop(change);
+    let response = backend.handler()(call).await;
+    pending.complete_rpc(match response.as_deref().map(SentChange::is_rolled_back) {
+        Ok(Ok(false)) => RpcResult::Done,
+        Ok(Ok(true)) => RpcResult::RolledBack,
+        Ok(Err(error)) => RpcResult::from(&error),
+        Err(_) => RpcResult::Failed,
+    });
+    response
+}
+
+fn describe(peer: SocketAddr, method: &str, arguments: &[u8]) -> Request {
+    let mut request = Request::rpc(method, peer);
+    let own = NAMES_BY_METHOD.into_iter().filter(|(prefix, _)| method.starts_with(prefix)).map(|(_, path)| path);
+    for path in NAMES.into_iter().chain(own) {
+        if let Some(name) = text_at(arguments, path) {
+            request.add_param(path, &name);
+        }
+    }
+    for (number, operation) in field(arguments, "Ops").and_then(items).into_iter().flatten().enumerate() {
+        for path in NAMES_IN_TXN {
+            if let Some(name) = text_at(operation, path) {
+                request.add_param(&format!("Ops.{number}.{path}"), &name);
+            }
+        }
+    }
+    request
+}
+
+fn text_at(map: &[u8], path: &str) -> Option<String> {
+    let value = path.split('.').try_fold(map, field)?;
+    decode::<String>(value).ok().filter(|text| !text.is_empty())
+}

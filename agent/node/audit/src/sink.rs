@@ -1,0 +1,115 @@
+//! One file of the audit log, written by a thread of its own. Lines that it cannot take are dropped and counted.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::Duration;
+use std::{fs, io, thread};
+
+use agent_runtime::clock;
+use agent_telemetry::logs::{FileSettings, LogFile};
+
+/// The lines that wait for the disk.
+const LINES_MAX: usize = 32_768;
+const BYTES_MAX: usize = 16 << 20;
+/// Lets lines gather, so that a request need not wake the thread.
+const PAUSE: Duration = Duration::from_millis(5);
+const FINISH_TIME_MAX: Duration = Duration::from_secs(2);
+
+pub(crate) struct Sink {
+    queue: SyncSender<Arc<str>>,
+    state: Arc<State>,
+}
+
+struct State {
+    settings: FileSettings,
+    queued_bytes: AtomicUsize,
+    dropped: AtomicU64,
+    is_failing: AtomicBool,
+}
+
+impl Sink {
+    pub(crate) fn start(sink: &agent_config::audit::Sink) -> io::Result<Self> {
+        let settings = FileSettings {
+            path: sink.path.clone(),
+            bytes_max: sink.rotate_bytes,
+            age_max: sink.rotate_duration,
+            archives_max: sink.rotate_max_files,
+            mode: sink.mode,
+        };
+        let state = Arc::new(State { settings, queued_bytes: 0.into(), dropped: 0.into(), is_failing: false.into() });
+        let (queue, lines) = sync_channel(LINES_MAX);
+        let writer = Arc::clone(&state);
+        thread::Builder::new().name("audit".to_owned()).spawn(move || writer.run(&lines))?;
+        Ok(Self { queue, state })
+    }
+
+    pub(crate) fn send(&self, line: &Arc<str>) {
+        let is_full = self.state.queued_bytes.fetch_add(line.len(), Relaxed) > BYTES_MAX;
+        if is_full || self.queue.try_send(Arc::clone(line)).is_err() {
+            self.state.queued_bytes.fetch_sub(line.len(), Relaxed);
+            self.state.drop_line(&io::Error::other("the file takes lines more slowly than they come"));
+        }
+    }
+
+    pub(crate) fn dropped(&self) -> u64 {
+        self.state.dropped.load(Relaxed)
+    }
+
+    pub(crate) fn is_failing(&self) -> bool {
+        self.state.is_failing.load(Relaxed)
+    }
+
+    pub(crate) fn finish(&self) {
+        let until = clock::now() + FINISH_TIME_MAX;
+        while self.state.queued_bytes.load(Relaxed) > 0 && clock::now() < until {
+            thread::sleep(PAUSE);
+        }
+    }
+}
+
+impl State {
+    fn run(&self, lines: &Receiver<Arc<str>>) {
+        let mut file = self.open().inspect_err(|error| self.fail(error));
+        while let Ok(first) = lines.recv() {
+            if file.as_ref().map_or(true, LogFile::was_moved) {
+                file = self.open();
+            }
+            let dropped = self.dropped.load(Relaxed);
+            for line in std::iter::once(first).chain(lines.try_iter()).take(LINES_MAX) {
+                match &mut file {
+                    Ok(file) => file.write(&line).unwrap_or_else(|error| self.drop_line(&error)),
+                    Err(error) => self.drop_line(error),
+                }
+                self.queued_bytes.fetch_sub(line.len(), Relaxed);
+            }
+            let has_kept_up = dropped == self.dropped.load(Relaxed);
+            if has_kept_up && self.is_failing.swap(false, Relaxed) {
+                tracing::warn!(target: "agent.audit", path = %self.settings.path.display(), dropped, "the audit log is written again");
+            }
+            thread::sleep(PAUSE);
+        }
+    }
+
+    fn open(&self) -> io::Result<LogFile> {
+        if self.settings.path.is_dir() {
+            return Err(io::ErrorKind::IsADirectory.into());
+        }
+        if let Some(directory) = self.settings.path.parent() {
+            fs::create_dir_all(directory)?;
+        }
+        LogFile::open(self.settings.clone())
+    }
+
+    fn drop_line(&self, error: &io::Error) {
+        self.dropped.fetch_add(1, Relaxed);
+        self.fail(error);
+    }
+
+    fn fail(&self, error: &io::Error) {
+        if !self.is_failing.swap(true, Relaxed) {
+            tracing::error!(target: "agent.audit", path = %self.settings.path.display(), %error, "cannot write the audit log, lines are lost until it works");
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! The history of keys: for each enabled prefix, an undo log with the entries that writes have replaced.
+//!
+//! The value that a write left is in the key's next record, or in the table, so each value is kept once. Prefixes that
+//! overlap record independently.
+
+mod list;
+mod restore;
+mod undo_log;
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use shared_api::kv_history::{Author, Limits, Operation};
+use shared_time::WallTime;
+
+pub use self::list::HistoryQuery;
+pub use self::restore::{Point, RestoreTarget};
+pub use self::undo_log::HistoryRecord;
+use self::undo_log::{Head, Replaced, Undo, UndoLog};
+use crate::command::{Command, KvCommand, Outcome};
+use crate::log_position::LogPosition;
+use crate::record::KvEntry;
+use crate::{Changes, Damage, Store, Topic};
+
+/// Each write is compared with all of them.
+const PREFIXES_MAX: usize = 64;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HistoryCommand {
+    /// Also changes the limits of an enabled prefix.
+    Enable { prefix: String, limits: Limits },
+    /// Drops the history of the prefix.
+    Disable { prefix: String },
+    /// Erases the former values of these keys. Who changed them and when stays.
+    Purge(Selection),
+    /// Refused if a selected key has changed after `preview_index`.
+    Restore { target: RestoreTarget, preview_index: Option<u64> },
+    /// Advances the time of an idle log, by which old versions go. Proposed by the leader.
+    Expire,
+}
+
+/// A command with the token that wrote it. Only the leader makes one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Authored {
+    pub author: Arc<Author>,
+    pub command: Command,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Selection {
+    Key(String),
+    Prefix(String),
+}
+
+impl Selection {
+    pub fn name(&self) -> &str {
+        let (Self::Key(name) | Self::Prefix(name)) = self;
+        name
+    }
+
+    fn contains(&self, key: &str) -> bool {
+        match self {
+            Self::Key(name) => key == name,
+            Self::Prefix(prefix) => key.starts_with(prefix),
+        }
+    }
+}
+
+/// Nothing changed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum HistoryError {
+    #[error("the history is not enabled for {0:?}: `kv history -status` lists the prefixes that have one")]
+    NotEnabled(String),
+    #[error("{PREFIXES_MAX} prefixes have a history already: enable a shorter one that covers several")]
+    TooManyPrefixes,
+    #[error("the history reaches back only to index {index} at {time}: choose a later moment, or open a backup")]
+    OutOfReach { index: u64, time: WallTime },
+    #[error("the last change of any key has index {0}: choose that or an earlier one")]
+    FutureIndex(u64),
+    #[error("the value of {0:?} at that moment was purged: choose another moment, or restore the keys around it")]
+    Purged(String),
+    #[error("{0:?} is locked by a session: release it, or restore the keys around it")]
+    Locked(String),
+    #[error("{0:?} has changed since the preview: preview the restore again")]
+    Changed(String),
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Histories {
+    /// Ordered by prefix.
+    logs: Vec<Arc<UndoLog>>,
+    /// The last change of any of them.
+    pub(crate) index: u64,
+    /// Set only while a command is applied.
+    pub(crate) author: Option<Arc<Author>>,
+}
+
+impl Histories {
+    fn covers(&self, key: &str) -> bool {
+        self.logs.iter().any(|log| log.covers(key))
+    }
+
+    /// Records a change of `key`, which was `before`.
+    pub(crate) fn record(
+        &mut self,
+        at: LogPosition,
+        operation: Operation,
+        key: &str,
+        before: Option<&Arc<KvEntry>>,
+        changes: &mut Changes,
+    ) {
+        if !self.covers(key) {
+            return;
+        }
+        let before = before.cloned().map_or_else(|| Replaced::Nothing { key: key.into() }, Replaced::Entry);
+        let undo = Arc::new(Undo { at, operation, author: self.author.clone(), before });
+        for log in self.logs.iter_mut().filter(|log| log.covers(key)) {
+            let log = Arc::make_mut(log);
+            log.push(Arc::clone(&undo));
+            log.trim(at.time);
+        }
+        self.touch(at, changes);
+    }
+
+    pub(crate) fn load(&mut self, record: HistoryRecord) -> Result<(), Damage> {
+        match record {
+            HistoryRecord::Index(index) => self.index = index,
+            HistoryRecord::Head(head) => self.logs.push(Arc::new(UndoLog::new(head))),
+            HistoryRecord::Undo(undo) => Arc::make_mut(self.logs.last_mut().ok_or(Damage::Misplaced)?).push(undo),
+        }
+        Ok(())
+    }
+
+    fn touch(&mut self, at: LogPosition, changes: &mut Changes) {
+        self.index = at.index;
+        changes.touch(Topic::KvHistory);
+    }
+
+    /// The log with all keys below `name` that reaches furthest back.
+    fn covering(&self, name: &str) -> Option<&UndoLog> {
+        let covering = self.logs.iter().filter(|log| log.covers(name));
+        covering.min_by_key(|log| log.head.since.index).map(Arc::as_ref)
+    }
+
+    fn position(&self, prefix: &str) -> Result<usize, usize> {
+        self.logs.binary_search_by(|log| log.head.prefix.as_str().cmp(prefix))
+    }
+
+    fn enable(&mut self, at: LogPosition, prefix: String, limits: Limits) -> Result<(), HistoryError> {
+        match self.position(&prefix) {
+            Ok(position) => Arc::make_mut(&mut self.logs[position]).head.limits = limits,
+            Err(_) if self.logs.len() >= PREFIXES_MAX => return Err(HistoryError::TooManyPrefixes),
+            Err(position) => self.logs.insert(position, Arc::new(UndoLog::new(Head { prefix, limits, since: at }))),
+        }
+        Ok(())
+    }
+
+    fn disable(&mut self, prefix: String) -> Result<(), HistoryError> {
+        let position = self.position(&prefix).map_err(|_| HistoryError::NotEnabled(prefix))?;
+        self.logs.remove(position);
+        Ok(())
+    }
+
+    fn purge(&mut self, keys: &Selection) -> Result<(), HistoryError> {
+        if !self.logs.iter().any(|log| log.overlaps(keys)) {
+            return Err(HistoryError::NotEnabled(keys.name().to_owned()));
+        }
+        for log in self.logs.iter_mut().filter(|log| log.overlaps(keys)) {
+            Arc::make_mut(log).purge(keys);
+        }
+        Ok(())
+    }
+}
+
+impl Store {
+    /// Whether a history may record what the command does. A change of the catalog can end a session.
+    pub fn may_record(&self, command: &Command) -> bool {
+        let history = &self.kv.history;
+        match command {
+            _ if history.logs.is_empty() => false,
+            Command::Kv(KvCommand::Set { key, .. } | KvCommand::Cas { key, .. }) => history.covers(key),
+            Command::Kv(_) | Command::Txn(_) | Command::Session(_) | Command::History(_) => true,
+            Command::Register(_) | Command::Deregister(_) => !self.kv.held.is_empty(),
+            _ => false,
+        }
+    }
+
+    /// The time at which the next version is too old.
+    pub fn history_expiry(&self) -> Option<WallTime> {
+        self.kv.history.logs.iter().filter_map(|log| log.expiry()).min().map(WallTime::from_micros)
+    }
+
+    /// For snapshots and archives. Nothing if no history was ever enabled.
+    pub fn history_records(&self) -> impl Iterator<Item = HistoryRecord> {
+        let history = &self.kv.history;
+        let index = (history.index > 0).then_some(HistoryRecord::Index(history.index));
+        index.into_iter().chain(history.logs.iter().flat_map(|log| log.records()))
+    }
+
+    pub(crate) fn apply_history(
+        &mut self,
+        at: LogPosition,
+        command: HistoryCommand,
+        changes: &mut Changes,
+    ) -> Result<Outcome, HistoryError> {
+        let history = &mut self.kv.history;
+        match command {
+            HistoryCommand::Enable { prefix, limits } => history.enable(at, prefix, limits)?,
+            HistoryCommand::Disable { prefix } => history.disable(prefix)?,
+            HistoryCommand::Purge(keys) => history.purge(&keys)?,
+            HistoryCommand::Expire => {}
+            HistoryCommand::Restore { target, preview_index } => {
+                let plan = self.restore_keys(at, &target, preview_index, changes)?;
+                return Ok(Outcome::KeysRestored(Box::new(plan)));
+            }
+        }
+        for log in &mut history.logs {
+            Arc::make_mut(log).trim(at.time);
+        }
+        history.touch(at, changes);
+        Ok(Outcome::Done)
+    }
+}

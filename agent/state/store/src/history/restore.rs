@@ -1,0 +1,157 @@
+//! Puts keys back as they were at a point of their history, by a new write.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use shared_api::kv_history::{Action, Operation, PlannedChange, RestorePlan};
+use shared_time::WallTime;
+
+use super::undo_log::{Replaced, UndoLog};
+use super::{HistoryError, Selection};
+use crate::log_position::LogPosition;
+use crate::record::KvEntry;
+use crate::{Changes, Store, Topic};
+
+/// Limits the list of a plan, which travels in one message.
+const LISTED_BYTES_MAX: usize = 8 << 20;
+/// Counted for each row of that list, beside its key.
+const ROW_BYTES: usize = 32;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreTarget {
+    pub keys: Selection,
+    pub point: Point,
+}
+
+/// The state after all writes up to and including this one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Point {
+    Index(u64),
+    Time(WallTime),
+}
+
+impl Point {
+    fn includes(self, write: LogPosition) -> bool {
+        match self {
+            Self::Index(index) => write.index <= index,
+            Self::Time(time) => write.time <= time.micros(),
+        }
+    }
+}
+
+/// The entry to write, or to delete.
+type Step = (Action, Arc<KvEntry>);
+
+impl Store {
+    pub fn preview_restore(&self, target: &RestoreTarget) -> Result<RestorePlan, HistoryError> {
+        Ok(self.plan(&self.steps(target)?))
+    }
+
+    pub(super) fn restore_keys(
+        &mut self,
+        at: LogPosition,
+        target: &RestoreTarget,
+        preview_index: Option<u64>,
+        changes: &mut Changes,
+    ) -> Result<RestorePlan, HistoryError> {
+        if let Some(index) = preview_index {
+            self.check_unchanged(&target.keys, index)?;
+        }
+        let steps = self.steps(target)?;
+        let plan = self.plan(&steps);
+        for (action, entry) in steps {
+            if action == Action::Delete {
+                self.kv.remove(at, Operation::Restore, &entry.key, changes);
+            } else {
+                let unlocked = KvEntry { session: None, lock_index: 0, ..Arc::unwrap_or_clone(entry) };
+                self.kv.write(at, Operation::Restore, unlocked, changes);
+            }
+        }
+        self.kv.drop_tombstones(at.time);
+        Ok(plan)
+    }
+
+    fn undo_log(&self, keys: &Selection) -> Result<&UndoLog, HistoryError> {
+        self.kv.history.covering(keys.name()).ok_or_else(|| HistoryError::NotEnabled(keys.name().to_owned()))
+    }
+
+    fn check_unchanged(&self, keys: &Selection, index: u64) -> Result<(), HistoryError> {
+        let log = self.undo_log(keys)?;
+        let known = log.head.since.index.max(self.restore_index())..=self.last_key_change();
+        if !known.contains(&index) {
+            return Err(HistoryError::Changed(keys.name().to_owned()));
+        }
+        match states_at(log, keys, Point::Index(index)).pop_first() {
+            Some((key, _)) => Err(HistoryError::Changed(key.to_owned())),
+            None => Ok(()),
+        }
+    }
+
+    fn last_key_change(&self) -> u64 {
+        self.kv_index().max(self.kv.history.index)
+    }
+
+    fn steps(&self, RestoreTarget { keys, point }: &RestoreTarget) -> Result<Vec<Step>, HistoryError> {
+        let log = self.undo_log(keys)?;
+        if matches!(*point, Point::Index(index) if index > self.last_key_change()) {
+            return Err(HistoryError::FutureIndex(self.last_key_change()));
+        }
+        let states = states_at(log, keys, *point);
+        // A key is known from the write of its oldest entry on, even if that is older than the log.
+        let is_key_known = match (keys, point) {
+            (Selection::Key(key), Point::Index(index)) => {
+                let oldest = states.get(key.as_str()).map_or_else(|| self.kv.entry(key), |state| state.entry());
+                oldest.is_some_and(|entry| entry.modify_index <= *index)
+            }
+            _ => false,
+        };
+        let since = log.head.since;
+        if !point.includes(since) && !is_key_known {
+            return Err(HistoryError::OutOfReach { index: since.index, time: WallTime::from_micros(since.time) });
+        }
+        states.into_iter().filter_map(|(key, state)| self.step(key, state).transpose()).collect()
+    }
+
+    fn step(&self, key: &str, then: &Replaced) -> Result<Option<Step>, HistoryError> {
+        if then.is_purged() {
+            return Err(HistoryError::Purged(key.to_owned()));
+        }
+        let (action, entry) = match (then.entry(), self.kv.entry(key)) {
+            (None, None) => return Ok(None),
+            (Some(then), Some(now)) if then.value == now.value && then.flags == now.flags => return Ok(None),
+            (_, Some(now)) if now.session.is_some() => return Err(HistoryError::Locked(key.to_owned())),
+            (Some(then), None) => (Action::Create, then),
+            (Some(then), Some(_)) => (Action::Update, then),
+            (None, Some(now)) => (Action::Delete, now),
+        };
+        Ok(Some((action, Arc::clone(entry))))
+    }
+
+    fn plan(&self, steps: &[Step]) -> RestorePlan {
+        let mut plan = RestorePlan { preview_index: self.index_of(&Topic::KvHistory), ..RestorePlan::default() };
+        let mut bytes = 0;
+        for (action, entry) in steps {
+            match action {
+                Action::Create => plan.created += 1,
+                Action::Update => plan.updated += 1,
+                Action::Delete => plan.deleted += 1,
+            }
+            bytes += ROW_BYTES + entry.key.len();
+            if bytes <= LISTED_BYTES_MAX {
+                plan.changes.push(PlannedChange { key: entry.key.clone(), action: *action });
+            }
+        }
+        plan
+    }
+}
+
+/// The selected keys that have changed after `point`, each as it was before the first of these changes.
+fn states_at<'a>(log: &'a UndoLog, keys: &Selection, point: Point) -> BTreeMap<&'a str, &'a Replaced> {
+    let mut states = BTreeMap::new();
+    let later = log.newest_first().take_while(|undo| !point.includes(undo.at));
+    for undo in later.filter(|undo| keys.contains(undo.key())) {
+        states.insert(undo.key(), &undo.before);
+    }
+    states
+}

@@ -1,0 +1,159 @@
+//! The changes below one prefix, the oldest first, within its limits.
+
+use std::sync::Arc;
+
+use imbl::Vector;
+use serde::{Deserialize, Serialize};
+use shared_api::kv_history::{Author, Limits, Operation, Prefix};
+use shared_time::WallTime;
+
+use super::Selection;
+use crate::log_position::LogPosition;
+use crate::record::KvEntry;
+
+/// The memory of a change beside its texts: record, entry, author and queue. It decides which versions a server keeps,
+/// so it is part of the format.
+const OVERHEAD_BYTES: usize = 400;
+
+/// A part of the history in a snapshot or archive. The changes of a prefix follow its head.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum HistoryRecord {
+    Index(u64),
+    Head(Head),
+    Undo(Arc<Undo>),
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Head {
+    pub(super) prefix: String,
+    pub(super) limits: Limits,
+    /// The log has every later change.
+    pub(super) since: LogPosition,
+}
+
+/// One change of one key.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Undo {
+    pub(super) at: LogPosition,
+    pub(super) operation: Operation,
+    pub(super) author: Option<Arc<Author>>,
+    pub(super) before: Replaced,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum Replaced {
+    Nothing {
+        key: Box<str>,
+    },
+    Entry(Arc<KvEntry>),
+    /// Has no value.
+    Purged(Arc<KvEntry>),
+}
+
+impl Replaced {
+    pub(super) fn entry(&self) -> Option<&Arc<KvEntry>> {
+        match self {
+            Self::Nothing { .. } => None,
+            Self::Entry(entry) | Self::Purged(entry) => Some(entry),
+        }
+    }
+
+    pub(super) fn is_purged(&self) -> bool {
+        matches!(self, Self::Purged(_))
+    }
+}
+
+impl Undo {
+    pub(super) fn key(&self) -> &str {
+        match &self.before {
+            Replaced::Nothing { key } => key,
+            Replaced::Entry(entry) | Replaced::Purged(entry) => &entry.key,
+        }
+    }
+
+    fn bytes(&self) -> u64 {
+        let value = self.before.entry().map_or(0, |entry| entry.value.len());
+        let author = self.author.as_ref().map_or(0, |author| author.description.len());
+        (OVERHEAD_BYTES + self.key().len() + value + author) as u64
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct UndoLog {
+    pub(super) head: Head,
+    changes: Vector<Arc<Undo>>,
+    bytes: u64,
+}
+
+impl UndoLog {
+    pub(super) fn new(head: Head) -> Self {
+        Self { head, changes: Vector::new(), bytes: 0 }
+    }
+
+    pub(super) fn covers(&self, name: &str) -> bool {
+        name.starts_with(&self.head.prefix)
+    }
+
+    pub(super) fn overlaps(&self, keys: &Selection) -> bool {
+        self.covers(keys.name()) || keys.contains(&self.head.prefix)
+    }
+
+    pub(super) fn newest_first(&self) -> impl Iterator<Item = &Undo> {
+        self.changes.iter().rev().map(Arc::as_ref)
+    }
+
+    pub(super) fn push(&mut self, undo: Arc<Undo>) {
+        self.bytes += undo.bytes();
+        self.changes.push_back(undo);
+    }
+
+    /// Drops the oldest changes until all limits hold.
+    pub(super) fn trim(&mut self, now: i64) {
+        while self.exceeds_limits(now)
+            && let Some(oldest) = self.changes.pop_front()
+        {
+            self.bytes -= oldest.bytes();
+            self.head.since = oldest.at;
+        }
+    }
+
+    fn exceeds_limits(&self, now: i64) -> bool {
+        let limits = &self.head.limits;
+        let is_too_large = self.changes.len() as u64 > limits.versions || self.bytes > limits.bytes;
+        is_too_large || self.expiry().is_some_and(|expiry| expiry <= now)
+    }
+
+    /// In microseconds.
+    pub(super) fn expiry(&self) -> Option<i64> {
+        Some(self.changes.front()?.at.time.saturating_add(self.head.limits.age / 1_000))
+    }
+
+    pub(super) fn purge(&mut self, keys: &Selection) {
+        self.bytes = 0;
+        for mut undo in std::mem::take(&mut self.changes) {
+            if let Replaced::Entry(entry) = &undo.before
+                && keys.contains(&entry.key)
+            {
+                let erased = KvEntry { value: Default::default(), ..KvEntry::clone(entry) };
+                Arc::make_mut(&mut undo).before = Replaced::Purged(Arc::new(erased));
+            }
+            self.push(undo);
+        }
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = HistoryRecord> {
+        let changes = self.changes.iter().cloned().map(HistoryRecord::Undo);
+        std::iter::once(HistoryRecord::Head(self.head.clone())).chain(changes)
+    }
+
+    pub(super) fn status(&self) -> Prefix {
+        Prefix {
+            prefix: self.head.prefix.clone(),
+            limits: self.head.limits,
+            versions: self.changes.len() as u64,
+            bytes: self.bytes,
+            since_index: self.head.since.index,
+            since_time: WallTime::from_micros(self.head.since.time),
+        }
+    }
+}

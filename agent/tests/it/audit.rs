@@ -1,0 +1,132 @@
+//! The audit log of a server and its client.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::support::secured::{DEPLOYER, DEPLOYER_ACCESSOR, ROOT, Secured, command};
+use crate::support::{Agent, eventually, http_request_with, scratch};
+
+fn config(home: &Path) -> String {
+    let fixed = r#"type = "file" format = "json" delivery_guarantee = "best-effort""#;
+    format!(r#"audit {{ enabled = true sink "My sink" {{ {fixed} path = {:?} }} }}"#, home.join("audit/audit.json"))
+}
+
+fn text(home: &Path) -> String {
+    std::fs::read_to_string(home.join("audit/audit.json")).unwrap_or_default()
+}
+
+/// Waits for the second line of a request that has `part`, and returns its payload.
+#[track_caller]
+fn completed(home: &Path, part: &str) -> Value {
+    let is_its = |line: &&str| line.contains(part) && line.ends_with("\"OperationComplete\"}}");
+    let text = eventually(part, || text(home), |text| text.lines().any(|line| is_its(&line)));
+    serde_json::from_str::<Value>(text.lines().find(is_its).expect("seen")).expect("JSON")["payload"].take()
+}
+
+fn gauge(agent: &Agent, name: &str) -> Option<f64> {
+    let metrics = agent.get("/v1/agent/metrics").json();
+    metrics["Gauges"].as_array()?.iter().find(|it| it["Name"].as_str().is_some_and(|it| it.ends_with(name)))?["Value"]
+        .as_f64()
+}
+
+#[test]
+fn changes_and_refusals_are_audited_at_both_ends_without_secrets() {
+    let dir = scratch();
+    let Secured { server, client } = Secured::start(dir.path(), config);
+    let homes = ["client", "server"].map(|name| dir.path().join(name));
+    for (key, status) in [("app/one", "200"), ("app/private/two", "403")] {
+        client.put(&format!("/v1/kv/{key}?token={DEPLOYER}&note=hush"), "hush");
+        let [http, rpc] = homes.each_ref().map(|home| completed(home, key));
+        assert_eq!([&http["type"], &rpc["type"]], ["HTTPEvent", "RPCEvent"]);
+        assert_eq!(http["request"]["endpoint"], format!("/v1/kv/{key}"));
+        assert_eq!(rpc["request"]["query_params"], json!({ "Op": "set", "DirEnt.Key": key }));
+        assert!(rpc["request"]["remote_addr"].to_string().contains(&client.address), "{rpc}");
+        for event in [http, rpc] {
+            assert_eq!(
+                [&event["auth"]["accessor_id"], &event["auth"]["description"]],
+                [DEPLOYER_ACCESSOR, "deploy job"]
+            );
+            assert_eq!(event["response"]["status"], status);
+        }
+    }
+    client.put(&format!("/v1/txn?token={DEPLOYER}"), r#"[{"KV":{"Verb":"set","Key":"in-txn","Value":"aHVzaA=="}}]"#);
+    assert_eq!(completed(&homes[1], "in-txn")["response"]["status"], "409");
+    client.get("/v1/kv/waited?index=1&wait=1ms&token=hush");
+    assert_eq!(completed(&homes[0], "waited")["auth"]["description"], "unknown token");
+    let header = format!("X-Consul-Token: {ROOT}\r\n");
+    let send = |agent: &Agent, line: &str| http_request_with(&agent.http(), line, &header, "", Duration::from_secs(60));
+    send(&server, "GET /ui/fra/nodes").expect("a page");
+    assert_eq!(completed(&homes[1], "/ui/fra/nodes")["response"]["status"], "200");
+    for id in [DEPLOYER, DEPLOYER_ACCESSOR] {
+        send(&client, &format!("DELETE /v1/acl/token/{id}")).expect("a response");
+    }
+    completed(&homes[0], &format!("/v1/acl/token/{DEPLOYER_ACCESSOR}"));
+    completed(&homes[1], &format!("\"TokenID\":\"{DEPLOYER_ACCESSOR}"));
+    for text in homes.map(|home| text(&home)) {
+        assert!(![ROOT, DEPLOYER, "hush", "aHVzaA"].iter().any(|secret| text.contains(secret)), "{text}");
+    }
+}
+
+#[test]
+#[ignore = "needs a real Consul"]
+fn the_changes_of_hashicorps_client_are_audited() {
+    let dir = scratch();
+    let cluster = Secured::start(dir.path(), config);
+    let consul = cluster.write_through_consul(dir.path());
+    let home = dir.path().join("server");
+    assert_eq!(completed(&home, "app/theirs")["auth"]["accessor_id"], DEPLOYER_ACCESSOR);
+    command(&consul.address(), DEPLOYER, "kv delete -recurse app/").expect_err("denied");
+    assert_eq!(completed(&home, "delete-tree")["response"]["status"], "403");
+    command(&consul.address(), ROOT, &format!("snapshot save {}/b.snap", dir.path().display())).expect("saved");
+    assert_eq!(completed(&home, "Snapshot.Save")["response"]["status"], "200");
+}
+
+#[test]
+fn full_stalled_and_unwritable_sinks_stop_neither_the_agent_nor_another_sink() {
+    let dir = scratch();
+    let [pipe, blocked, good] = ["pipe", "blocked", "audit"].map(|name| dir.path().join(name));
+    rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, rustix::fs::Mode::RWXU).expect("a pipe");
+    std::fs::write(&blocked, "").expect("a file in the place of a directory");
+    let sinks = json!({
+        "full": { "path": "/dev/full" },
+        "stalled": { "path": pipe },
+        "unwritable": { "path": blocked.join("audit.json") },
+        "good": { "path": good.join("audit.json"), "rotate_bytes": 100_000, "rotate_max_files": 2 },
+    });
+    let config = json!({ "audit": { "enabled": true, "sink": sinks } }).to_string();
+    let mut agent = Agent::start(dir.path(), &["-dev", "-hcl", &config]);
+    let long = ["at", "cas", "id", "keys", "node", "raw", "wan"].map(|name| format!("{name}={}", "x".repeat(2_000)));
+    for _ in 0..640 {
+        assert_eq!(agent.get(&format!("/v1/agent/services?{}", long.join("&"))).status, 200);
+    }
+    eventually("three failing sinks", || gauge(&agent, "audit.failing"), |it| *it == Some(3.0));
+    eventually("the count", || gauge(&agent, "audit.dropped"), |it| *it > Some(4.0 * 640.0));
+    std::fs::remove_file(&blocked).expect("removed");
+    eventually("one recovers", || gauge(&agent, "audit.failing"), |it| *it == Some(2.0));
+    agent.get("/v1/kv/last");
+    agent.stop(rustix::process::Signal::TERM);
+    completed(dir.path(), "/v1/kv/last");
+    let files = std::fs::read_dir(&good).expect("a directory").flatten();
+    let modes: Vec<_> = files.map(|file| file.metadata().expect("a file").permissions().mode() & 0o777).collect();
+    assert_eq!(modes, [0o600; 3]);
+}
+
+#[test]
+fn a_sink_that_cannot_be_obeyed_is_refused() {
+    let dir = scratch();
+    let file = dir.path().join("audit.hcl");
+    for (sinks, expected) in [
+        (r#"sink "a" { path = "a" delivery_guarantee = "enforced" }"#, "must be best-effort"),
+        (r#"sink "a" { path = "a" rotate = 1 }"#, "unknown key rotate"),
+        (r#"sink "a" { path = "a" } sink "b" { path = "a" }"#, "same path"),
+        (r#"sink { path = "a" }"#, "path must name a file"),
+    ] {
+        let config = format!(r#"data_dir = "d" bind_addr = "127.0.0.1" audit {{ enabled = true {sinks} }}"#);
+        std::fs::write(&file, config).expect("written");
+        let error = command("", "", &format!("validate {}", file.display())).expect_err(sinks);
+        assert!(error.contains(expected), "{sinks}: {error}");
+    }
+}

@@ -1,0 +1,52 @@
+//! `console backup` on a real agent, and the doctor on that agent's own backups.
+
+use std::fs;
+
+use crate::dev_agent::DevAgent;
+use crate::pseudo_terminal::eventually;
+
+#[track_caller]
+fn check(agent: &DevAgent, flags: &[&str], code: i32, words: &str, backups: usize) {
+    let directory = agent.directory.path().join("backups");
+    let (found, text) = agent.run(&[&["backup", directory.to_str().expect("UTF-8")], flags].concat());
+    assert!(found == Some(code) && text.contains(words), "{found:?} {text}");
+    let files = fs::read_dir(directory).into_iter().flatten().flatten();
+    assert_eq!(files.filter(|file| file.path().extension().is_some_and(|it| it == "snap")).count(), backups);
+}
+
+#[test]
+fn a_backup_is_saved_shipped_and_rotated_or_refused_with_the_reason() {
+    let agent = DevAgent::start(r#"datacenter = "fra""#);
+    check(&agent, &["--read-only"], 0, "/backups/quorate-fra-", 1);
+    check(&agent, &["--addr", "127.0.0.1:1", "--json"], 0, r#"{"file":"/"#, 2);
+    check(&agent, &["--exec", "echo no route >&2; exit 7"], 2, "7 no route", 3);
+    check(&agent, &["--exec", r#"test -s "$QUORATE_FILE""#, "--retain", "2"], 0, ".snap", 2);
+    let reader = agent.put("acl/token", "{}");
+    check(&agent, &["--token", reader["SecretID"].as_str().expect("a secret"), "--retain=1"], 1, "give a token", 2);
+    check(&agent, &["--retain=0"], 1, "--retain must be a number from 1 on", 2);
+    check(&agent, &["--interval=0s"], 1, "--interval must be at least 1s", 2);
+    check(&agent, &["--keep=7d"], 1, "use --retain", 2);
+    check(&agent, &["--timeout=1s"], 1, "--exec, which is missing", 2);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_hanging_command_is_killed_with_its_children() {
+    let agent = DevAgent::start("");
+    let file = agent.directory.path().join("pid");
+    let command = format!("sleep 300 & echo $! >{file:?}; wait");
+    check(&agent, &["--exec", &command, "--timeout=2s"], 2, "no end within", 1);
+    let program = format!("/proc/{}/exe", fs::read_to_string(file).expect("it has run").trim());
+    eventually("the child ends", || fs::read_link(&program).is_err());
+}
+
+#[test]
+fn the_doctor_finds_backups_that_fail_and_are_overdue() {
+    let directory = tempfile::tempdir().expect("a directory");
+    fs::write(directory.path().join("quorate-dc1-20200101T000000.000000Z.snap"), "").expect("written");
+    let agent = DevAgent::start(&format!(r#"backup {{ directory = {:?} command = "false" }}"#, directory.path()));
+    eventually("both findings", || {
+        let (_, text) = agent.run(&["doctor", "--json"]);
+        text.contains("backup-failing") && text.contains("backup-overdue")
+    });
+}

@@ -1,0 +1,192 @@
+//! The history of keys on screen, and restores from it.
+
+use console_ui::job::Job;
+use console_ui::msg::{Effect, Msg};
+use console_ui::restore::{BulkWrite, Method, Origin, Preview, Query, Reply, Selection};
+use console_ui::update::{refresh_derived, update};
+use shared_api::kv_history::{Action, Author, History, Operation, PlannedChange, Prefix, RestorePlan, Version};
+use shared_cluster::mark::Mark;
+
+use crate::dev_agent::DevAgent;
+use crate::fake_agent::{FakeAgent, hashicorp};
+use crate::fixture::{self, Scenario, t};
+use crate::pseudo_terminal::console;
+use crate::scenarios::{assert_hides, assert_shows};
+use crate::screens::check;
+use crate::tasks::{close_after, confirm};
+
+fn pending(scenario: &mut Scenario) -> Query {
+    refresh_derived(&mut scenario.model);
+    scenario.model.keys.reading.clone().expect("a query").query
+}
+
+/// Answers the pending query.
+pub(crate) fn reply(scenario: &mut Scenario, reply: Reply) {
+    let msg = Msg::Replied { at: t(61_000), query: pending(scenario), reply };
+    assert!(serde_json::to_string(&msg).is_err(), "it could be recorded");
+    update(&mut scenario.model, msg);
+}
+
+fn version(index: u64, author: &str, value: &'static str) -> Version {
+    Version {
+        key: "app/web.json".into(),
+        index,
+        time: Some(t(index.cast_signed() * 100)),
+        operation: Operation::Set,
+        value: value.into(),
+        author: Some(Author { accessor_id: fixture::IDS[0].into(), description: author.into() }),
+        keys: 1,
+        ..Version::default()
+    }
+}
+
+fn history(versions: Vec<Version>) -> Reply {
+    let prefixes = vec![Prefix { prefix: "app/".into(), since_time: t(0), ..Prefix::default() }];
+    Reply::History(History { prefixes, total: versions.len(), versions })
+}
+
+fn deleted_tree() -> Scenario {
+    let mut scenario = fixture::three();
+    scenario.press("8 H");
+    let deletion = Version {
+        key: "app/users/9999".into(),
+        operation: Operation::DeleteTree,
+        deleted: true,
+        keys: 10_000,
+        ..version(412, "cleanup job", "")
+    };
+    reply(&mut scenario, history(vec![deletion, version(300, "deploy", r#"{"port": 81, "tls": true}"#)]));
+    scenario
+}
+
+fn preview(updated: usize) -> Box<Preview> {
+    let change = |number| PlannedChange { key: format!("app/users/{number:04}"), action: Action::Create };
+    let changes = (0..10_000).map(change).collect();
+    let plan = RestorePlan { preview_index: 412, created: 10_000, updated, deleted: 0, changes };
+    Box::new(Preview { keys: Selection::prefix("app/users/"), plan, method: Method::History { to_index: 411 } })
+}
+
+fn previewed() -> Scenario {
+    let mut scenario = deleted_tree();
+    scenario.press("U");
+    let write = BulkWrite { folder: String::new(), index: 412, last_key: "app/users/9999".into(), keys: 10_000 };
+    assert_eq!(pending(&mut scenario), Query::Preview(Origin::Write { write, to_index: 411 }));
+    assert_eq!(scenario.press("y"), [], "the preview has not arrived");
+    reply(&mut scenario, Reply::Preview(preview(0)));
+    scenario
+}
+
+fn restored() -> Scenario {
+    let mut scenario = previewed();
+    assert_eq!(scenario.press("y"), [Effect::Run { agent: fixture::AGENT, job: Job::Restore(preview(0)) }]);
+    scenario.send(Msg::JobDone { at: t(62_000), outcome: vec![(Mark::Good, "keys restored: 10,000".into())] });
+    scenario
+}
+
+fn versions() -> Scenario {
+    let mut scenario = deleted_tree();
+    scenario.press("j enter");
+    let newest = version(300, "deploy", r#"{"port": 81, "tls": true}"#);
+    let older = Version { flags: 7, ..version(200, "a\x1b[2Jb", r#"{"port": 80, "tls": true}"#) };
+    reply(&mut scenario, history(vec![newest, older, Version { purged: true, ..version(100, "", "") }]));
+    scenario
+}
+
+#[test]
+fn deleted_tree_and_its_restore_fit_every_size() {
+    for size in [(120, 36), (80, 24), (60, 15)] {
+        check("deleted_tree", deleted_tree, &["g"], size);
+        check("restore_preview", previewed, &["tab"], size);
+        check("key_versions", versions, &["enter"], size);
+    }
+    check("restored", restored, &["tab"], (80, 24));
+}
+
+#[test]
+fn version_is_restored_alone_and_never_compared_with_a_purged_one() {
+    let mut scenario = versions();
+    scenario.press("j");
+    assert_hides(&mut scenario, &["+ {"]);
+    scenario.press("R");
+    assert_eq!(pending(&mut scenario), Query::Preview(Origin::Version { key: "app/web.json".into(), to_index: 200 }));
+    reply(&mut scenario, Reply::Failed("it is locked".into()));
+    assert_shows(&mut scenario, &["it is locked", "Restore (locked)"]);
+    assert_eq!(scenario.press("y"), []);
+    scenario.press("esc esc");
+    assert_shows(&mut scenario, &["Latest writes", "cleanup job"]);
+}
+
+#[test]
+fn preview_of_a_cancelled_dialog_does_not_unlock_the_next_one() {
+    let mut scenario = deleted_tree();
+    scenario.press("U");
+    let query = pending(&mut scenario);
+    scenario.press("esc j R tab");
+    update(&mut scenario.model, Msg::Replied { at: t(61_000), query, reply: Reply::Preview(preview(0)) });
+    assert_eq!(scenario.press("y"), []);
+}
+
+#[test]
+fn overwriting_several_keys_needs_their_number() {
+    let mut scenario = deleted_tree();
+    scenario.press("U");
+    reply(&mut scenario, Reply::Preview(preview(12)));
+    assert_eq!(scenario.press("y bs"), []);
+    assert_eq!(scenario.press("1 2 enter").len(), 1);
+}
+
+#[test]
+fn past_and_read_only_mode_restore_nothing() {
+    assert_shows(&mut versions(), &["R restore", "U undo"]);
+    assert_hides(&mut versions().read_only(), &["R restore", "U undo"]);
+    let mut scenario = versions();
+    scenario.press("[");
+    assert_hides(&mut scenario, &["R restore", "web.json", "deploy"]);
+}
+
+#[test]
+fn agent_without_a_history_is_named() {
+    let fake = FakeAgent::new(hashicorp);
+    let console = console(&["--addr", &fake.address, "--no-discover"]);
+    console.wait_for_text("srv-1");
+    console.press("8H");
+    console.wait_for_text("This agent has no history of keys");
+}
+
+#[test]
+fn deleted_folder_is_put_back_without_undoing_its_neighbours() {
+    let agent = DevAgent::start("");
+    let console = agent.console();
+    console.press("8H");
+    console.wait_for_text("The history is off");
+    agent.put("kv-history/app/", "");
+    for key in ["app/users/a", "app/users/z/z", "app/other"] {
+        agent.put(&format!("kv/{key}"), "old");
+    }
+    agent.put("txn", r#"[{"KV": {"Verb": "delete-tree", "Key": "app/users/"}}]"#);
+    agent.put("kv/app/other", "new");
+    console.press("r");
+    console.wait_for_text("delete-tree");
+    console.press("jU");
+    console.wait_for_text("Keys to create: 2, to overwrite: 0");
+    agent.put("kv/app/users/a", "raced");
+    confirm(&console, "Restore  y", "y");
+    close_after(&console, "has changed since the preview");
+    assert_eq!(agent.value("app/users/z/z"), None);
+    console.press("U");
+    confirm(&console, "Restore  y", "y");
+    close_after(&console, "keys restored: 2");
+    let values = ["app/users/a", "app/users/z/z", "app/other"].map(|key| agent.value(key).expect("a value"));
+    assert_eq!(values, ["old", "old", "new"]);
+}
+
+#[test]
+fn demo_has_a_deleted_folder() {
+    let console = console(&["demo"]);
+    console.wait_for_text("3 of 3 voters up");
+    console.press("8");
+    console.wait_for_text("readme");
+    console.press("Ht");
+    console.wait_for_text("Deleted keys");
+    console.wait_for_text("shop/features/coupons");
+}

@@ -1,0 +1,197 @@
+//! `console --snapshot`: files of both programs, the comparison with a cluster, and restores into it.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use console_client::{jobs, restore};
+use console_platform::executor::Executor;
+use console_ui::backup::{Backup, Entries, Entry, Section};
+use console_ui::job::Job;
+use console_ui::restore::{Origin, Preview, Query, Reply, Selection};
+use console_ui::update::open_backup;
+use console_verbs::backup_file;
+use serde_json::json;
+use shared_client::Settings;
+
+use crate::dev_agent::{DevAgent, TOKEN};
+use crate::fake_agent::{FakeAgent, status};
+use crate::fixture::{self, Scenario, t};
+use crate::key_history::reply;
+use crate::pseudo_terminal::console;
+use crate::pty::run_without_terminal;
+use crate::screens::check;
+use crate::tasks::{close_after, confirm};
+
+const OF_CONSUL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../agent/state/archive/src/consul-1.8.7.snap");
+
+fn entry(key: &str, value: &str) -> (String, Entry) {
+    (key.to_owned(), Entry { value: value.to_owned().into(), ..Entry::default() })
+}
+
+fn numbered_keys(count: usize) -> Entries {
+    (0..count).map(|number| entry(&format!("app/{number:03}"), "saved")).collect()
+}
+
+fn settings(address: &str) -> Settings {
+    Settings { address: address.to_owned(), token: Some(TOKEN.into()), ..Settings::default() }
+}
+
+fn ask(address: &str, query: &Query) -> Reply {
+    Executor::new().expect("a runtime").block_on(restore::answer(&settings(address), query))
+}
+
+fn preview_query(keys: &Entries, selection: Selection) -> Query {
+    Query::Preview(Origin::Backup {
+        backup: Arc::new(Backup { keys: keys.clone(), ..Backup::default() }),
+        keys: selection,
+    })
+}
+
+#[track_caller]
+fn preview(address: &str, keys: &Entries) -> Box<Preview> {
+    match ask(address, &preview_query(keys, Selection::prefix("app/"))) {
+        Reply::Preview(preview) => preview,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn run(address: &str, preview: Box<Preview>) -> String {
+    let executor = Executor::new().expect("a runtime");
+    executor.block_on(jobs::run(&settings(address), Job::Restore(preview), &jobs::NewKey::default())).remove(0).1
+}
+
+fn save(agent: &DevAgent) -> PathBuf {
+    let path = agent.directory.path().join("saved.snap");
+    std::fs::write(&path, agent.request("snapshot", None).expect("a snapshot")).expect("a file");
+    path
+}
+
+fn compared() -> Scenario {
+    let mut scenario = fixture::three();
+    let keys = [entry("app/a", "old"), entry("app/db/url", "x"), entry("readme", "x")].into();
+    let backup = Backup { file_name: "monday.snap".into(), index: 90, time: Some(t(0)), keys, ..Backup::default() };
+    open_backup(&mut scenario.model, Arc::new(backup));
+    reply(&mut scenario, Reply::Live([entry("app/a", "new"), entry("app/b", "x"), entry("readme", "x")].into()));
+    scenario
+}
+
+#[test]
+fn comparison_fits_every_size() {
+    for size in [(120, 36), (80, 24), (60, 15)] {
+        check("backup", compared, &["g", "enter"], size);
+    }
+    check("backup", compared, &["/ u r l enter"], (80, 24));
+}
+
+#[test]
+fn file_of_consul_opens_without_a_cluster() {
+    assert!(!backup_file::read(Path::new(OF_CONSUL)).expect("a backup").keys.is_empty());
+    let mut console = console(&["--snapshot", OF_CONSUL]);
+    console.wait_for_text("no cluster: --addr compares");
+    console.press("t");
+    console.wait_for_text("consul/");
+    console.press("q");
+    assert_eq!(console.wait_for_exit(), 0);
+}
+
+#[test]
+fn no_task_begins_without_a_cluster() {
+    let mut scenario = Scenario::new(&[]);
+    open_backup(&mut scenario.model, Arc::default());
+    scenario.type_text(":snapshot");
+    scenario.press("enter");
+    assert_eq!(scenario.model.dialog, None);
+    assert!(scenario.model.status_message.is_some_and(|it| it.text.starts_with("no cluster")));
+}
+
+#[test]
+fn damaged_and_foreign_files_are_refused_by_cause() {
+    let whole = std::fs::read(OF_CONSUL).expect("the file");
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let path = file.path().to_str().expect("UTF-8");
+    for (bytes, cause) in [
+        (&whole[..whole.len() / 2], "it is damaged"),
+        (&whole[..whole.len() - 4], "it is truncated"),
+        (br#"[{"key": "of kv export"}]"#, "it is no snapshot archive"),
+        (b"", "it is no snapshot archive"),
+    ] {
+        std::fs::write(path, bytes).expect("a file");
+        let (code, text) = run_without_terminal(&[], &["--snapshot", path]);
+        assert!(code == Some(1) && text.contains(cause) && text.contains(path), "{cause}: {text}");
+    }
+    assert!(run_without_terminal(&[], &["config", "--snapshot", path]).1.contains("without a verb"));
+}
+
+#[test]
+fn fresh_backup_equals_its_cluster_and_has_no_secret() {
+    let agent = DevAgent::start("");
+    agent.put("kv/app/a?flags=7", "one");
+    let service = json!({"Service": "web", "Port": 80, "Tags": ["v1"], "Meta": {"a": "b"}});
+    agent.put("catalog/register", &json!({"Node": "far", "Address": "127.0.0.9", "Service": service}).to_string());
+    let backup = backup_file::read(&save(&agent)).expect("a backup");
+    for section in [Section::Keys, Section::Services, Section::Tokens] {
+        let live = ask(&agent.address, &Query::Live { section, folder: String::new() });
+        assert_eq!(live, Reply::Live(backup.entries(section).clone()));
+    }
+    let text = format!("{backup:?}");
+    assert!(text.contains("policy global-management") && text.contains("tag v1") && !text.contains(TOKEN), "{text}");
+}
+
+#[test]
+fn one_folder_is_restored_and_newer_keys_are_kept() {
+    let agent = DevAgent::start("");
+    agent.put("kv/app/a", "old");
+    agent.put("kv/other", "old");
+    let path = save(&agent);
+    let keys = ["app/a", "app/b", "other"];
+    for key in keys {
+        agent.put(&format!("kv/{key}"), "new");
+    }
+    let console = console(&["--addr", &agent.address, "--token", TOKEN, "--snapshot", path.to_str().expect("UTF-8")]);
+    console.wait_for_text("1 changed, 1 new");
+    console.press("R");
+    confirm(&console, "Restore  y", "y");
+    close_after(&console, "keys restored: 1");
+    console.wait_until_gone("1 changed");
+    assert_eq!(keys.map(|key| agent.value(key).expect("a value")), ["old", "new", "new"]);
+}
+
+#[test]
+fn restore_obeys_the_limits_of_transactions() {
+    let mut keys = numbered_keys(200);
+    keys.extend([entry("app/", ""), entry("app//odd", "x"), entry("app/large", &"x".repeat(512 << 10))]);
+    keys.insert("app/!".into(), Entry { value: vec![0xff, 0].into(), flags: u64::MAX, ..Entry::default() });
+    let small = numbered_keys(100);
+    for (hcl, keys) in [("", &keys), ("limits { txn_max_req_len = 1000 kv_max_value_size = 1000 }", &small)] {
+        let agent = DevAgent::start(hcl);
+        assert_eq!(run(&agent.address, preview(&agent.address, keys)), format!("keys restored: {}", keys.len()));
+        assert_eq!(preview(&agent.address, keys).plan.total(), 0);
+    }
+}
+
+#[test]
+fn lock_after_the_preview_stops_the_restore_and_refuses_the_next() {
+    let agent = DevAgent::start("");
+    let keys = numbered_keys(100);
+    agent.put("kv/app/070", "theirs");
+    let planned = preview(&agent.address, &keys);
+    let session = agent.put("session/create", "{}");
+    agent.put(&format!("kv/app/070?acquire={}", session["ID"].as_str().expect("an ID")), "theirs");
+    let text = run(&agent.address, planned);
+    assert!(text.starts_with("64 of 100 keys were restored; R previews the rest. app/070"), "{text}");
+    assert_eq!((agent.value("app/063").as_deref(), agent.value("app/064")), (Some("saved"), None));
+    for (selection, cause) in
+        [(Selection::prefix("app/"), "a session holds app/070"), (Selection::key("app//070"), "cannot address")]
+    {
+        let reply = ask(&agent.address, &preview_query(&keys, selection));
+        assert!(matches!(&reply, Reply::Failed(why) if why.contains(cause)), "{reply:?}");
+    }
+}
+
+#[test]
+fn batch_with_an_unknown_outcome_is_reported_and_not_repeated() {
+    let fake = FakeAgent::new(|request| status(if request.path() == "/v1/txn" { 500 } else { 404 }, ""));
+    let text = run(&fake.address, preview(&fake.address, &numbered_keys(3)));
+    assert!(text.starts_with("0 of 3 keys were restored, and maybe 3 more"), "{text}");
+    assert_eq!(fake.request_count("/v1/txn"), 1);
+}

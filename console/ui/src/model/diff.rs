@@ -1,0 +1,88 @@
+//! The pane below a history or a backup: the diff and the value of the selected row.
+
+use bytes::Bytes;
+use shared_cluster::key_value::{self, ValueFormat};
+use shared_cluster::value_diff::changed_lines;
+use shared_text::{format, t};
+
+use super::value_text;
+
+/// Width of `+ ` before a line.
+const SIGN_COLUMNS: usize = 2;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Content {
+    pub value: Bytes,
+    pub flags: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Comparison {
+    pub name: String,
+    pub notes: Vec<String>,
+    /// `None` shows no diff.
+    pub before: Option<Content>,
+    pub after: Option<Content>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LineKind {
+    Note,
+    Removed,
+    Added,
+    Value,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Diff {
+    pub comparison: Comparison,
+    pub lines: Vec<(LineKind, String)>,
+    /// First visible line.
+    pub top: usize,
+    columns: usize,
+}
+
+impl Diff {
+    /// Makes the lines anew only if the comparison or the width has changed.
+    pub fn show(&mut self, comparison: Comparison, columns: usize, page: usize) {
+        if self.comparison != comparison || self.columns != columns {
+            *self = Self { columns, ..Self::default() };
+            self.fill(&comparison);
+            self.comparison = comparison;
+        }
+        self.top = self.top.min(self.lines.len().saturating_sub(page.max(1)));
+    }
+
+    fn fill(&mut self, Comparison { notes, before, after, .. }: &Comparison) {
+        notes.iter().for_each(|note| self.push(LineKind::Note, &format::clean(note)));
+        let text_after = after.as_ref().map(text).unwrap_or_default();
+        if let Some(before) = before {
+            let text_before = text(before);
+            let (removed, added) = changed_lines(&text_before, &text_after);
+            removed.iter().for_each(|line| self.push(LineKind::Removed, line));
+            added.iter().for_each(|line| self.push(LineKind::Added, line));
+            let has_other_value = after.as_ref().is_some_and(|after| after.value != before.value);
+            if has_other_value && removed.is_empty() && added.is_empty() {
+                self.push(LineKind::Note, t!("only invisible characters differ"));
+            }
+            if let Some(after) = after.as_ref().filter(|after| after.flags != before.flags) {
+                self.push(LineKind::Removed, &format!("(flags {})", before.flags));
+                self.push(LineKind::Added, &format!("(flags {})", after.flags));
+            }
+        }
+        let Some(after) = after else { return };
+        let head =
+            if after.flags == 0 { t!("value").to_owned() } else { format!("{}, flags {}", t!("value"), after.flags) };
+        self.push(LineKind::Note, &head);
+        text_after.lines().for_each(|line| self.push(LineKind::Value, line));
+    }
+
+    fn push(&mut self, kind: LineKind, line: &str) {
+        let parts = value_text::wrap(line, self.columns.saturating_sub(SIGN_COLUMNS));
+        self.lines.extend(parts.into_iter().map(|part| (kind, part)));
+    }
+}
+
+fn text(content: &Content) -> String {
+    key_value::lines(&content.value, ValueFormat::Auto).join("\n")
+}

@@ -1,0 +1,121 @@
+//! Opens the history of keys and a backup, and requests what they and the dialog of a restore show.
+//!
+//! These reads can be large, so they are not polled: they are repeated for `r`, a new connection and a restore.
+
+use std::sync::Arc;
+
+use shared_cluster::operation::OperationKind;
+use shared_text::t;
+use shared_time::WallTime;
+
+use super::{dialog, task};
+use crate::backup::Backup;
+use crate::model::dialog::restore::RestoreDialog;
+use crate::model::key_history::KeyHistory;
+use crate::model::key_values::Reading;
+use crate::model::{Model, Overlay};
+use crate::msg::{Effect, Screen};
+use crate::restore::{Query, Reply, Selection};
+
+pub fn open_backup(model: &mut Model, backup: Arc<Backup>) {
+    model.keys.browser.backup = Some(backup);
+    model.screen = Screen::Backup;
+}
+
+/// On Keys the open folder; in a history, the folder above, which need not exist any more.
+pub(super) fn open_folder_history(model: &mut Model) {
+    let is_in_history = model.screen == Screen::KeyHistory;
+    let folder = if is_in_history { model.keys.history.keys.parent() } else { Selection::prefix(&model.keys.folder) };
+    open_history(model, folder);
+}
+
+pub(super) fn open_selected_history(model: &mut Model) {
+    match model.keys.selected() {
+        Some(name) => open_history(model, Selection { name: name.to_owned(), is_prefix: name.ends_with('/') }),
+        None => open_folder_history(model),
+    }
+}
+
+fn open_history(model: &mut Model, keys: Selection) {
+    model.keys.history = KeyHistory::of(keys);
+    model.keys.reading = None;
+    model.screen = Screen::KeyHistory;
+    model.opened_from = Some(Screen::Keys);
+    model.overlay = Overlay::None;
+    model.focus.remove(&Screen::KeyHistory);
+}
+
+pub(super) fn next_list(model: &mut Model) -> Vec<Effect> {
+    if model.screen == Screen::Backup {
+        model.keys.browser.next_section();
+    } else if model.keys.history.keys.is_prefix {
+        model.keys.history.next_view();
+    } else {
+        return dialog::reject(model, t!("a key has one list: H opens its folder").to_owned());
+    }
+    model.keys.reading = None;
+    Vec::new()
+}
+
+pub(super) fn effects(model: &mut Model) -> Option<Effect> {
+    let is_open = model.dialog.as_ref().is_some_and(|dialog| {
+        !dialog.shows_task && matches!(dialog.kind, OperationKind::Task(task) if task.is_restore())
+    });
+    if !is_open {
+        model.keys.restore = RestoreDialog::Closed;
+    }
+    let wanted = wanted(model);
+    if wanted.as_ref() == model.keys.reading.as_ref().map(|reading| &reading.query) {
+        return None;
+    }
+    model.keys.reading = wanted.clone().map(|query| Reading { query, answered_at: None, failure: None });
+    Some(Effect::Query { agent: task::agent_with_token(model), query: wanted? })
+}
+
+fn wanted(model: &Model) -> Option<Query> {
+    let keys = &model.keys;
+    let is_restoring = model.task.as_ref().is_some_and(|run| run.task.is_restore() && !run.has_ended());
+    match (&keys.restore, model.screen) {
+        _ if is_restoring || !model.is_live() => None,
+        (RestoreDialog::Previewing(origin), _) => Some(Query::Preview(origin.clone())),
+        (RestoreDialog::Closed, Screen::KeyHistory) => {
+            Some(Query::History { keys: keys.history.keys.clone(), view: keys.history.view })
+        }
+        (RestoreDialog::Closed, Screen::Backup) => {
+            Some(Query::Live { section: keys.browser.section, folder: keys.browser.live_folder.clone() })
+        }
+        _ => None,
+    }
+}
+
+pub(super) fn replied(model: &mut Model, at: WallTime, query: &Query, reply: Reply) -> bool {
+    model.now = model.now.max(at);
+    if wanted(model).as_ref() != Some(query) {
+        return false;
+    }
+    let keys = &mut model.keys;
+    let Some(reading) = &mut keys.reading else { return false };
+    reading.answered_at = Some(at);
+    match (reply, query) {
+        (Reply::History(history), _) => keys.history.set(history),
+        (Reply::Live(entries), _) => keys.browser.set_live(Some(entries)),
+        (Reply::Preview(preview), _) => {
+            if let Some(dialog) = &mut model.dialog {
+                dialog.subject = format!("/{}", preview.keys.name);
+                dialog.unread_since = model.now;
+            }
+            keys.restore = RestoreDialog::Ready(preview);
+        }
+        (Reply::Failed(why), Query::Preview(_)) => keys.restore = RestoreDialog::Refused(why),
+        (Reply::Failed(why), Query::Live { .. }) => {
+            keys.browser.set_live(None);
+            reading.failure = Some(why);
+        }
+        (Reply::Failed(why), Query::History { .. }) => {
+            keys.history.set(Default::default());
+            keys.history.status = None;
+            reading.failure = Some(why);
+        }
+    }
+    true
+}

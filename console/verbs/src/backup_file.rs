@@ -1,0 +1,78 @@
+//! Reads the file of `--snapshot`. The secrets of its tokens are dropped here.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io::{BufReader, Read};
+use std::path::Path;
+
+use agent_archive::{Record, StateError, StateReader};
+use color_eyre::eyre::{Result, WrapErr, eyre};
+use console_ui::backup::{Backup, Entry};
+use shared_api::acl::Link;
+use shared_snapshot::Error;
+use shared_text::format;
+use shared_time::WallTime;
+
+/// The largest state that our servers restore. The keys are held in memory.
+const STATE_BYTES_MAX: u64 = 4 << 30;
+
+pub fn read(path: &Path) -> Result<Backup> {
+    verify_and_read(path).wrap_err_with(|| format!("open the backup {}", path.display()))
+}
+
+fn verify_and_read(path: &Path) -> Result<Backup> {
+    let file = BufReader::new(File::open(path)?);
+    let (metadata, backup) = shared_snapshot::read(file, STATE_BYTES_MAX, read_state).map_err(explain)?;
+    // The checksum has vouched for the size, so this checks the version.
+    metadata.check_restorable(metadata.size).map_err(explain)?;
+    let millis = metadata.id.rsplit('-').next().and_then(|millis| millis.parse::<i64>().ok());
+    Ok(Backup {
+        file_name: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
+        index: metadata.index,
+        time: millis.and_then(|millis| millis.checked_mul(1_000)).map(WallTime::from_micros),
+        ..backup
+    })
+}
+
+fn explain(error: Error) -> color_eyre::Report {
+    let verdict = match error {
+        Error::Decompress(_) | Error::UnexpectedFile(_) => "it is no snapshot archive; give a file of `snapshot save`",
+        Error::Tar(_) => "it is truncated, or no snapshot archive; try another copy",
+        Error::TooLarge { .. } | Error::Version(_) | Error::State(_) => "this version of the console cannot read it",
+        _ => "it is damaged; try another copy",
+    };
+    eyre!("{verdict} ({})", format::clean(&error.to_string()))
+}
+
+fn read_state(input: &mut dyn Read) -> Result<Backup, StateError> {
+    let mut reader = StateReader::new(input)?;
+    let mut backup = Backup::default();
+    let mut tokens = Vec::new();
+    let mut names = HashMap::new();
+    while let Some(record) = reader.next_record()? {
+        match record {
+            Record::Key(pair) => match pair.into_text() {
+                Some(pair) => backup.keys.extend([Entry::of_key(pair)]),
+                None => backup.keys_omitted += 1,
+            },
+            Record::Registration(node) if node.peer_name.is_empty() => {
+                backup.services.extend(node.service.iter().map(|it| Entry::of_instance(&node.node, &node.address, it)));
+                if backup.datacenter.is_empty() {
+                    backup.datacenter = node.datacenter;
+                }
+            }
+            Record::AclToken(token) => tokens.push(token),
+            Record::AclPolicy(policy) => names.extend([(policy.id, policy.name)]),
+            Record::AclRole(role) => names.extend([(role.id, role.name)]),
+            _ => {}
+        }
+    }
+    // Consul: a stored link outlives the renaming and the deletion of its target; the API corrects it when reading.
+    let resolve = |link: &Link| Some(Link { id: link.id.clone(), name: names.get(&link.id)?.clone() });
+    for mut token in tokens {
+        token.policies = token.policies.iter().filter_map(resolve).collect();
+        token.roles = token.roles.iter().filter_map(resolve).collect();
+        backup.tokens.extend([Entry::of_token(&token)]);
+    }
+    Ok(backup)
+}

@@ -1,0 +1,166 @@
+//! The history of keys, which Consul lacks. `assets/docs/history.md` has the parameters.
+
+use std::fmt;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use shared_time::WallTime;
+
+use crate::encoding::{binary, nanoseconds};
+
+/// A key or prefix follows each of these.
+pub const HISTORY_PATH: &str = "/v1/kv-history/";
+pub const PURGE_PATH: &str = "/v1/kv-purge/";
+pub const RESTORE_PATH: &str = "/v1/kv-restore/";
+
+/// A page of versions, the newest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct History {
+    /// The prefixes that record any of the selected keys. Empty: the history is off for them.
+    pub prefixes: Vec<Prefix>,
+    pub versions: Vec<Version>,
+    /// The rows of all pages.
+    pub total: usize,
+}
+
+/// A prefix whose history is on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Prefix {
+    pub prefix: String,
+    pub limits: Limits,
+    pub versions: u64,
+    pub bytes: u64,
+    /// The history has every change after this index and time.
+    pub since_index: u64,
+    pub since_time: WallTime,
+}
+
+/// For all keys of a prefix together.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Limits {
+    pub versions: u64,
+    /// In nanoseconds.
+    #[serde(with = "nanoseconds")]
+    pub age: i64,
+    pub bytes: u64,
+}
+
+impl Limits {
+    pub const DEFAULT: Self = Self { versions: 100_000, age: 30 * 24 * 3_600 * 1_000_000_000, bytes: 128 << 20 };
+    /// A read of the history scans its versions.
+    pub const VERSIONS_MAX: u64 = 1_000_000;
+    /// A quarter of the largest state that can be restored.
+    pub const BYTES_MAX: u64 = 1 << 30;
+}
+
+/// A key as a write left it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Version {
+    pub key: String,
+    pub index: u64,
+    /// None for [`Operation::Earlier`].
+    pub time: Option<WallTime>,
+    pub operation: Operation,
+    #[serde(with = "binary")]
+    pub value: Bytes,
+    pub flags: u64,
+    pub deleted: bool,
+    /// The value was erased.
+    pub purged: bool,
+    /// None without ACLs, and for the servers' own writes.
+    pub author: Option<Author>,
+    /// The keys that the row stands for: more than 1 only in [`View::Writes`].
+    pub keys: usize,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Author {
+    #[serde(rename = "AccessorID")]
+    pub accessor_id: String,
+    pub description: String,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Operation {
+    /// The write is older than the history, which knows only its result.
+    #[default]
+    Earlier,
+    Set,
+    Cas,
+    Delete,
+    DeleteTree,
+    Lock,
+    Unlock,
+    SessionEnd,
+    Restore,
+}
+
+/// The rows of a [`History`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum View {
+    #[default]
+    Versions,
+    /// One row for each write, with its last key.
+    Writes,
+    /// The last deletion of each key that does not exist.
+    Deleted,
+}
+
+/// The changes of a restore, made or to be made.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RestorePlan {
+    /// As `?cas=`, it refuses the restore if a selected key has changed since.
+    pub preview_index: u64,
+    pub created: usize,
+    pub updated: usize,
+    pub deleted: usize,
+    /// Ordered by key. A very long list is cut; the counts are whole.
+    pub changes: Vec<PlannedChange>,
+}
+
+impl RestorePlan {
+    pub fn total(&self) -> usize {
+        self.created + self.updated + self.deleted
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct PlannedChange {
+    pub key: String,
+    pub action: Action,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Action {
+    Create,
+    Update,
+    Delete,
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(out)
+    }
+}
+
+impl fmt::Display for View {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(out)
+    }
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(out)
+    }
+}

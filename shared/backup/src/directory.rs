@@ -1,0 +1,205 @@
+//! The files of one datacenter's backups. A file gets the name of a backup only when it is synced and verified.
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File, TryLockError};
+use std::io::{self, BufReader, ErrorKind, Seek, Write};
+#[cfg(unix)]
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::TryStreamExt;
+use futures_util::future::BoxFuture;
+use jiff::Timestamp;
+use shared_time::WallTime;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::{Error, Source};
+
+/// The limit of one operation, for a network file system that hangs. Verifying gigabytes fits in it.
+const DISK_TIMEOUT: Duration = Duration::from_secs(600);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Backup,
+    /// Is being written, or was left by a killed process. Its writer locks it.
+    Partial,
+    /// An empty marker: the command has not succeeded for the backup of this time.
+    Unshipped,
+}
+
+#[derive(Clone)]
+pub(crate) struct Directory {
+    path: PathBuf,
+    datacenter: String,
+}
+
+impl Directory {
+    pub(crate) fn new(path: &Path, datacenter: &str) -> Result<Self, Error> {
+        if !datacenter.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c)) {
+            return Err(Error::Datacenter(datacenter.to_owned()));
+        }
+        // The command may change its working directory.
+        let path = std::path::absolute(path).map_err(failed("resolve", path))?;
+        Ok(Self { path, datacenter: datacenter.to_owned() })
+    }
+
+    pub(crate) fn file(&self, at: WallTime, kind: Kind) -> PathBuf {
+        let time = at.to_string().replace(['-', ':'], "");
+        let stem = format!("quorate-{}-{time}", self.datacenter);
+        self.path.join(match kind {
+            Kind::Backup => format!("{stem}.snap"),
+            Kind::Partial => format!(".{stem}.partial"),
+            Kind::Unshipped => format!(".{stem}.unshipped"),
+        })
+    }
+
+    /// The regular files that have exactly the names of [`Self::file`].
+    pub(crate) async fn list(&self) -> Result<BTreeSet<(WallTime, Kind)>, Error> {
+        let directory = self.clone();
+        let list = move |path: &Path| {
+            let entries: Vec<_> = match fs::read_dir(path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+                entries => entries?.collect::<Result<_, _>>()?,
+            };
+            let files = entries.iter().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()));
+            Ok(files.filter_map(|entry| directory.parse(&entry.path())).collect())
+        };
+        on_disk("list", &self.path, Box::new(list)).await
+    }
+
+    pub(crate) async fn save(&self, source: &dyn Source, at: WallTime, needs_shipping: bool) -> Result<(), Error> {
+        on_disk("create", &self.path, Box::new(create_private_directory)).await?;
+        for (at, kind) in self.list().await?.into_iter().filter(|(_, kind)| *kind == Kind::Partial) {
+            // That of another user must not stop the backups.
+            let _ = on_disk("remove", &self.file(at, kind), Box::new(remove_unless_locked)).await;
+        }
+        let partial = self.file(at, Kind::Partial);
+        let file = Arc::new(on_disk("create", &partial, Box::new(create_locked)).await?);
+        let result = match download(source, &file, &partial).await {
+            Ok(()) => self.publish(at, needs_shipping).await,
+            failure => failure,
+        };
+        // Closing may wait for the disk too. The next backup removes a file that stays.
+        let clean_up = move |path: &Path| {
+            drop(file);
+            fs::remove_file(path)
+        };
+        let _ = on_disk("remove", &partial, Box::new(clean_up)).await;
+        result
+    }
+
+    /// Removes the backups before `verified` that exceed `retain`, and markers that have no backup.
+    pub(crate) async fn prune(&self, verified: WallTime, retain: usize) -> Result<(), Error> {
+        let mut older = self.list().await?;
+        older.retain(|(at, kind)| *at < verified && *kind != Kind::Partial);
+        let backups = older.iter().rev().filter(|(_, kind)| *kind == Kind::Backup);
+        let kept: BTreeSet<WallTime> = backups.map(|(at, _)| *at).take(retain.saturating_sub(1)).collect();
+        older.retain(|(at, _)| !kept.contains(at));
+        let mut result = Ok(());
+        for (at, kind) in older {
+            // One file that cannot be removed does not keep the others.
+            result = result.and(self.remove(at, kind).await);
+        }
+        result
+    }
+
+    pub(crate) async fn remove(&self, at: WallTime, kind: Kind) -> Result<(), Error> {
+        let remove = |path: &Path| match fs::remove_file(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            result => result,
+        };
+        on_disk("remove", &self.file(at, kind), Box::new(remove)).await
+    }
+
+    fn parse(&self, path: &Path) -> Option<(WallTime, Kind)> {
+        let (_, time) = path.file_stem()?.to_str()?.rsplit_once('-')?;
+        let at = WallTime::from_micros(time.parse::<Timestamp>().ok()?.as_microsecond());
+        let kind =
+            [Kind::Backup, Kind::Partial, Kind::Unshipped].into_iter().find(|kind| self.file(at, *kind) == path)?;
+        Some((at, kind))
+    }
+
+    async fn publish(&self, at: WallTime, needs_shipping: bool) -> Result<(), Error> {
+        if needs_shipping {
+            on_disk("create", &self.file(at, Kind::Unshipped), Box::new(|path| create_locked(path).map(drop))).await?;
+        }
+        let backup = self.file(at, Kind::Backup);
+        on_disk("rename", &self.file(at, Kind::Partial), Box::new(move |path| fs::rename(path, backup))).await?;
+        on_disk("sync", &self.path, Box::new(sync_directory)).await
+    }
+}
+
+/// Writes an archive, syncs it, and verifies the file.
+async fn download(source: &dyn Source, file: &Arc<File>, path: &Path) -> Result<(), Error> {
+    let mut archive = source.open().await.map_err(Error::Snapshot)?;
+    while let Some(chunk) = archive.try_next().await.map_err(Error::Snapshot)? {
+        let mut file = Arc::clone(file);
+        on_disk("write", path, Box::new(move |_| file.write_all(&chunk))).await?;
+    }
+    let mut file = Arc::clone(file);
+    let verify = move |_: &Path| {
+        file.sync_all()?;
+        file.rewind()?;
+        Ok(shared_snapshot::verify(&mut BufReader::new(file)))
+    };
+    on_disk("sync", path, Box::new(verify)).await??;
+    Ok(())
+}
+
+type Work<T> = Box<dyn FnOnce(&Path) -> io::Result<T> + Send>;
+
+/// Does the work on another thread, so that a slow disk delays no task.
+fn on_disk<T: Send + 'static>(
+    operation: &'static str,
+    path: &Path,
+    work: Work<T>,
+) -> BoxFuture<'static, Result<T, Error>> {
+    let failed = failed(operation, path);
+    let path = path.to_owned();
+    Box::pin(async move {
+        let done = async { timeout(DISK_TIMEOUT, spawn_blocking(move || work(&path))).await?? };
+        done.await.map_err(failed)
+    })
+}
+
+fn failed(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error + use<> {
+    let path = path.to_owned();
+    move |source| Error::File { operation, path, source }
+}
+
+fn create_private_directory(path: &Path) -> io::Result<()> {
+    let mut builder = DirBuilder::new();
+    #[cfg(unix)]
+    builder.mode(0o700);
+    builder.recursive(true).create(path)
+}
+
+/// Only the owner may read the file.
+fn create_locked(path: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    options.mode(0o600);
+    let file = options.read(true).write(true).create_new(true).open(path)?;
+    // On a file system without locks a second writer may remove it. Then the rename fails.
+    let _ = file.try_lock();
+    Ok(file)
+}
+
+fn remove_unless_locked(path: &Path) -> io::Result<()> {
+    let is_in_use = matches!(File::options().write(true).open(path)?.try_lock(), Err(TryLockError::WouldBlock));
+    if is_in_use { Ok(()) } else { fs::remove_file(path) }
+}
+
+/// Windows and some network file systems cannot sync a directory.
+fn sync_directory(path: &Path) -> io::Result<()> {
+    if cfg!(windows) {
+        return Ok(());
+    }
+    match File::open(path)?.sync_all() {
+        Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
+        result => result,
+    }
+}

@@ -1,0 +1,157 @@
+//! Scheduled backups, for servers and for `console backup`: save, verify, ship, and remove the oldest.
+//!
+//! The names in the directory are the state of the schedule, so it holds through restarts, and among servers that share
+//! the directory. The caller provides archives, the command and the time.
+
+mod directory;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use shared_time::{WallTime, backoff};
+
+use self::directory::{Directory, Kind};
+
+pub const INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// The longest pause without a failure. The clock may be set meanwhile, or the machine suspended.
+pub const POLL_INTERVAL: Duration = Duration::from_secs(60);
+const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);
+/// Each attempt may cost the leader a whole snapshot.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
+
+/// An error of a [`Source`].
+pub type Cause = Box<dyn std::error::Error + Send + Sync>;
+/// The chunks of a snapshot archive.
+pub type Archive = BoxStream<'static, Result<Bytes, Cause>>;
+
+/// The cluster and the operator's command. Each wait of an implementation has a limit.
+pub trait Source: Sync {
+    fn open(&self) -> BoxFuture<'_, Result<Archive, Cause>>;
+    /// Runs the command with the path of a verified file.
+    fn ship<'a>(&'a self, command: &'a str, file: &'a Path) -> BoxFuture<'a, Result<(), Cause>>;
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    pub directory: PathBuf,
+    /// Zero: a backup is always due.
+    pub interval: Duration,
+    /// The number of backups to keep, the newest included.
+    pub retain: usize,
+    pub command: Option<String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the datacenter {0:?} cannot be part of a file name")]
+    Datacenter(String),
+    #[error("take a snapshot")]
+    Snapshot(#[source] Cause),
+    #[error("verify the new backup")]
+    Verify(#[from] shared_snapshot::Error),
+    #[error("{operation} {}", path.display())]
+    File { operation: &'static str, path: PathBuf, source: io::Error },
+    /// The file is saved and verified.
+    #[error("ship {}", path.display())]
+    Ship { path: PathBuf, source: Cause },
+}
+
+/// The backups of one datacenter. Those with a time in the future neither count nor are removed.
+pub struct Schedule {
+    settings: Settings,
+    directory: Directory,
+    /// The last backup of this process, which the command may have moved away.
+    saved: Option<WallTime>,
+    newest: Option<WallTime>,
+    last_good: Option<WallTime>,
+    /// Steps that have failed in a row.
+    failures: u32,
+}
+
+impl Schedule {
+    pub fn new(settings: Settings, datacenter: &str) -> Result<Self, Error> {
+        let directory = Directory::new(&settings.directory, datacenter)?;
+        Ok(Self { settings, directory, saved: None, newest: None, last_good: None, failures: 0 })
+    }
+
+    /// The start of the last backup that is verified and, with a command, shipped.
+    pub fn last_good(&self) -> Option<WallTime> {
+        self.last_good
+    }
+
+    /// Reads the directory, and changes nothing in it.
+    pub fn refresh(&mut self, now: WallTime) -> BoxFuture<'_, Result<(), Error>> {
+        async move {
+            let files = self.directory.list().await?;
+            let is_past = |at: &WallTime| *at <= now;
+            let is_good = |at: &WallTime| self.settings.command.is_none() || !files.contains(&(*at, Kind::Unshipped));
+            let backups = files.iter().filter(|(_, kind)| *kind == Kind::Backup).map(|(at, _)| *at);
+            self.saved = self.saved.filter(is_past);
+            self.newest = backups.clone().chain(self.saved).filter(is_past).max();
+            self.last_good = backups.filter(is_good).chain(self.last_good).filter(is_past).max();
+            Ok(())
+        }
+        .boxed()
+    }
+
+    /// Saves a backup if one is due, and ships the newest unless that was done. Returns the file that has become good.
+    pub fn step<'a>(
+        &'a mut self,
+        source: &'a dyn Source,
+        now: WallTime,
+    ) -> BoxFuture<'a, Result<Option<PathBuf>, Error>> {
+        async move {
+            let result = self.try_step(source, now).await;
+            self.failures = if result.is_ok() { 0 } else { self.failures.saturating_add(1) };
+            result
+        }
+        .boxed()
+    }
+
+    /// The time until the next step.
+    pub fn pause(&self, now: WallTime) -> Duration {
+        let until_due = self.until_due(now);
+        let Some(earlier_failures) = self.failures.checked_sub(1) else { return until_due.min(POLL_INTERVAL) };
+        let longest = if until_due.is_zero() { self.settings.interval } else { until_due };
+        backoff(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX.min(longest), earlier_failures)
+    }
+
+    fn until_due(&self, now: WallTime) -> Duration {
+        let age = self.newest.map_or(Duration::MAX, |at| Duration::from_micros(now.micros_since(at)));
+        self.settings.interval.saturating_sub(age)
+    }
+
+    async fn try_step(&mut self, source: &dyn Source, now: WallTime) -> Result<Option<PathBuf>, Error> {
+        self.refresh(now).await?;
+        if self.until_due(now).is_zero() {
+            self.directory.save(source, now, self.settings.command.is_some()).await?;
+            self.saved = Some(now);
+            self.newest = self.saved;
+        }
+        let shipped = self.ship_newest(source).await;
+        // Also after a failure of the command, which must not fill the disk.
+        let pruned = match self.saved {
+            Some(verified) => self.directory.prune(verified, self.settings.retain).await,
+            None => Ok(()),
+        };
+        shipped.and_then(|file| pruned.map(|()| file))
+    }
+
+    async fn ship_newest(&mut self, source: &dyn Source) -> Result<Option<PathBuf>, Error> {
+        let Some(at) = self.newest.filter(|at| Some(*at) > self.last_good) else { return Ok(None) };
+        let path = self.directory.file(at, Kind::Backup);
+        if let Some(command) = &self.settings.command {
+            source.ship(command, &path).await.map_err(|source| Error::Ship { path: path.clone(), source })?;
+            self.directory.remove(at, Kind::Unshipped).await?;
+        }
+        self.last_good = Some(at);
+        Ok(Some(path))
+    }
+}

@@ -1,0 +1,165 @@
+//! A schedule of one backup in 100 seconds, in a real directory. Times are seconds since 1970.
+
+use std::fs;
+
+use futures_util::{StreamExt, stream};
+use shared_snapshot::Metadata;
+use tempfile::tempdir;
+use tokio::sync::Notify;
+
+use super::*;
+
+enum Fake {
+    Good,
+    Truncated,
+    Disconnected,
+    /// Notifies when the whole archive is written, and never ends.
+    Stalled(&'static Notify),
+    CommandFails,
+    CommandMoves,
+}
+
+impl Source for Fake {
+    fn open(&self) -> BoxFuture<'_, Result<Archive, Cause>> {
+        let mut bytes = Vec::new();
+        let metadata = Metadata::new(1, 1, at(0), Vec::new());
+        shared_snapshot::write(&mut bytes, metadata, at(0), |out| out.write_all(b"state")).unwrap();
+        if matches!(self, Self::Truncated) {
+            bytes.pop();
+        }
+        let end: Archive = match *self {
+            Self::Disconnected => stream::iter([Err("reset".into())]).boxed(),
+            Self::Stalled(written) => stream::once(async {
+                written.notify_one();
+                std::future::pending().await
+            })
+            .boxed(),
+            _ => stream::empty().boxed(),
+        };
+        std::future::ready(Ok(stream::iter([Ok(bytes.into())]).chain(end).boxed())).boxed()
+    }
+
+    fn ship<'a>(&'a self, _: &'a str, file: &'a Path) -> BoxFuture<'a, Result<(), Cause>> {
+        assert!(file.is_file());
+        if matches!(self, Self::CommandMoves) {
+            fs::remove_file(file).unwrap();
+        }
+        std::future::ready(if matches!(self, Self::CommandFails) { Err("no".into()) } else { Ok(()) }).boxed()
+    }
+}
+
+fn at(seconds: i64) -> WallTime {
+    WallTime::from_micros(seconds * 1_000_000)
+}
+
+fn start(directory: &Path, retain: usize) -> Schedule {
+    let interval = Duration::from_secs(100);
+    Schedule::new(Settings { directory: directory.into(), interval, retain, command: Some("ship".into()) }, "fra")
+        .unwrap()
+}
+
+/// Takes a step, and compares its result and the files after it.
+async fn check(schedule: &mut Schedule, source: Fake, seconds: i64, expected: &str) {
+    let mut found = match schedule.step(&source, at(seconds)).await {
+        Ok(Some(_)) => "good:",
+        Ok(None) => "idle:",
+        Err(_) => "failed:",
+    }
+    .to_owned();
+    for (at, kind) in schedule.directory.list().await.unwrap() {
+        found += &if kind == Kind::Backup { format!(" {}", at.micros() / 1_000_000) } else { format!(" {kind:?}") };
+    }
+    assert_eq!(found, expected, "at {seconds}");
+}
+
+#[tokio::test]
+async fn servers_that_share_a_directory_keep_one_schedule() {
+    let dir = tempdir().unwrap();
+    let [mut one, mut two] = [2, 2].map(|retain| start(dir.path(), retain));
+    check(&mut one, Fake::Good, 0, "good: 0").await;
+    check(&mut two, Fake::Good, 70, "idle: 0").await;
+    assert_eq!(two.pause(at(70)).as_secs(), 30);
+    check(&mut two, Fake::Good, 100, "good: 0 100").await;
+    check(&mut one, Fake::Good, 199, "idle: 0 100").await;
+    check(&mut one, Fake::Good, 200, "good: 100 200").await;
+}
+
+#[tokio::test]
+async fn a_bad_archive_replaces_nothing_and_is_retried_with_backoff() {
+    let dir = tempdir().unwrap();
+    let mut schedule = start(dir.path(), 1);
+    check(&mut schedule, Fake::Good, 0, "good: 0").await;
+    check(&mut schedule, Fake::Disconnected, 100, "failed: 0").await;
+    for pause in [5, 10, 20, 40, 80, 100] {
+        assert_eq!(schedule.pause(at(100)).as_secs(), pause);
+        check(&mut schedule, Fake::Truncated, 100, "failed: 0").await;
+    }
+    assert_eq!(schedule.last_good(), Some(at(0)));
+}
+
+#[tokio::test]
+async fn a_partial_file_is_removed_once_its_writer_is_gone() {
+    static WRITTEN: Notify = Notify::const_new();
+    let dir = tempdir().unwrap();
+    let [mut one, mut two] = [2, 2].map(|retain| start(dir.path(), retain));
+    let source = Fake::Stalled(&WRITTEN);
+    tokio::select! {
+        ended = one.step(&source, at(0)) => panic!("{ended:?}"),
+        () = WRITTEN.notified().then(|()| check(&mut two, Fake::Good, 1, "good: Partial 1")) => {}
+    }
+    check(&mut two, Fake::Good, 101, "good: 1 101").await;
+}
+
+#[tokio::test]
+async fn an_unshipped_backup_is_not_good_and_is_shipped_after_a_restart() {
+    let dir = tempdir().unwrap();
+    let mut schedule = start(dir.path(), 1);
+    check(&mut schedule, Fake::CommandFails, 0, "failed: 0 Unshipped").await;
+    check(&mut schedule, Fake::CommandFails, 98, "failed: 0 Unshipped").await;
+    assert_eq!(schedule.pause(at(98)).as_secs(), 2);
+    check(&mut schedule, Fake::CommandFails, 100, "failed: 100 Unshipped").await;
+    assert_eq!(schedule.last_good(), None);
+    check(&mut start(dir.path(), 1), Fake::Good, 110, "good: 100").await;
+}
+
+#[tokio::test]
+async fn a_command_may_move_the_file_away() {
+    let dir = tempdir().unwrap();
+    let mut schedule = start(dir.path(), 1);
+    check(&mut schedule, Fake::CommandMoves, 0, "good:").await;
+    check(&mut schedule, Fake::CommandMoves, 60, "idle:").await;
+}
+
+#[tokio::test]
+async fn backups_go_on_when_the_clock_is_set_back() {
+    let dir = tempdir().unwrap();
+    let mut schedule = start(dir.path(), 1);
+    check(&mut schedule, Fake::Good, 9000, "good: 9000").await;
+    check(&mut schedule, Fake::Good, 0, "good: 0 9000").await;
+    check(&mut schedule, Fake::Good, 100, "good: 100 9000").await;
+}
+
+#[tokio::test]
+async fn only_its_own_files_are_removed() {
+    let dir = tempdir().unwrap();
+    let others = [
+        "backup.snap",
+        "quorate-sin-19700101T000001.000000Z.snap",
+        "quorate-fra-2-19700101T000001.000000Z.snap",
+        "quorate-fra-19700101T000001Z.snap",
+        "quorate-fra-19700101T000001.000000Z.snap.gpg",
+        "quorate-fra-19700101T000001.000000Z.keep",
+        ".quorate-sin-19700101T000001.000000Z.partial",
+    ]
+    .map(|name| dir.path().join(name));
+    let own = dir.path().join("quorate-fra-19700101T000001.000000Z.snap");
+    others.iter().chain([&own]).for_each(|path| fs::write(path, "").unwrap());
+    fs::create_dir(dir.path().join("quorate-fra-19700101T000002.000000Z.snap")).unwrap();
+    check(&mut start(dir.path(), 1), Fake::Good, 500, "good: 500").await;
+    assert!(others.iter().all(|path| path.exists()) && !own.exists());
+}
+
+#[test]
+fn the_name_of_a_datacenter_cannot_leave_the_directory() {
+    assert!(matches!(Directory::new(Path::new("d"), "a/../../b"), Err(Error::Datacenter(_))));
+}
