@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import TextIO
 
-from bench import cost, etcd, identity, plot, record, scale, throughput, timing, workloads
+from bench import cost, etcd, history, identity, plot, record, scale, throughput, timing, workloads
 from bench.cluster import BenchError, Run, Samples, Table
 from lab import programs
 from lab.isolation import isolate
@@ -54,6 +54,7 @@ BENCHES = {
         *(workloads.locks, workloads.snapshots, workloads.security),
         *(timing.startup, timing.bootstrap, timing.elect_kill, timing.elect_stop, timing.gossip, timing.idle),
         timing.datacenters,
+        *(history.history, history.history_memory),
         *(scale.blocking, scale.large, scale.big_catalog, record.record, identity.identity),
     )
 }
@@ -61,6 +62,7 @@ BENCHES = {
 DESCRIPTIONS = {name: bench.__doc__ for name, bench in BENCHES.items()} | {"cost": cost.cost.__doc__}
 FAILURES = (BenchError, ExitedError, OSError, subprocess.SubprocessError)
 TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["setsid"]}
+TOOLS["history"] = ["wrk"]
 TOOLS["identity"] = ["openssl"]
 TOOLS |= {name: ["wrk"] for name in ("replicated", "kv_write", "kv_read", "catalog", "overload", "locks", "security")}
 
@@ -71,7 +73,7 @@ def named_program(text: str) -> tuple[str, str]:
 
 
 def parse() -> argparse.Namespace:
-    epilog = "benchmarks:\n" + "\n".join(f"  {name:<12} {text}" for name, text in DESCRIPTIONS.items())
+    epilog = "benchmarks:\n" + "\n".join(f"  {name:<14} {text}" for name, text in DESCRIPTIONS.items())
     parser = argparse.ArgumentParser(
         "assets/bench/run", description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter
     )
@@ -130,6 +132,9 @@ def run_in_turns(bench: str, paths: dict[str, str], options: argparse.Namespace,
     failed = False
     table: Table = {}
     turns = {name: partial(BENCHES[bench], Run(name, path, options)) for name, path in paths.items()}
+    if bench.startswith("history"):
+        # Consul has none.
+        turns.pop("Consul", None)
     if bench == "replicated" and options.etcd:
         turns["etcd"] = partial(etcd.writes, Run("etcd", options.etcd, options))
     for rep in range(options.reps):
