@@ -187,6 +187,7 @@ fn least_arguments(command: &str) -> &'static str {
         ["acl", _, _] | [.., "deregister" | "remove-peer"] => "-id 0000000a-0000-0000-0000-000000000000",
         ["connect", "ca", "set-config"] => "-config-file object.json",
         ["kv", "import"] => r#"[{"key":"k","value":""}]"#,
+        ["kv", "restore"] => "-index 1 k",
         ["kv", _] | ["exec"] | ["snapshot", "save"] => "true",
         ["lock"] => "k true",
         ["login"] => "-method x -bearer-token-file object.json -token-sink-file sink",
@@ -202,8 +203,9 @@ fn each_command_obeys_or_refuses_another_datacenter() {
     std::fs::write(dir.path().join("object.json"), "{}").unwrap();
     command(dir.path(), &server.http(), "snapshot save own.snap");
     let mut wrong = Vec::new();
-    // A watch reports the error and tries again for ever. Services are registered with the agent itself.
-    let exempt = ["watch", "services register", "services deregister"];
+    // A watch reports the error and tries again for ever. Services and tokens are given to the agent itself.
+    // All datacenters have the same list of datacenters.
+    let exempt = ["watch", "services register", "services deregister", "acl set-agent-token", "catalog datacenters"];
     for path in commands_for_servers(COMMANDS).into_iter().filter(|path| !exempt.contains(path)) {
         let line =
             format!("{path} -http-addr {} -token {ROOT} -datacenter far {}", server.http(), least_arguments(path));
@@ -348,6 +350,8 @@ fn a_query_fails_over_to_its_targets() {
     as_root(&primary.http(), "PUT /v1/catalog/register", &instance);
     let targets = json!([{"Datacenter": "unknown"}, {"Datacenter": "dc1"}]);
     let query = json!({"Name": "q", "Service": {"Service": "web", "Failover": {"Targets": targets}}});
+    let token_status = || ask(&secondary.http(), ROOT, "GET /v1/acl/token/self", NONE).0;
+    eventually("the copy of the token", token_status, |status| *status == 200);
     as_root(&secondary.http(), "POST /v1/query", &query);
     let execute = || ask(&secondary.http(), ROOT, "GET /v1/query/q/execute", NONE).1;
     eventually("the instance", execute, |found| found["Nodes"][0]["Node"]["Node"] == "n" && found["Failovers"] == 1);

@@ -1,5 +1,6 @@
 //! `kv history` and `kv restore`, through a client and with ACLs.
 
+use rustix::process::Signal;
 use shared_api::kv_history::{RestorePlan, Version};
 
 use crate::support::real_consul::{self, RealConsul};
@@ -41,6 +42,7 @@ fn a_deleted_folder_has_an_author_and_comes_back_after_a_restart_and_a_backup() 
     cluster.run(ROOT, &format!("snapshot save {}", backup.display()));
     cluster.run(ROOT, "kv history -disable app/");
     cluster.run(ROOT, &format!("snapshot restore {}", backup.display()));
+    cluster.server.stop(Signal::KILL);
     cluster.server.restart();
     eventually("the server", || cluster.client.get(&format!("/v1/kv/x?token={ROOT}")).status, |it| *it == 404);
     assert_eq!(cluster.versions("app/db/user"), versions);

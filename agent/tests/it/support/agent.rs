@@ -118,6 +118,7 @@ impl Agent {
     /// As `restart`, without waiting for its leadership.
     #[track_caller]
     pub(crate) fn start_again(&mut self) {
+        wait_for_end(&mut self.child);
         self.child = spawn(&self.arguments, &self.environment, &self.log, self.host.as_ref());
         self.wait_for_http();
     }
