@@ -51,6 +51,7 @@ class Reader:
         """Sets the datacenter that the following steps are about."""
         self.places |= {"a server": servers[:1], "the server with the snapshot": servers[:1], "each server": servers}
         self.places |= {"a client": clients[:1], "each client": clients, "each agent": [*servers, *clients]}
+        self.places["any agent"] = [*clients, *servers][:1]
         self.places["that server, for each agent"] = self.places["each agent"]
         self.places["a server of another datacenter"] = (FAR_SERVERS if servers == SERVERS else SERVERS)[:1]
         self.words |= {f"10.0.0.{number}": address(host) for number, host in enumerate(servers, 11)}
