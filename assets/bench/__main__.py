@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import TextIO
 
-from bench import cost, etcd, history, identity, plot, record, scale, throughput, timing, workloads
+from bench import cost, etcd, history, identity, plot, record, replication, scale, throughput, timing, workloads
 from bench.cluster import BenchError, Run, Samples, Table
 from lab import programs
 from lab.isolation import isolate
@@ -35,20 +35,10 @@ def headline(run: Run) -> Samples:
         yield from throughput.measure(run, "health of 100 instances", [server], server, throughput.HEALTH, [64])
 
 
-def replicated(run: Run) -> Samples:
-    """Writes on three servers, also beside etcd, and reads of a key: a short form of kv_write and kv_read."""
-    with run.servers(3) as servers:
-        for role, at in ("the leader", servers[0]), ("a follower", servers[1]):
-            yield from throughput.measure(run, f"3 servers, at {role}", servers, at, "key", (1, 64))
-        servers[0].http.send("PUT", "/v1/kv/read", "v" * 256)
-        yield from throughput.measure(run, "consistent read", servers, servers[0], "/v1/kv/read?consistent", [1])
-        yield from throughput.measure(run, "default read", servers, servers[0], "/v1/kv/read", [64])
-
-
 BENCHES = {
     bench.__name__: bench
     for bench in (
-        *(headline, replicated),
+        *(headline, replication.replicated, replication.zones),
         *(throughput.kv_write, throughput.kv_read, throughput.catalog, throughput.dns),
         *(throughput.overload, throughput.ceiling),
         *(workloads.locks, workloads.snapshots, workloads.security),
@@ -62,6 +52,7 @@ BENCHES = {
 DESCRIPTIONS = {name: bench.__doc__ for name, bench in BENCHES.items()} | {"cost": cost.cost.__doc__}
 FAILURES = (BenchError, ExitedError, OSError, subprocess.SubprocessError)
 TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["setsid"]}
+TOOLS["zones"] = ["wrk", "cc"]
 TOOLS["history"] = ["wrk"]
 TOOLS["identity"] = ["openssl"]
 TOOLS |= {name: ["wrk"] for name in ("replicated", "kv_write", "kv_read", "catalog", "overload", "locks", "security")}
@@ -83,7 +74,7 @@ def parse() -> argparse.Namespace:
     add("--program", action="append", type=named_program, metavar="NAME=PATH", help=about)
     about = "for big_catalog; repeatable: the console for the --program of this name (default: the release build)"
     add("--console", action="append", default=[], type=named_program, metavar="NAME=PATH", help=about)
-    add("--etcd", type=programs.executable, help="for replicated: this etcd takes turns too")
+    add("--etcd", type=programs.executable, help="for replicated and zones: this etcd takes turns too")
     add("--load", type=programs.executable, help="for record (default: the release build of agent-load)")
     add("--nodes", type=int, action="append", help="for record; repeatable (default: 1000 and 10000)")
     add("--plot", type=Path, help="draw the figures of record into this SVG file")
@@ -135,8 +126,8 @@ def run_in_turns(bench: str, paths: dict[str, str], options: argparse.Namespace,
     if bench.startswith("history"):
         # Consul has none.
         turns.pop("Consul", None)
-    if bench == "replicated" and options.etcd:
-        turns["etcd"] = partial(etcd.writes, Run("etcd", options.etcd, options))
+    if bench in ("replicated", "zones") and options.etcd:
+        turns[etcd.NAME] = partial(BENCHES[bench], Run(etcd.NAME, options.etcd, options))
     for rep in range(options.reps):
         for name in reversed(turns) if rep % 2 else turns:
             print(f"{bench} {rep + 1}/{options.reps}: {name}", file=sys.stderr)
@@ -176,6 +167,8 @@ def run_cost(paths: dict[str, str], options: argparse.Namespace, out: TextIO) ->
 def main() -> int:
     options = parse()
     programs.require("ip", *{tool for name in options.benches for tool in TOOLS.get(name, [])})
+    if options.etcd:
+        programs.require("h2load")
     if "record" in options.benches:
         options.load = options.load or programs.built("agent-load")
     if not options.program or "cost" in options.benches:

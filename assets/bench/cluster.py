@@ -6,6 +6,7 @@ import http.client
 import json
 import os
 import re
+import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -116,6 +117,13 @@ def proc_number(file: str, field: str) -> int:
 
 def cpu_s(agents: Iterable[Agent]) -> float:
     return sum(agent.cpu_s() for agent in agents)
+
+
+def compile_c(name: str, directory: Path) -> str:
+    """Compiles NAME.c of this package, and returns the path of the program."""
+    program = str(directory / name)
+    subprocess.run(["cc", "-O2", "-o", program, Path(__file__).with_name(f"{name}.c")], check=True)
+    return program
 
 
 @contextlib.contextmanager

@@ -4,11 +4,6 @@
 local value = string.rep("v", 256)
 local writes = {
   key = function(id) return "/v1/kv/bench/" .. id, value end,
-  -- Base64 of 256 bytes; the digits of the key are valid base64 too.
-  etcd = function(id)
-    local key = string.sub(string.gsub(id, "-", "x") .. string.rep("x", 20), 1, 20)
-    return "/v3/kv/put", '{"key":"' .. key .. '","value":"' .. string.rep("dnZ2", 85) .. 'dg=="}', "POST"
-  end,
   node = function(id)
     return "/v1/catalog/register",
       '{"Node":"' .. id .. '","Address":"10.1.2.3","Service":{"ID":"' .. id .. '","Service":"bench","Port":80}}'
@@ -44,8 +39,8 @@ function init(args)
   next_request = function()
     if not write then return read end
     count = count + 1
-    local path, body, method = write(args[2] .. "-" .. count)
-    return wrk.format(method or "PUT", path, nil, body)
+    local path, body = write(args[2] .. "-" .. count)
+    return wrk.format("PUT", path, nil, body)
   end
 end
 

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench.cluster import Agent, BenchError, Http, Run, Samples, cpu_s, now
+from bench.cluster import Agent, BenchError, Http, Run, Samples, compile_c, cpu_s, now
 from lab.launcher import wait_for
 
 HERE = Path(__file__).parent
@@ -27,6 +27,12 @@ class Load:
     p50_ms: float
     p99_ms: float
     max_ms: float
+
+    def samples(self, case: str, server_cpu_s: float) -> Samples:
+        yield case, "requests/s", self.per_s
+        yield case, "p50, ms", self.p50_ms
+        yield case, "p99, ms", self.p99_ms
+        yield case, "server CPU per request, µs", server_cpu_s * 1e6 / self.succeeded
 
 
 def wrk(address: str, connections: int, seconds: int, request: str, port: int = 8500) -> Load:
@@ -56,11 +62,7 @@ def measure(run: Run, case: str, servers: Sequence[Agent], at: Agent, request: s
         if not load.succeeded or load.failed > (0 if request.startswith("/") else load.succeeded / 100):
             raise BenchError(f"{case}: {load.failed} errors beside {load.succeeded} successes")
         acknowledged += load.succeeded
-        named = f"{case}, {connections} conn."
-        yield named, "requests/s", load.per_s
-        yield named, "p50, ms", load.p50_ms
-        yield named, "p99, ms", load.p99_ms
-        yield named, "server CPU per request, µs", used * 1e6 / load.succeeded
+        yield from load.samples(f"{case}, {connections} conn.", used)
     if request == "key":
         if (kept := len(at.http.get("/v1/kv/bench/?keys"))) < acknowledged:
             raise BenchError(f"{acknowledged} acknowledged writes, but {kept} keys")
@@ -198,9 +200,7 @@ def ceiling(run: Run) -> Samples:
     """Reads of a key, as a share of what wrk reaches against a C server that does nothing."""
     with run.servers(1) as (server,):
         server.http.send("PUT", "/v1/kv/read", "v" * 256)
-        bare = str(server.launcher.directory / "ceiling")
-        subprocess.run(["cc", "-O2", "-o", bare, HERE / "ceiling.c"], check=True)
-        server.launcher.launch("ceiling", [bare])
+        server.launcher.launch("ceiling", [compile_c("ceiling", server.launcher.directory)])
         reads = wrk(server.address, 64, run.options.secs, "/v1/kv/read")
         most = wrk(server.address, 64, run.options.secs, "/v1/kv/read", port=8400)
     if reads.failed:

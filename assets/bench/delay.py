@@ -1,0 +1,68 @@
+"""A round trip of 2 ms between servers on loopback: policy routing sends their ports through delay.c."""
+
+import contextlib
+import socket
+import statistics
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+from bench.cluster import compile_c, now, temporary_launcher
+from lab.launcher import wait_for
+
+DEVICE = "delay"
+ONE_WAY_US = 1000
+# Raft and forwarded requests, of the agents and of etcd.
+PORTS = (8300, 2380)
+
+
+def ip(command: str) -> None:
+    subprocess.run(["ip", *command.split()], check=True)
+
+
+@contextlib.contextmanager
+def between_servers() -> Iterator[None]:
+    with temporary_launcher() as launcher, contextlib.ExitStack() as undo:
+
+        def device_index() -> int:
+            launcher.check_running()
+            return socket.if_nametoindex(DEVICE)
+
+        launcher.launch("delay", [compile_c("delay", launcher.directory), DEVICE, str(ONE_WAY_US)])
+        wait_for("the TUN device", device_index, 10, retry_on=(OSError,))
+        settings = {"route_localnet": "1", "accept_local": "1", "rp_filter": "0"}
+        for name, value in settings.items():
+            for device in "all", DEVICE:
+                Path("/proc/sys/net/ipv4/conf", device, name).write_text(value)
+        # With an IPv6 address here, getaddrinfo would deny h2load those of IPv4.
+        ip(f"link set {DEVICE} addrgenmode none")
+        ip(f"link set {DEVICE} mtu 65535 up")
+        ip(f"route add 127.0.0.0/8 dev {DEVICE} src 127.0.0.1 table 1")
+        # `iif lo` matches a packet as it is sent, and not when it returns.
+        rules = [f"pref 1 iif lo ipproto tcp {end} {port} lookup 1" for port in PORTS for end in ("sport", "dport")]
+        for rule in *rules, "pref 2 lookup local":
+            ip(f"rule add {rule}")
+            undo.callback(ip, f"rule del {rule}")
+        ip("rule del pref 0")
+        undo.callback(ip, "rule add pref 0 lookup local")
+        yield
+        launcher.check_running()
+
+
+def round_trip_ms() -> float:
+    """Returns the median for one byte over TCP, on the port of the servers."""
+    address = ("127.0.0.254", PORTS[0])
+    times = []
+    with (
+        socket.create_server(address) as listener,
+        socket.create_connection(address, 5) as near,
+        listener.accept()[0] as far,
+    ):
+        far.settimeout(5)
+        for _ in range(100):
+            began = now()
+            near.send(b"x")
+            far.send(far.recv(1))
+            near.recv(1)
+            times.append(now() - began)
+    return statistics.median(times) * 1e3
