@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import TextIO
 
-from bench import cost, etcd, history, identity, plot, record, replication, scale, throughput, timing, workloads
+from bench import cost, counts, etcd, history, identity, plot, record, replication, scale, throughput, timing, workloads
 from bench.cluster import BenchError, Run, Samples, Table
 from lab import programs
 from lab.isolation import isolate
@@ -38,7 +38,7 @@ def headline(run: Run) -> Samples:
 BENCHES = {
     bench.__name__: bench
     for bench in (
-        *(headline, replication.replicated, replication.zones),
+        *(headline, replication.replicated, replication.zones, counts.counts),
         *(throughput.kv_write, throughput.kv_read, throughput.catalog, throughput.dns),
         *(throughput.overload, throughput.ceiling),
         *(workloads.locks, workloads.snapshots, workloads.security),
@@ -53,6 +53,7 @@ DESCRIPTIONS = {name: bench.__doc__ for name, bench in BENCHES.items()} | {"cost
 FAILURES = (BenchError, ExitedError, OSError, subprocess.SubprocessError)
 TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["setsid"]}
 TOOLS["zones"] = ["wrk", "cc"]
+TOOLS["counts"] = ["perf", "valgrind", "vgdb", "readelf"]
 TOOLS["history"] = ["wrk"]
 TOOLS["identity"] = ["openssl"]
 TOOLS |= {name: ["wrk"] for name in ("replicated", "kv_write", "kv_read", "catalog", "overload", "locks", "security")}

@@ -141,6 +141,8 @@ class Run:
     options: argparse.Namespace
     # Keeps apart the clusters that run at the same time.
     subnet: int = 0
+    # Precedes the command of each agent.
+    wrapper: Sequence[str] = ()
 
     def address(self, number: int) -> str:
         return f"127.0.{self.subnet}.{number}"
@@ -152,11 +154,12 @@ class Run:
         name = f"n{number}"
         address = self.address(number)
         with temporary_launcher() as launcher:
-            settings = launcher.agent_settings(name, address, servers)
+            settings = launcher.agent_settings(name, address, servers) | {"retry_interval": "1s"}
             if "-dev" in flags:
                 del settings["data_dir"]
             launcher.write_config(name, merged(settings, dict(config or {})))
-            yield Agent(launcher, name, address, partial(launcher.start_agent, name, self.program, *flags))
+            launch = partial(launcher.start_agent, name, self.program, *flags, wrapper=self.wrapper)
+            yield Agent(launcher, name, address, launch)
 
     @contextlib.contextmanager
     def starting(self, count: int, config: Mapping[str, Any] | None = None) -> Iterator[list[Agent]]:

@@ -26,7 +26,6 @@ BURSTS_PER_ROUND = 5
 ROUNDS_PER_REPETITION = 30
 IDLE_S = 15
 IDLE_MEMORY = ("idle server", "RSS, MiB")
-CONFIG = {"retry_interval": "1s"}
 
 
 @dataclass
@@ -65,8 +64,8 @@ def idle_memory(runs: Sequence[Run]) -> dict[str, list[float]]:
 def prepared_cases(run: Run) -> Iterator[list[Case]]:
     with (
         run.servers(1) as (server,),
-        run.agent(2, config=CONFIG, servers=[server.address]) as client,
-        dataclasses.replace(run, subnet=run.subnet + 1).servers(3, CONFIG) as (leader, *followers),
+        run.agent(2, servers=[server.address]) as client,
+        dataclasses.replace(run, subnet=run.subnet + 1).servers(3) as (leader, *followers),
     ):
         server.http.send("PUT", "/v1/kv/read", "v" * 256)
         register_web(server, 10)

@@ -23,7 +23,7 @@ def cluster(run: Run, size: int, has_history: bool, config: dict[str, Any]) -> I
     """ACLs are on, so that each write has an author."""
     tokens = dict.fromkeys(("initial_management", "default"), str(uuid.uuid4()))
     acl = {"enabled": True, "default_policy": "deny", "tokens": tokens}
-    with run.servers(size, {"acl": acl, "retry_interval": "1s", **config}) as servers:
+    with run.servers(size, {"acl": acl, **config}) as servers:
         wait_for("a write", lambda: servers[0].http.writes("ready"))
         if has_history:
             servers[0].http.send("PUT", "/v1/kv-history/bench/")

@@ -23,7 +23,7 @@ def replicated(run: Run) -> Samples:
             yield from etcd.measure(run, FOLLOWER, servers, servers[1], "Put", CONNECTIONS)
             yield from etcd.measure(run, CONSISTENT, servers, servers[0], "Range", [1])
         return
-    with run.servers(3, {"retry_interval": "1s"}) as servers:
+    with run.servers(3) as servers:
         yield from measure(run, LEADER, servers, servers[0], "key", CONNECTIONS)
         yield from measure(run, FOLLOWER, servers, servers[1], "key", CONNECTIONS)
         servers[0].http.send("PUT", "/v1/kv/read", "v" * 256)

@@ -143,7 +143,7 @@ def datacenters(run: Run) -> Samples:
         servers = []
         for number in range(count * 3):
             first = number - number % 3 + 1
-            flags = ["-server", "-bootstrap-expect=3", f"-datacenter=dc{number // 3}", "-retry-interval=1s"]
+            flags = ["-server", "-bootstrap-expect=3", f"-datacenter=dc{number // 3}"]
             flags += [f"-retry-join=127.0.0.{first}", "-retry-join-wan=127.0.0.1", "-retry-interval-wan=1s"]
             servers.append(stack.enter_context(run.agent(number + 1, *flags)))
             wait_for("a start", partial(is_listening, servers[-1]))

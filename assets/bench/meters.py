@@ -1,0 +1,92 @@
+"""Counters of running programs that need neither symbols nor hardware counters."""
+
+import re
+import subprocess
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from bench.cluster import Agent, BenchError, cpu_s
+
+Work = Callable[[], None]
+# Does the work, and returns the agents' totals meanwhile, by metric.
+Meter = Callable[[Sequence[Agent], Work], dict[str, float]]
+
+# mimalloc is linked statically and stripped, so its entry points are found by their machine code, as GCC 12 emits it
+# for x86-64. `objdump -d libmimalloc.a` shows that of another version.
+ALLOCATOR_CODE = {
+    "mi_malloc_aligned": "4889f2 4889fe 64488b00 4889c7 e9",
+    "mi_zalloc_aligned": "4889f2 4885f6 7478 488d4eff 4885ce 756f",
+    "mi_realloc_aligned": "644c8b38 4883fa08 0f86d7000000 4889d5",
+}
+
+
+def scheduler(agents: Sequence[Agent], work: Work) -> dict[str, float]:
+    before_wakeups = sum(agent.wakeups() for agent in agents)
+    before_s = cpu_s(agents)
+    work()
+    used_s = cpu_s(agents) - before_s
+    return {"CPU time, µs": used_s * 1e6, "wake-ups": sum(agent.wakeups() for agent in agents) - before_wakeups}
+
+
+def system_calls(agents: Sequence[Agent], work: Work) -> dict[str, float]:
+    pids = ",".join(str(agent.process.pid) for agent in agents)
+    # perf counts while its command runs: from the empty line to the end of the input.
+    argv = ["perf", "stat", "-x,", "-e", "raw_syscalls:sys_enter", "-p", pids, "--", "sh", "-c", "echo; exec cat"]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(argv, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as perf:
+        assert perf.stdout
+        perf.stdout.readline()
+        work()
+        _, output = perf.communicate(timeout=30)
+    if not (match := re.search(r"^(\d+),", output, re.M)):
+        raise BenchError(f"perf cannot count system calls, which needs root and tracepoints: {output[-400:]}")
+    return {"system calls": int(match[1])}
+
+
+class Callgrind:
+    """Counts instructions in user space, and allocations, of agents that were started with `wrapper`."""
+
+    def __init__(self, directory: Path, program: Path) -> None:
+        self.directory = directory
+        self.allocators = allocator_addresses(program)
+        self.prefix = f"--vgdb-prefix={directory}/vgdb"
+        self.wrapper = ["valgrind", "--tool=callgrind", "--trace-children=yes", "--instr-atstart=no", self.prefix]
+        self.wrapper += ["--dump-instr=yes", "--dump-line=no", "--compress-pos=no", "--compress-strings=no"]
+        self.wrapper += ["--fair-sched=yes", f"--callgrind-out-file={directory}/dump.%p"]
+
+    def command(self, agents: Sequence[Agent], *words: str) -> None:
+        argvs = [["vgdb", self.prefix, f"--pid={agent.process.pid}", *words] for agent in agents]
+        processes = [subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) for argv in argvs]
+        statuses = [process.wait(30) for process in processes]
+        if any(statuses):
+            raise BenchError(f"vgdb {' '.join(words)} ended with {statuses}")
+
+    def count(self, agents: Sequence[Agent], work: Work) -> dict[str, float]:
+        self.command(agents, "zero")
+        work()
+        self.command(agents, "dump")
+        instructions = 0
+        allocations = 0
+        for file in self.directory.glob("dump.*.*"):
+            dump = file.read_text()
+            file.unlink()
+            instructions += int(re.findall(r"^totals: (\d+)", dump, re.M)[0])
+            for address in self.allocators:
+                allocations += sum(map(int, re.findall(rf"\n{address:#x} (\d+)", dump)))
+        return {"instructions": instructions, **({"allocations": allocations} if self.allocators else {})}
+
+
+def allocator_addresses(program: Path) -> list[int]:
+    """Returns an instruction of each entry point that runs once in a call, or nothing if one was not found."""
+    content = program.read_bytes()
+    sections = subprocess.check_output(["readelf", "--sections", "--wide", program], text=True)
+    address, offset = re.findall(r" \.text +PROGBITS +(\w+) (\w+)", sections)[0]
+    addresses = []
+    for name, digits in ALLOCATOR_CODE.items():
+        code = bytes.fromhex(digits)
+        if content.count(code) != 1:
+            print(f"allocations are not counted: update ALLOCATOR_CODE for {name} of {program}", file=sys.stderr)
+            return []
+        addresses.append(content.index(code) - int(offset, 16) + int(address, 16))
+    return addresses
