@@ -14,7 +14,21 @@ from functools import partial
 from pathlib import Path
 from typing import TextIO
 
-from bench import cost, counts, etcd, history, identity, plot, record, replication, scale, throughput, timing, workloads
+from bench import (
+    cost,
+    counts,
+    etcd,
+    history,
+    identity,
+    plot,
+    record,
+    replication,
+    scale,
+    throughput,
+    timing,
+    training,
+    workloads,
+)
 from bench.cluster import BenchError, Run, Samples, Table
 from lab import programs
 from lab.isolation import isolate
@@ -45,7 +59,7 @@ BENCHES = {
         *(timing.startup, timing.bootstrap, timing.elect_kill, timing.elect_stop, timing.gossip, timing.idle),
         timing.datacenters,
         *(history.history, history.history_memory),
-        *(scale.blocking, scale.large, scale.big_catalog, record.record, identity.identity),
+        *(scale.blocking, scale.large, scale.big_catalog, record.record, identity.identity, training.training),
     )
 }
 # `cost` takes all programs at once.
@@ -55,7 +69,7 @@ TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", 
 TOOLS["zones"] = ["wrk", "cc"]
 TOOLS["counts"] = ["perf", "valgrind", "vgdb", "readelf"]
 TOOLS["history"] = ["wrk"]
-TOOLS["identity"] = ["openssl"]
+TOOLS["identity"] = TOOLS["training"] = ["openssl"]
 TOOLS |= {name: ["wrk"] for name in ("replicated", "kv_write", "kv_read", "catalog", "overload", "locks", "security")}
 
 
@@ -79,7 +93,7 @@ def parse() -> argparse.Namespace:
     add("--load", type=programs.executable, help="for record (default: the release build of agent-load)")
     add("--nodes", type=int, action="append", help="for record; repeatable (default: 1000 and 10000)")
     add("--plot", type=Path, help="draw the figures of record into this SVG file")
-    add("--reps", type=int, default=5, help="repetitions (default: %(default)s)")
+    add("--reps", type=int, help="repetitions (default: 5, or 1 for counts and training alone)")
     add("--trials", type=int, default=1, help="failures in each repetition of elections and gossip (default: 1)")
     add("--secs", type=int, default=5, help="length of a load (default: %(default)s)")
     add("--quick", action="store_true", help="one short, small repetition, to see that a benchmark works")
@@ -89,6 +103,8 @@ def parse() -> argparse.Namespace:
         options.benches = list(DESCRIPTIONS)
     if unknown := set(options.benches) - set(DESCRIPTIONS):
         parser.error(f"no such benchmarks: {', '.join(sorted(unknown))}")
+    if options.reps is None:
+        options.reps = 1 if set(options.benches) <= {"counts", "training"} else 5
     if options.quick:
         options.reps = options.secs = 1
     return options

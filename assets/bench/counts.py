@@ -95,16 +95,16 @@ def prepared_steps(servers: Sequence[Agent]) -> Iterator[dict[str, Step]]:
         yield {**steps, "woken blocking query": partial(next, wake_rounds(leader, sockets))}
 
 
-def wake_rounds(leader: Agent, sockets: list[socket.socket]) -> Iterator[int]:
+def wake_rounds(agent: Agent, sockets: list[socket.socket]) -> Iterator[int]:
     """In each round all sockets send a blocking query, and one change wakes them."""
     watch(sockets, 0)
     index = max(map(read_index, sockets))
     for port in itertools.cycle((9000, 9001)):
         watch(sockets, index)
-        # The queries are waiting once a later request has been answered.
-        leader.http.send("GET", "/v1/status/leader")
+        # Lets the queries begin to wait, also at a slow agent.
+        agent.http.send("GET", "/v1/status/leader")
         time.sleep(0.01)
-        register(leader.http, 0, port)
+        register(agent.http, 0, port)
         previous = index
         index = min(map(read_index, sockets))
         if index <= previous:
