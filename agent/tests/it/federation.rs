@@ -350,9 +350,8 @@ fn a_query_fails_over_to_its_targets() {
     as_root(&primary.http(), "PUT /v1/catalog/register", &instance);
     let targets = json!([{"Datacenter": "unknown"}, {"Datacenter": "dc1"}]);
     let query = json!({"Name": "q", "Service": {"Service": "web", "Failover": {"Targets": targets}}});
-    let token_status = || ask(&secondary.http(), ROOT, "GET /v1/acl/token/self", NONE).0;
-    eventually("the copy of the token", token_status, |status| *status == 200);
-    as_root(&secondary.http(), "POST /v1/query", &query);
+    let create = || ask(&secondary.http(), ROOT, "POST /v1/query", &query);
+    eventually("the query, once the primary has resolved the token", create, |answer| answer.0 == 200);
     let execute = || ask(&secondary.http(), ROOT, "GET /v1/query/q/execute", NONE).1;
     eventually("the instance", execute, |found| found["Nodes"][0]["Node"]["Node"] == "n" && found["Failovers"] == 1);
 }
