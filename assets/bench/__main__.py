@@ -20,7 +20,6 @@ from bench import (
     etcd,
     history,
     identity,
-    plot,
     record,
     replication,
     scale,
@@ -30,6 +29,7 @@ from bench import (
     workloads,
 )
 from bench.cluster import BenchError, Run, Samples, Table
+from bench.tables import markdown
 from lab import programs
 from lab.isolation import isolate
 from lab.launcher import ExitedError
@@ -40,6 +40,11 @@ def headline(run: Run) -> Samples:
     yield from timing.elect_kill(run)
     with run.servers(3) as servers:
         yield from throughput.measure(run, "key writes on 3 servers", servers, servers[0], "key", [64])
+    yield from single(run)
+
+
+def single(run: Run) -> Samples:
+    """Idle memory, DNS and health on one server."""
     with run.servers(1) as (server,):
         time.sleep(max(0, server.started + 15 - time.perf_counter()))
         yield "idle server, 15 s after its start", "RSS, MiB", server.memory_mib()
@@ -52,12 +57,12 @@ def headline(run: Run) -> Samples:
 BENCHES = {
     bench.__name__: bench
     for bench in (
-        *(headline, replication.replicated, replication.zones, counts.counts),
+        *(headline, single, replication.replicated, replication.zones, counts.counts),
         *(throughput.kv_write, throughput.kv_read, throughput.catalog, throughput.dns),
         *(throughput.overload, throughput.ceiling),
         *(workloads.locks, workloads.snapshots, workloads.security),
         *(timing.startup, timing.bootstrap, timing.elect_kill, timing.elect_stop, timing.gossip, timing.idle),
-        timing.datacenters,
+        *(timing.failover, timing.datacenters),
         *(history.history, history.history_memory),
         *(scale.blocking, scale.large, scale.big_catalog, record.record, identity.identity, training.training),
     )
@@ -66,6 +71,7 @@ BENCHES = {
 DESCRIPTIONS = {name: bench.__doc__ for name, bench in BENCHES.items()} | {"cost": cost.cost.__doc__}
 FAILURES = (BenchError, ExitedError, OSError, subprocess.SubprocessError)
 TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["setsid"]}
+TOOLS["single"] = TOOLS["headline"]
 TOOLS["zones"] = ["wrk", "cc"]
 TOOLS["counts"] = ["perf", "valgrind", "vgdb", "readelf"]
 TOOLS["history"] = ["wrk"]
@@ -92,7 +98,6 @@ def parse() -> argparse.Namespace:
     add("--etcd", type=programs.executable, help="for replicated and zones: this etcd takes turns too")
     add("--load", type=programs.executable, help="for record (default: the release build of agent-load)")
     add("--nodes", type=int, action="append", help="for record; repeatable (default: 1000 and 10000)")
-    add("--plot", type=Path, help="draw the figures of record into this SVG file")
     add("--reps", type=int, help="repetitions (default: 5, or 1 for counts and training alone)")
     add("--trials", type=int, default=1, help="failures in each repetition of elections and gossip (default: 1)")
     add("--secs", type=int, default=5, help="length of a load (default: %(default)s)")
@@ -124,10 +129,10 @@ def cell(values: list[float], base: list[float] | None) -> str:
 
 
 def print_table(title: str, names: list[str], table: Table) -> None:
-    rows = [["case", "metric", *names], ["---"] * (2 + len(names))]
+    rows = []
     for key, values in table.items():
         rows.append([*key, *(cell(values[name], values.get(names[0])) if name in values else "" for name in names)])
-    print(f"\n## {title}\n", *(f"| {' | '.join(row)} |" for row in rows), sep="\n", flush=True)
+    print(f"\n## {title}\n", markdown(["case", "metric", *names], rows), sep="\n", flush=True)
 
 
 def write_sample(out: TextIO, bench: str, program: str, case: str, metric: str, value: float) -> None:
@@ -160,8 +165,6 @@ def run_in_turns(bench: str, paths: dict[str, str], options: argparse.Namespace,
                 table.setdefault((case, metric), {}).setdefault(name, []).append(value)
                 write_sample(out, bench, name, case, metric, value)
     print_table(bench, list(turns), table)
-    if bench == "record" and options.plot:
-        options.plot.write_text(plot.bars(list(paths), table, record.PLOTTED))
     return not failed
 
 

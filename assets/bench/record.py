@@ -12,12 +12,6 @@ from bench.throughput import term
 from lab.launcher import wait_for
 
 CHANGES = 5
-PLOTTED = [
-    "all register, s",
-    "a change reaches all blocking queries, ms",
-    "all servers restart: all clients watch again, s",
-    "peak of the largest server, MiB",
-]
 
 # Runs a step of the clients, and returns its figures.
 Step = Callable[[str], dict[str, float]]

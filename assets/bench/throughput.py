@@ -205,5 +205,6 @@ def ceiling(run: Run) -> Samples:
         most = wrk(server.address, 64, run.options.secs, "/v1/kv/read", port=8400)
     if reads.failed:
         raise BenchError(f"{reads.failed} reads failed")
+    yield "reads, 64 conn.", "requests/s", reads.per_s
     yield "reads, 64 conn.", "share of the ceiling", reads.per_s / most.per_s
     yield "ceiling", "requests/s", most.per_s

@@ -105,6 +105,14 @@ def elect_stop(run: Run) -> Samples:
     return elections(run, signal.SIGSTOP)
 
 
+def failover(run: Run) -> Samples:
+    """A short form of both, with raft_multiplier 1."""
+    for how in signal.SIGKILL, signal.SIGSTOP:
+        with run.starting(3, TIMINGS["raft_multiplier 1"]) as servers:
+            for _ in range(run.options.trials):
+                yield from lose_leader(how.name, servers, how)
+
+
 def traffic_per_s(seconds: float) -> Counter[str]:
     """Counts the IPv4 bytes on loopback for some time, as `gossip` or `other`."""
     sizes, end = Counter[str](), now() + seconds

@@ -20,12 +20,18 @@ def built(name: str) -> str:
 
 
 def real_consul() -> str:
-    """Returns Consul 1.8.7, fetched on first use unless QUORATE_REAL_CONSUL names it."""
-    if path := os.environ.get("QUORATE_REAL_CONSUL"):
+    """Returns Consul 1.8.7."""
+    return real("consul")
+
+
+def real(name: str) -> str:
+    """Returns Debian's `consul` or `etcd`, fetched on first use unless QUORATE_REAL_NAME has its path."""
+    variable = f"QUORATE_REAL_{name.upper()}"
+    if path := os.environ.get(variable):
         return executable(path)
-    done = subprocess.run([LAB / "real-consul"], stdout=subprocess.PIPE, text=True, check=False)
+    done = subprocess.run([LAB / f"real-{name}"], stdout=subprocess.PIPE, text=True, check=False)
     if done.returncode:
-        sys.exit("cannot fetch Consul 1.8.7: set QUORATE_REAL_CONSUL to its path")
+        sys.exit(f"cannot fetch {name}: set {variable} to its path")
     return done.stdout.strip()
 
 
