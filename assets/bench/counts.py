@@ -11,14 +11,16 @@ from functools import partial
 from pathlib import Path
 
 from bench import meters
-from bench.cluster import Agent, BenchError, Run, Samples, now
+from bench.cluster import Agent, BenchError, Run, Samples, now, settled
 from bench.cost import Case, check_response, connect, http_request, key_write
 from bench.scale import read_index, watch
 from bench.throughput import register, register_web, term
 
 WATCHERS = 100
+# With fewer, the variation of the work at rest would show.
+REQUESTS_MIN = 300
 # Keeps the leader although callgrind slows it down.
-CALLGRIND_CONFIG = {"performance": {"raft_multiplier": 5}}
+CALLGRIND_CONFIG = {"performance": {"raft_multiplier": 10}}
 
 # Sends requests, checks the responses, and returns their number.
 Step = Callable[[], int]
@@ -38,7 +40,7 @@ def counts(run: Run) -> Samples:
         callgrind = meters.Callgrind(Path(directory), program)
         with dataclasses.replace(run, wrapper=callgrind.wrapper).servers(3, CALLGRIND_CONFIG) as servers:
             callgrind.command(servers, "instrumentation", "on")
-            yield from measure(servers, [callgrind.count], 2)
+            yield from measure(settled(servers, hold_s=1), [callgrind.count], 2)
 
 
 def measure(servers: Sequence[Agent], all_meters: Sequence[meters.Meter], seconds: float) -> Samples:
@@ -66,7 +68,7 @@ class Repeated:
 
     def run(self) -> None:
         began = now()
-        while self.elapsed_s < self.seconds:
+        while self.elapsed_s < self.seconds or self.requests < REQUESTS_MIN:
             self.requests += self.step()
             self.elapsed_s = now() - began
 

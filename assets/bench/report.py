@@ -55,8 +55,8 @@ def main() -> int:
     unfinished = []
     for bench, number in plan:
         samples = options.results / f"{bench}-{number}.jsonl"
-        # Consul takes seven minutes to register the clients of `record`.
-        arguments = [bench, *flags] if bench == "record" else [bench, consul, *flags]
+        # The page has no counts of Consul, which also takes seven minutes to register the clients of `record`.
+        arguments = [bench, *flags] if bench in ("counts", "record") else [bench, consul, *flags]
         if not samples.exists() and now() < deadline:
             run(arguments, samples, min(BENCH_LIMIT_S, deadline - now()))
         if not samples.exists():
