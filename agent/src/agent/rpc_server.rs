@@ -31,6 +31,7 @@ pub(super) fn serve(
         lan: lan.clone(),
         datacenter: config.datacenter.clone(),
         replies: Arc::clone(&start.replies),
+        feeds: config.enable_streaming.then(agent_consul_rpc::Feeds::default),
         no_mesh: super::build::no_mesh(config),
         certificates: start.certificates.clone(),
     };

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use crate::support::{Agent, eventually, own_address, scratch};
 
 /// Starts three servers and waits for a leader.
-fn servers(dir: &Path) -> Vec<Agent> {
+pub(crate) fn servers(dir: &Path) -> Vec<Agent> {
     let addresses: Vec<_> = (0..3).map(|_| own_address()).collect();
     let start = |(i, address): (usize, &String)| {
         let home = dir.join(format!("s{i}"));
@@ -28,7 +28,7 @@ fn servers(dir: &Path) -> Vec<Agent> {
 }
 
 /// Starts a client and waits until it has found a server.
-fn client(dir: &Path, of: &Agent, more: &[&str]) -> Agent {
+pub(crate) fn client(dir: &Path, of: &Agent, more: &[&str]) -> Agent {
     let home = dir.join("client");
     std::fs::create_dir_all(&home).expect("a directory");
     let data = format!("-data-dir={}", home.join("data").display());

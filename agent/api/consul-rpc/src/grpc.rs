@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_audit::{Pending, RpcResult};
-use agent_backend::{Backend, Error, Throttled};
+use agent_backend::views::{SUBSCRIBE_VIEW, ViewRequest};
+use agent_backend::{Backend, Error, PermissionWatch, Throttled};
 use agent_rpc::ConsulConnection;
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
@@ -24,7 +25,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::connection::ReadError;
 use super::grpc_metrics::{count_connection, count_request};
-use super::protobuf::SubscribeRequest;
 use super::public_grpc::{Keepalive, acl, discovery};
 use super::subscription::Subscription;
 use super::{Context, STREAMS_PER_ADDRESS_MAX};
@@ -46,6 +46,7 @@ const LOGIN_BYTES_MAX: u32 = 80 << 10;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A client that reads nothing for this long loses its stream, and subscribes again.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
+const INVALID_REQUEST: Status = Status::InvalidArgument("the request is incomplete, compressed or too large");
 
 /// The methods of a port. Those of one are not served on the other, whose rules for TLS differ.
 #[derive(Clone, Copy)]
@@ -82,6 +83,9 @@ pub(super) enum Status {
     /// The client forgets what it has, and subscribes again.
     #[error("subscription reset by server")]
     Aborted,
+    /// The client turns to another server.
+    #[error("this server has lost contact with the leader")]
+    CutOff,
     #[error("encode an instance: {0}")]
     Encode(#[from] serde_json::Error),
 }
@@ -99,7 +103,7 @@ impl Status {
             Self::Aborted => 10,
             Self::Unimplemented(_) => 12,
             Self::Encode(_) => 13,
-            Self::Throttled(_) => 14,
+            Self::Throttled(_) | Self::CutOff => 14,
             Self::Unauthenticated(_) | Self::Anonymous => 16,
         };
         let text: String = self.to_string().chars().filter(|c| matches!(c, ' '..='~') && *c != '%').collect();
@@ -179,7 +183,7 @@ async fn answer(
     context: &Context,
 ) {
     let Ok(mut out) = begin(respond) else { return };
-    let _open = count_request(api, matches!(request.uri().path(), SUBSCRIBE | WATCH_SERVERS));
+    let _open = count_request(api, matches!(request.uri().path(), SUBSCRIBE | SUBSCRIBE_VIEW | WATCH_SERVERS));
     let answered = match api {
         Api::Internal if request.uri().path() == TRANSFER_LEADER => {
             transfer_leader(peer, request, &mut out, context).boxed().await
@@ -276,12 +280,9 @@ async fn finish(out: &mut SendStream<Bytes>, response: Bytes) {
 
 /// Ends without an error when the client is gone.
 async fn subscribe(request: Request<RecvStream>, out: &mut SendStream<Bytes>, context: &Context) -> Result<(), Status> {
-    if request.uri().path() != SUBSCRIBE {
-        return Err(Status::Unimplemented("this port serves only the health of services and leadership transfers"));
-    }
-    let request: SubscribeRequest = read(request.into_body(), REQUEST_BYTES_MAX).await?;
-    let mut subscription = Subscription::new(context, request)?;
-    let mut permissions_changed = pin!(subscription.watch_permissions().await.changed());
+    // Boxed, so that an idle stream takes no memory for this.
+    let (mut subscription, permissions) = start_subscription(request, context).boxed().await?;
+    let mut permissions_changed = pin!(permissions.changed());
     loop {
         let frames = tokio::select! {
             frames = subscription.next() => frames?,
@@ -293,6 +294,26 @@ async fn subscribe(request: Request<RecvStream>, out: &mut SendStream<Bytes>, co
             return Ok(());
         }
     }
+}
+
+async fn start_subscription(
+    request: Request<RecvStream>,
+    context: &Context,
+) -> Result<(Subscription, PermissionWatch), Status> {
+    let (head, body) = request.into_parts();
+    let mut subscription = match head.uri.path() {
+        SUBSCRIBE => Subscription::of_consul(context, read(body, REQUEST_BYTES_MAX).await?)?,
+        SUBSCRIBE_VIEW => {
+            let message = read_message(body, REQUEST_BYTES_MAX).await?;
+            Subscription::of_view(context, ViewRequest::decode(&message).ok_or(INVALID_REQUEST)?)?
+        }
+        _ => {
+            return Err(Status::Unimplemented("this port serves only the health of services and leadership transfers"));
+        }
+    };
+    let feeds = context.feeds.as_ref().ok_or(Status::Unimplemented("rpc.enable_streaming is false on this server"))?;
+    let permissions = subscription.start(feeds).await?;
+    Ok((subscription, permissions))
 }
 
 /// Ends without an error when the client is gone.
@@ -310,9 +331,11 @@ async fn watch_servers(mut watch: discovery::ServerWatch, out: &mut SendStream<B
 }
 
 async fn read<M: Message + Default>(body: RecvStream, bytes_max: u32) -> Result<M, Status> {
-    let message = timeout(REQUEST_TIMEOUT, read_frame(body, bytes_max)).await.ok().flatten();
-    let request = message.and_then(|message| M::decode(&*message).ok());
-    request.ok_or(Status::InvalidArgument("the request is incomplete, compressed or too large"))
+    M::decode(&*read_message(body, bytes_max).await?).map_err(|_| INVALID_REQUEST)
+}
+
+async fn read_message(body: RecvStream, bytes_max: u32) -> Result<Vec<u8>, Status> {
+    timeout(REQUEST_TIMEOUT, read_frame(body, bytes_max)).await.ok().flatten().ok_or(INVALID_REQUEST)
 }
 
 async fn read_frame(mut body: RecvStream, bytes_max: u32) -> Option<Vec<u8>> {

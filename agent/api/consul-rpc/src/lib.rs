@@ -4,7 +4,7 @@
 //! `table` finds the function for a method. What servers here do not have is refused with the text that a client
 //! expects: it waits for an answer without a time limit.
 //!
-//! Clients from Consul 1.10 on watch the health of services by gRPC on the same port: `grpc` and `subscription`.
+//! Our clients, and those of Consul from 1.10 on, watch services by gRPC on the same port: `grpc` and `subscription`.
 //! `public_grpc` has the ports and methods for programs that are no agents.
 
 mod access_control;
@@ -43,6 +43,7 @@ use agent_runtime::tasks::Tasks;
 use agent_tls::Certificates;
 
 pub use self::incoming::{Answered, MethodError};
+pub use self::subscription::Feeds;
 pub use self::table::call;
 
 /// Streams from one address, over all its connections. A client has one for each blocking query of its users, and never
@@ -59,6 +60,8 @@ pub struct Context {
     pub lan: Gossip,
     pub datacenter: String,
     pub replies: Arc<ReplyCache>,
+    /// None without `rpc.enable_streaming`.
+    pub feeds: Option<Feeds>,
     pub no_mesh: NoMesh,
     pub certificates: Certificates,
 }

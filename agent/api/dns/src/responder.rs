@@ -551,7 +551,7 @@ async fn read_cacheable<C: Call<Reply: Clone + Sync>>(
     call: C,
 ) -> Result<Reply<C::Reply>, Error> {
     if live.uses_cache(backend) {
-        let Cached { reply, age } = cache.call(backend, &call, ReadOptions::STALE).boxed().await?;
+        let Cached { reply, age, .. } = cache.call(backend, &call, ReadOptions::STALE).boxed().await?;
         let age_ms = u64::try_from(age.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
         if live.allows_age(reply.last_contact_ms.saturating_add(age_ms)) {
             return Ok(reply);

@@ -89,6 +89,6 @@ async fn cached<T: Serialize>(
     request: &ApiRequest,
     reading: impl Future<Output = Result<Cached<T>, agent_backend::Error>>,
 ) -> Result<Response, ErrorResponse> {
-    let Cached { reply, age } = request.stop.run_until_cancelled(reading).await.ok_or(Error::ShuttingDown)??;
+    let Cached { reply, age, .. } = request.stop.run_until_cancelled(reading).await.ok_or(Error::ShuttingDown)??;
     Ok(response::from_cache(response::json_with_meta(request, QueryMeta::new(&reply), &reply.answer)?, age))
 }

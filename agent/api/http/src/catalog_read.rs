@@ -3,9 +3,12 @@
 //! [`ApiRequest::read_rows`] applies `?filter` and `?near`, and lets the endpoint render the rows. Bodies
 //! that do not depend on the client come from the backend's cache of replies.
 
+use std::fmt::Debug;
+
 use agent_backend::calls::catalog::ServiceNodes;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::calls::{Call, Read};
+use agent_backend::views::{FromView, Viewed};
 use agent_cache::{Cached, Encoded, SharedRow};
 use agent_filter::{Filter, Schema};
 use agent_gossip::Distances;
@@ -16,7 +19,7 @@ use serde::Serialize;
 
 use super::coordinate;
 use super::error::{Error, ErrorResponse};
-use super::request::{ApiRequest, ReadParams};
+use super::request::{ApiRequest, ConsistencyMode, ReadParams};
 use super::response::{self, Layout, QueryMeta};
 
 /// How the response to a read of the catalog is rendered.
@@ -42,6 +45,10 @@ pub(super) struct RowRenderer {
 }
 
 impl RowRenderer {
+    fn after(self, last: Option<&Encoded>) -> Self {
+        Self { last: last.cloned().unwrap_or_default(), ..self }
+    }
+
     /// Sorts by distance if `?near` is given.
     pub(super) fn sort<T>(&self, rows: &mut [T], node: impl Fn(&T) -> &str) {
         if let Some(near) = &self.near {
@@ -133,35 +140,73 @@ impl ApiRequest {
             let (meta, answer) = self.read_catalog(call, params).boxed().await?;
             return Ok(response::json_bytes(meta, render(answer, &renderer)?.bytes, false));
         }
-        let render_params: Vec<_> =
-            self.params.pairs().iter().filter(|(name, _)| RENDER_PARAMS.contains(&name.as_str())).collect();
         let is_gzip = response::accepts_gzip(&self.headers);
-        let key = format!("{view} {call:?} {render_params:?} {:?} {is_gzip}", renderer.layout);
-        let render = |answer, last: Option<&Encoded>| {
-            let body = render(answer, &RowRenderer { last: last.cloned().unwrap_or_default(), ..renderer })?;
-            if is_gzip {
-                response::compress(&body.bytes).map(|bytes| body.replaced(bytes)).ok_or(Error::Compress)
-            } else {
-                Ok(body)
-            }
-        };
+        let key = self.rendering_key(view, &call, is_gzip);
+        let render = |answer, last: Option<&Encoded>| compressed_if(is_gzip, render(answer, &renderer.after(last))?);
         let reply = self.read_lazy(&call, &mut params).await.map_err(ErrorResponse::with_query_meta)?;
         let meta = QueryMeta::with_consistency(&reply, params.consistency);
         let body = self.context.replies.render(&key, reply, render).await?;
         Ok(response::json_bytes(meta, body.bytes.clone(), is_gzip))
     }
 
-    /// Like [`Self::read_rows`], from the agent cache if the request has `?cached`.
+    fn rendering_key(&self, view: &str, call: &dyn Debug, is_gzip: bool) -> String {
+        let render_params: Vec<_> =
+            self.params.pairs().iter().filter(|(name, _)| RENDER_PARAMS.contains(&name.as_str())).collect();
+        format!("{view} {call:?} {render_params:?} {:?} {is_gzip}", self.layout())
+    }
+
+    /// Like [`Self::read_rows`], from the agent cache if the request has `?cached`, or from a view if it blocks.
     pub(super) async fn read_cacheable_rows<C: Call<Reply: Clone + Sync>>(
         &self,
-        params: ReadParams,
+        mut params: ReadParams,
         read: CatalogRead<'_, C>,
     ) -> Result<Response, ErrorResponse> {
         if self.is_cached() {
-            self.read_cached_rows(params, read).boxed().await
-        } else {
-            self.read_rows(params, read).await
+            return self.read_cached_rows(params, read).boxed().await;
         }
+        if let Some(from_view) = C::FROM_VIEW
+            && self.may_stream(params)
+            && let Some(response) = self.read_streamed_rows(&mut params, &read, from_view).boxed().await?
+        {
+            return Ok(response);
+        }
+        self.read_rows(params, read).await
+    }
+
+    /// Consul has the same conditions, but ignores `?consistent`.
+    fn may_stream(&self, params: ReadParams) -> bool {
+        params.index > 0
+            && !self.backend.is_server()
+            && params.consistency != ConsistencyMode::Consistent
+            && self.params.non_empty("near").is_none()
+            && !self.params.has("merge-central-config")
+    }
+
+    /// None: no view answers, and `params` have the rest of the wait.
+    async fn read_streamed_rows<C: Call>(
+        &self,
+        params: &mut ReadParams,
+        read: &CatalogRead<'_, C>,
+        from_view: FromView<C>,
+    ) -> Result<Option<Response>, ErrorResponse> {
+        let Some(view) = self.backend.view((from_view.query)(&read.call)) else { return Ok(None) };
+        let renderer = self.renderer(&read.call, *params, read.schema).await?;
+        let state = match self.stop.run_until_cancelled(view.block(&self.backend, params.to_options())).await {
+            Some(Viewed::Answer(state)) => state,
+            Some(Viewed::AskServers { wait }) => {
+                params.wait = wait;
+                return Ok(None);
+            }
+            None => return Ok(None),
+        };
+        let is_gzip = response::accepts_gzip(&self.headers);
+        let key = self.rendering_key(read.view, &read.call, is_gzip);
+        let render = |last: Option<&Encoded>| {
+            compressed_if(is_gzip, (read.render)(state.reply_to(&read.call, &from_view).answer, &renderer.after(last))?)
+        };
+        let body = self.context.replies.cached_or(&key, state.version, render).await?;
+        let meta = QueryMeta::with_consistency(&state.reply, params.consistency).streamed_if(true);
+        Ok(Some(response::json_bytes(meta, body.bytes.clone(), is_gzip)))
     }
 
     async fn read_cached_rows<C: Call<Reply: Clone + Sync>>(
@@ -175,8 +220,8 @@ impl ApiRequest {
             .run_until_cancelled(self.context.cache.call(&self.backend, &read.call, params.to_options()))
             .await;
         let failed = |error: agent_backend::Error| ErrorResponse::with_query_meta(error.into());
-        let Cached { reply, age } = reading.ok_or(Error::ShuttingDown)?.map_err(failed)?;
-        let meta = QueryMeta::with_consistency(&reply, params.consistency);
+        let Cached { reply, age, is_streamed } = reading.ok_or(Error::ShuttingDown)?.map_err(failed)?;
+        let meta = QueryMeta::with_consistency(&reply, params.consistency).streamed_if(is_streamed);
         Ok(response::from_cache(response::json_bytes(meta, (read.render)(reply.answer, &renderer)?.bytes, false), age))
     }
 
@@ -221,4 +266,11 @@ impl ApiRequest {
         };
         agent_backend::Error::Remote(Box::new(error)).into()
     }
+}
+
+fn compressed_if(is_gzip: bool, body: Encoded) -> Result<Encoded, Error> {
+    if !is_gzip {
+        return Ok(body);
+    }
+    response::compress(&body.bytes).map(|bytes| body.replaced(bytes)).ok_or(Error::Compress)
 }

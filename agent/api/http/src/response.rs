@@ -25,6 +25,8 @@ use super::request::{ApiRequest, ConsistencyMode};
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
+const STREAMING: HeaderValue = HeaderValue::from_static("streaming");
+const BLOCKING_QUERY: HeaderValue = HeaderValue::from_static("blocking-query");
 const INDEX: HeaderName = HeaderName::from_static(query::INDEX);
 const KNOWN_LEADER: HeaderName = HeaderName::from_static(query::KNOWN_LEADER);
 const LAST_CONTACT: HeaderName = HeaderName::from_static(query::LAST_CONTACT);
@@ -78,6 +80,7 @@ pub(super) struct QueryMeta {
     /// Only catalog and health endpoints return it.
     consistency: Option<ConsistencyMode>,
     is_filtered: bool,
+    is_streamed: bool,
 }
 
 impl QueryMeta {
@@ -93,6 +96,7 @@ impl QueryMeta {
             last_contact_ms: reply.last_contact_ms,
             consistency: None,
             is_filtered: reply.is_filtered,
+            is_streamed: false,
         }
     }
 
@@ -104,6 +108,10 @@ impl QueryMeta {
     /// For executions of prepared queries, which cannot be waited on.
     pub(super) fn of_execution(known_leader: bool, last_contact_ms: u64, consistency: ConsistencyMode) -> Self {
         Self { known_leader, last_contact_ms, consistency: Some(consistency), ..Self::of_empty_state() }
+    }
+
+    pub(super) fn streamed_if(self, is_streamed: bool) -> Self {
+        Self { is_streamed, ..self }
     }
 
     pub(super) fn without_index(self) -> Self {
@@ -122,7 +130,14 @@ impl QueryMeta {
 
     /// For errors that have query headers: the values of an empty state.
     fn of_empty_state() -> Self {
-        Self { index: Some(1), known_leader: false, last_contact_ms: 0, consistency: None, is_filtered: false }
+        Self {
+            index: Some(1),
+            known_leader: false,
+            last_contact_ms: 0,
+            consistency: None,
+            is_filtered: false,
+            is_streamed: false,
+        }
     }
 
     pub(super) fn insert_into(self, headers: &mut HeaderMap) {
@@ -134,7 +149,7 @@ impl QueryMeta {
         }
         headers.insert(KNOWN_LEADER, HeaderValue::from_static(if self.known_leader { "true" } else { "false" }));
         headers.insert(LAST_CONTACT, self.last_contact_ms.into());
-        headers.insert(QUERY_BACKEND, HeaderValue::from_static("blocking-query"));
+        headers.insert(QUERY_BACKEND, if self.is_streamed { STREAMING } else { BLOCKING_QUERY });
         if self.is_filtered {
             headers.insert(FILTERED_BY_ACLS, HeaderValue::from_static("true"));
         }

@@ -127,8 +127,8 @@ impl PreparedQueries {
                 result => Ok(result),
             }
         };
-        let Cached { reply, age } = cache.fetch(&self.backend, &request, control, Box::pin(fetch)).await?;
-        Ok(Cached { reply: reply.try_map(|result| result)?, age })
+        let Cached { reply, age, .. } = cache.fetch(&self.backend, &request, control, Box::pin(fetch)).await?;
+        Ok(Cached::new(reply.try_map(|result| result)?, age))
     }
 
     /// Executes a query that is not stored here, without its failover.

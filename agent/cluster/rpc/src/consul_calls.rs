@@ -192,6 +192,19 @@ impl Pool {
         })
     }
 
+    /// Opens a connection for gRPC, which the caller owns.
+    pub fn open_grpc(&self, address: SocketAddr) -> BoxFuture<'_, Result<Box<dyn ByteStream>, DialError>> {
+        Box::pin(async move {
+            let dialled = timeout(DIAL_MAX, self.open_consul(address, ConsulProtocol::Grpc)).await;
+            Ok(dialled.unwrap_or(Err(DialError::TimedOut(DIAL_MAX)))?.into_whole())
+        })
+    }
+
+    /// Whether new connections must have TLS. A reload may switch it on.
+    pub fn always_encrypts(&self) -> bool {
+        self.inner.certificates.always_encrypts()
+    }
+
     /// Opens a connection to one of HashiCorp's servers if there is none.
     pub fn reach_consul(&self, address: SocketAddr) -> BoxFuture<'_, Result<(), DialError>> {
         Box::pin(async move { self.consul_connection(address).await.map(drop) })

@@ -52,10 +52,10 @@ impl LeafCertificates {
     /// The roots, from one cache entry for all tokens.
     pub async fn roots(&self, backend: &Backend, options: ReadOptions) -> Result<Cached<Roots>, Error> {
         let anybody = backend.with_sent_token("");
-        let Cached { reply, age } = self.roots.call(&anybody, &RootList, options).await?;
+        let Cached { reply, age, .. } = self.roots.call(&anybody, &RootList, options).await?;
         match reply.try_map(|roots| roots.map(Roots::public).ok_or(())) {
-            Ok(reply) => Ok(Cached { reply, age }),
-            Err(()) => Ok(Cached { reply: crate::roots(&anybody, ReadOptions::default()).await?, age: None }),
+            Ok(reply) => Ok(Cached::new(reply, age)),
+            Err(()) => Ok(Cached::new(crate::roots(&anybody, ReadOptions::default()).await?, None)),
         }
     }
 
@@ -83,7 +83,7 @@ impl LeafCertificates {
                 *first_serial.get_or_insert_with(|| certificate.serial_number.clone()) != certificate.serial_number;
             if certificate.modify_index > options.min_index || is_replaced || left.is_zero() {
                 let reply = Reply { index: certificate.modify_index, ..Reply::without_index(certificate) };
-                return Ok(Cached { reply, age: (!is_new).then_some(Duration::ZERO) });
+                return Ok(Cached::new(reply, (!is_new).then_some(Duration::ZERO)));
             }
             let until_renewal =
                 Duration::from_micros((renew_at.micros() - clock::wall().micros()).max(1_000).unsigned_abs());

@@ -1,7 +1,7 @@
 //! Rendered replies, shared by all requests that ask the same of the same state.
 //!
 //! An entry is valid as long as its query has the same index, which changes whenever the answer may have changed. Only
-//! answers of this server's own store are cached, since only their index is known without running the query.
+//! answers of this server's own store, or of a client's view, are cached: only they are known without running the query.
 
 use std::any::Any;
 use std::num::NonZeroUsize;
@@ -64,7 +64,8 @@ impl ReplyCache {
         }
     }
 
-    async fn cached_or<T: Rendering, E: From<Error>>(
+    /// Like [`Self::render`], for an answer that `key` and `index` identify.
+    pub async fn cached_or<T: Rendering, E: From<Error>>(
         &self,
         key: &str,
         index: u64,

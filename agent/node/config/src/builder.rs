@@ -94,6 +94,8 @@ fn config(v: &mut Values<'_>) -> Config {
         max_query_time: v.duration("max_query_time"),
         session_ttl_min: v.duration("session_ttl_min"),
         discovery_max_stale: v.duration("discovery_max_stale"),
+        use_streaming_backend: v.bool("use_streaming_backend"),
+        enable_streaming: v.bool("rpc.enable_streaming"),
         log: log(v),
         audit: super::audit::read(v),
         telemetry: super::telemetry::read(v),

@@ -319,9 +319,11 @@ fn later(c: &Config) -> Shown {
         ("GRPCTLSAddrs", json!(at("tcp", &c.listen.grpc_tls))),
         ("HTTPMaxHeaderBytes", json!(c.http.limits.max_header_bytes)),
         ("RPCClientTimeout", time(limits.rpc_client_timeout.unwrap_or_default())),
+        ("RPCConfig", json!({"EnableStreaming": c.server && c.enable_streaming})),
         ("ServerRejoinAgeMax", time(c.server_rejoin_age_max)),
         ("TLS", Value::from_iter(tls)),
         ("UIConfig", Value::from_iter(ui)),
+        ("UseStreamingBackend", json!(c.use_streaming_backend)),
     ]
 }
 

@@ -207,6 +207,9 @@ pub struct Config {
     pub max_query_time: Duration,
     pub session_ttl_min: Duration,
     pub discovery_max_stale: Duration,
+    pub use_streaming_backend: bool,
+    /// `rpc.enable_streaming`
+    pub enable_streaming: bool,
     pub enable_debug: bool,
     pub disable_remote_exec: bool,
     pub disable_update_check: bool,

@@ -13,7 +13,6 @@ const SUITE_ORDER: &str = "every suite is strong, so the client's order counts";
 const HTTPS_OUTGOING: &str = "the agent opens no connections with the certificates of its HTTPS port";
 pub(super) const NO_MESH: &str = "the service mesh is not supported";
 const GRPC_OUTGOING: &str = "agents do not connect to the gRPC ports";
-const NO_STREAMING: &str = "servers always stream to HashiCorp's clients, and ours use blocking queries";
 const OWN_RAFT: &str = "servers use their own Raft protocol";
 const OWN_LOG: &str = "servers use their own log format";
 const INTERNAL: &str = "it is internal to Consul";
@@ -347,7 +346,7 @@ pub(super) const KEYS: &[Key] = &[
     works("retry_max", Int, "0", "Maximum attempts of retry_join; 0 for no limit."),
     works("retry_max_wan", Int, "0", "Maximum attempts of retry_join_wan; 0 for no limit."),
     unneeded("revision", Text, INTERNAL),
-    unneeded("rpc.enable_streaming", Bool, NO_STREAMING),
+    works("rpc.enable_streaming", Bool, "true", "Lets clients subscribe to the health of services at this server."),
     refused("segment", Text, SEGMENTS),
     unneeded("segment_limit", Int, INTERNAL),
     unneeded("segment_name_limit", Int, INTERNAL),
@@ -467,7 +466,8 @@ pub(super) const KEYS: &[Key] = &[
     works("unix_sockets.group", Text, "(group of the agent)", "Group of the agent's Unix sockets, a name or an ID."),
     works("unix_sockets.mode", Text, "(by the umask)", "Mode of the agent's Unix sockets, in octal digits."),
     works("unix_sockets.user", Text, "(user of the agent)", "Owner of the agent's Unix sockets, a name or an ID."),
-    unneeded("use_streaming_backend", Bool, NO_STREAMING),
+    works("use_streaming_backend", Bool, "true",
+        "Lets a client answer blocking and cached health queries from a subscription."),
     works("verify_incoming", Bool, "false",
         "Demands a client certificate on port 8300 and on the HTTPS port.").reloadable(),
     works("verify_incoming_https", Bool, "false", "Demands a client certificate on the HTTPS port.").reloadable(),

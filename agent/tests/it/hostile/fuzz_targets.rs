@@ -102,6 +102,7 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
             lan,
             datacenter: "dc1".to_owned(),
             replies: Default::default(),
+            feeds: Some(Default::default()),
             no_mesh: Default::default(),
             certificates: Default::default(),
         },

@@ -67,6 +67,7 @@ impl Fixture {
             lan,
             datacenter: "dc1".to_owned(),
             replies: Default::default(),
+            feeds: Some(Default::default()),
             no_mesh: Default::default(),
             certificates: Default::default(),
         };

@@ -19,6 +19,7 @@ use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};
 use crate::acl::permission::{Permission, reads_node, reads_service};
 use crate::consul::{ReplyError, Server, reply};
 use crate::routing::translation;
+use crate::views::{FromView, HealthQuery};
 use crate::{Error, ReadOptions, Reply};
 
 calls!(methods: [NodeChecks, ServiceChecks, ChecksInState, ServiceHealth], composed: [ConnectHealth]);
@@ -172,6 +173,10 @@ impl ServiceHealth {
 impl Read for ServiceHealth {
     type Reply = Vec<InstanceHealth>;
     const METHOD: &'static str = "Health.ServiceNodes";
+    const FROM_VIEW: Option<FromView<Self>> = Some(FromView {
+        query: |call| HealthQuery::Service(Self { passing_only: false, ..call.clone() }),
+        answer: Self::wanted,
+    });
 
     fn translate(reply: &mut Self::Reply) {
         translation::instances(reply);
@@ -216,7 +221,7 @@ fn readable_instances(instances: Vec<InstanceHealth>, token: &ReadFilter<'_>) ->
 }
 
 /// The proxies of a service, and its instances that are part of the mesh by themselves.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ConnectHealth {
     pub service: String,
     pub node_meta: NodeMeta,
@@ -225,6 +230,8 @@ pub struct ConnectHealth {
 impl Read for ConnectHealth {
     type Reply = Vec<InstanceHealth>;
     const METHOD: &'static str = "Quorate.ConnectHealth";
+    const FROM_VIEW: Option<FromView<Self>> =
+        Some(FromView { query: |call| HealthQuery::Connect(call.clone()), answer: |_, instances| instances });
 
     fn translate(reply: &mut Self::Reply) {
         translation::instances(reply);

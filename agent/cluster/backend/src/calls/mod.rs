@@ -42,6 +42,7 @@ use crate::calls::reading::Reading;
 use crate::consul::{ReplyError, Server};
 use crate::routing::route::Origin;
 use crate::routing::secondary::AnsweredBy;
+use crate::views::FromView;
 use crate::wire::Response;
 use crate::{AttemptError, Backend, Error, LazyAnswer, ReadOptions, Reply};
 
@@ -67,6 +68,9 @@ pub trait Read: Clone + Debug + Serialize + DeserializeOwned + Send + Sync + 'st
 
     /// The name in Consul's RPC, and between our agents. It begins with `Quorate.` if Consul has no such method.
     const METHOD: &'static str;
+
+    /// Set if a client may answer from a view.
+    const FROM_VIEW: Option<FromView<Self>> = None;
 
     fn permission(&self) -> Permission<'_>;
 

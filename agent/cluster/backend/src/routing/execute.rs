@@ -21,7 +21,7 @@ use crate::{AttemptError, Backend, Error, RequestKind};
 /// The pause between two attempts.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The wait of a blocking query that is to return at once. 0 would mean the default.
-const PROBE_WAIT: Duration = Duration::from_millis(1);
+pub(crate) const PROBE_WAIT: Duration = Duration::from_millis(1);
 
 impl Backend {
     /// Executes a request here or on another server, and retries until it succeeds or no retry is safe.

@@ -27,6 +27,7 @@ use crate::routing::exchange::Exchange;
 use crate::routing::failure::{classify_remote_error, classify_rpc_error};
 use crate::routing::route::Origin;
 use crate::routing::server_rotation::{Rotation, ServerEntry};
+use crate::views::ViewSource;
 use crate::wire::{Envelope, Request, Response, TOKEN_FORMAT, compatibility};
 use crate::{AttemptError, CallLimits, Error, Options, RateLimit, RequestKind, TokenBucket};
 
@@ -63,6 +64,8 @@ struct Inner {
     call_limits: Mutex<CallLimits>,
     /// Until then, requests wait for the first server.
     first_until: OnceLock<Moment>,
+    /// Set on a client with `use_streaming_backend`.
+    view_source: OnceLock<Box<dyn ViewSource>>,
 }
 
 impl ServerPool {
@@ -88,6 +91,7 @@ impl ServerPool {
             rate,
             call_limits: Mutex::default(),
             first_until: OnceLock::new(),
+            view_source: OnceLock::new(),
         }));
         let updated = servers.clone();
         let token = tasks.token();
@@ -187,6 +191,22 @@ impl ServerPool {
     /// Whether the next request goes to one of HashiCorp's servers.
     pub(crate) fn asks_consul(&self) -> bool {
         self.lock().order.first().is_some_and(|server| !server.is_quorate)
+    }
+
+    pub(crate) fn view_source(&self) -> &OnceLock<Box<dyn ViewSource>> {
+        &self.0.view_source
+    }
+
+    /// The servers of Quorate that read this format of the state.
+    pub(crate) fn addresses_for(&self, format: u32) -> Vec<SocketAddr> {
+        self.lock().order.iter().filter(|it| it.is_quorate && it.format >= format).map(|it| it.address).collect()
+    }
+
+    pub(crate) fn demote(&self, address: SocketAddr) {
+        let mut rotation = self.lock();
+        if let Some(id) = rotation.at(address, true).map(|server| server.id.clone()) {
+            rotation.demote(&id);
+        }
     }
 
     pub(crate) fn address_of(&self, id: &str) -> Option<SocketAddr> {

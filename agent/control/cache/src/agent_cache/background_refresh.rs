@@ -1,8 +1,9 @@
-//! Entries of the agent cache that a blocking query in the background keeps current.
+//! Entries of the agent cache that a view, or a blocking query in the background, keeps current.
 
 use std::time::Duration;
 
 use agent_backend::calls::Call;
+use agent_backend::views::{View, ViewState};
 use agent_backend::{Backend, Error, RETRY_PAUSE, ReadOptions, Reply, TokenBucket};
 use agent_runtime::clock;
 use shared_time::Moment;
@@ -13,6 +14,8 @@ use super::{AgentCache, Cached, Slot, count_fetch_error, count_read, local_autho
 
 /// An entry that nobody has read for this long is dropped.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(3_600);
+/// For an entry whose view does not change.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// The pause after a refresh has failed.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
@@ -24,6 +27,21 @@ struct State<T> {
     reply: Reply<T>,
     /// Refreshes have failed since then.
     failing_since: Option<Moment>,
+    is_streamed: bool,
+}
+
+impl<T> State<T> {
+    fn fetched(reply: Reply<T>) -> Self {
+        Self { reply, failing_since: None, is_streamed: false }
+    }
+
+    fn streamed(reply: Reply<T>) -> Self {
+        Self { reply, failing_since: None, is_streamed: true }
+    }
+
+    fn mark_failing(&mut self) {
+        self.failing_since.get_or_insert_with(clock::now);
+    }
 }
 
 impl AgentCache {
@@ -48,7 +66,7 @@ impl AgentCache {
             let changed = states.wait_for(|state| !(index..=options.min_index).contains(&state.reply.index));
             let has_ended = timeout(backend.options().wait(options.wait), changed).await.is_ok_and(|it| it.is_err());
             if has_ended {
-                return Ok(Cached { reply: backend.call(call.clone(), ReadOptions::STALE).await?, age: None });
+                return Ok(Cached::new(backend.call(call.clone(), ReadOptions::STALE).await?, None));
             }
             // The token may have been deleted meanwhile.
             local_authorizer(backend).await?;
@@ -56,7 +74,7 @@ impl AgentCache {
         count_read(is_hit);
         let state = states.borrow();
         let age = state.failing_since.map_or(Duration::ZERO, |since| clock::now().since(since));
-        Ok(Cached { reply: state.reply.clone(), age: is_hit.then_some(age) })
+        Ok(Cached { reply: state.reply.clone(), age: is_hit.then_some(age), is_streamed: state.is_streamed })
     }
 }
 
@@ -65,8 +83,15 @@ async fn start_refresh<C: Call<Reply: Sync>>(
     call: C,
     slot: Slot,
 ) -> Result<watch::Receiver<State<C::Reply>>, Error> {
-    let reply = backend.call(call.clone(), ReadOptions::STALE).await?;
-    let (sender, states) = watch::channel(State { reply, failing_since: None });
+    let first = if let Some(from_view) = C::FROM_VIEW
+        && let Some(mut view) = backend.view((from_view.query)(&call))
+        && let Some(state) = view.current().await
+    {
+        State::streamed(state.reply_to(&call, &from_view))
+    } else {
+        State::fetched(backend.call(call.clone(), ReadOptions::STALE).await?)
+    };
+    let (sender, states) = watch::channel(first);
     slot.put(Box::new(states.clone()));
     let tasks = backend.tasks().clone();
     let end = tasks.token();
@@ -95,6 +120,20 @@ async fn refresh<C: Call<Reply: Sync>>(
     let without_retries = backend.without_retries();
     let mut bucket = TokenBucket::new(backend.call_limits().cache_refresh, clock::now());
     loop {
+        if let Some(from_view) = C::FROM_VIEW
+            && states.borrow().failing_since.is_none()
+            && let Some(view) = backend.view((from_view.query)(&call))
+        {
+            let publish = |state: Option<&ViewState>| match state {
+                Some(state) => drop(states.send_replace(State::streamed(state.reply_to(&call, &from_view)))),
+                None => states.send_modify(State::mark_failing),
+            };
+            follow(view, slot, &publish).await;
+        }
+        // The view has ended, perhaps because the token was deleted. So the next read must not block.
+        if states.borrow().is_streamed {
+            states.send_modify(State::mark_failing);
+        }
         await_rate_limit(backend, &mut bucket, token_ttl.unwrap_or(IDLE_TIME_MAX)).await;
         let was_current = states.borrow().failing_since.is_none();
         let result = if was_current {
@@ -105,20 +144,37 @@ async fn refresh<C: Call<Reply: Sync>>(
         };
         let pause = match result {
             Ok(reply) => {
-                states.send_replace(State { reply, failing_since: None });
+                states.send_replace(State::fetched(reply));
                 RETRY_PAUSE
             }
             Err(error) if !slot.survives(&error) => return slot.clear(),
             Err(_) => {
                 count_fetch_error();
-                states.send_modify(|state| state.failing_since = state.failing_since.or(Some(clock::now())));
+                states.send_modify(State::mark_failing);
                 FAILURE_PAUSE
             }
         };
-        if slot.idle_time() > IDLE_TIME_MAX {
-            slot.clear();
-        }
+        clear_if_idle(slot);
         sleep(pause).await;
+    }
+}
+
+/// Publishes each state of a view until that ends. Consul: `cache.entry_fetch_rate` does not apply.
+async fn follow(View(mut states): View, slot: &Slot, publish: &(dyn Fn(Option<&ViewState>) + Sync)) {
+    states.mark_changed();
+    loop {
+        match timeout(IDLE_CHECK_INTERVAL, states.changed()).await {
+            Ok(Ok(())) => publish(states.borrow_and_update().as_deref()),
+            Ok(Err(_)) => return,
+            Err(_) => {}
+        }
+        clear_if_idle(slot);
+    }
+}
+
+fn clear_if_idle(slot: &Slot) {
+    if slot.idle_time() > IDLE_TIME_MAX {
+        slot.clear();
     }
 }
 

@@ -30,6 +30,15 @@ pub struct Cached<T> {
     pub reply: Reply<T>,
     /// The time since the entry was known to be current. None: it was not in the cache.
     pub age: Option<Duration>,
+    /// It came from a view.
+    pub is_streamed: bool,
+}
+
+impl<T> Cached<T> {
+    /// A reply that came from no view.
+    pub fn new(reply: Reply<T>, age: Option<Duration>) -> Self {
+        Self { reply, age, is_streamed: false }
+    }
 }
 
 /// Clones share the entries.

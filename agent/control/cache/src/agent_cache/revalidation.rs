@@ -97,5 +97,5 @@ async fn fetch_into<T: Clone + Send + 'static>(
 
 fn counted<T>(value: T, age: Option<Duration>) -> Cached<T> {
     count_read(age.is_some());
-    Cached { reply: Reply::without_index(value), age }
+    Cached::new(Reply::without_index(value), age)
 }

@@ -1,0 +1,129 @@
+//! One blocking query for all subscribers of a service. It reads as the agent; each subscriber applies its own token.
+
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_backend::calls::Call;
+use agent_backend::views::HealthQuery;
+use agent_backend::{Backend, Error, LazyAnswer, ReadOptions, WAITING_MAX};
+use agent_store::query::InstanceHealth;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::sleep;
+
+use super::state::State;
+
+/// The loss of the leader wakes no blocking query, so a feed looks for it this often.
+const WAIT: Duration = Duration::from_secs(1);
+/// After a change, so that a burst of them becomes few messages.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// None before the first read.
+type Published = Option<Result<Arc<State>, Error>>;
+
+/// The feeds of a server. Clones share them.
+#[derive(Clone)]
+pub struct Feeds {
+    by_query: Arc<Mutex<HashMap<HealthQuery, watch::Sender<Published>>>>,
+    subscribers: Arc<Semaphore>,
+}
+
+/// A subscriber's end of a feed. A slow one skips states.
+pub(super) struct Feed {
+    states: watch::Receiver<Published>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Default for Feeds {
+    fn default() -> Self {
+        Self { by_query: Arc::default(), subscribers: Arc::new(Semaphore::new(WAITING_MAX)) }
+    }
+}
+
+impl Feeds {
+    pub(super) fn join(&self, backend: &Backend, query: &HealthQuery) -> Result<Feed, Error> {
+        let _permit = Arc::clone(&self.subscribers).try_acquire_owned().map_err(|_| {
+            metrics::counter!("quorate.rpc.queries_refused").increment(1);
+            Error::TooManyWaiting(WAITING_MAX)
+        })?;
+        let start = || {
+            let states = watch::Sender::new(None);
+            backend.tasks().spawn("health feed", self.clone().run(backend.as_agent(), query.clone(), states.clone()));
+            states
+        };
+        let mut states = self.by_query.lock().entry(query.clone()).or_insert_with(start).subscribe();
+        states.mark_changed();
+        Ok(Feed { states, _permit })
+    }
+
+    /// Ends after the last subscriber.
+    async fn run(self, backend: Backend, query: HealthQuery, states: watch::Sender<Published>) {
+        let end = backend.tasks().token();
+        let mut publishing = pin!(end.run_until_cancelled(publish(&backend, &query, &states)));
+        loop {
+            let has_ended = tokio::select! {
+                _ = &mut publishing => true,
+                () = states.closed() => false,
+            };
+            let mut by_query = self.by_query.lock();
+            // Another subscriber may have joined before the lock.
+            if has_ended || states.is_closed() {
+                by_query.remove(&query);
+                return;
+            }
+        }
+    }
+}
+
+impl Feed {
+    pub(super) async fn next(&mut self) -> Result<Arc<State>, Error> {
+        while self.states.changed().await.is_ok() {
+            if let Some(published) = self.states.borrow_and_update().clone() {
+                return published;
+            }
+        }
+        Err(Error::Unreachable("this server is shutting down".to_owned()))
+    }
+}
+
+async fn publish(backend: &Backend, query: &HealthQuery, states: &watch::Sender<Published>) {
+    let mut last = None;
+    loop {
+        let min_index = last.as_deref().map_or(0, State::index);
+        let options = ReadOptions { min_index, wait: WAIT, ..ReadOptions::STALE };
+        let Some(result) = read_changed(backend, query, options, last.as_deref()).await.transpose() else { continue };
+        states.send_replace(Some(result.clone()));
+        let Ok(state) = result else { return };
+        last = Some(state);
+        sleep(PAUSE).await;
+    }
+}
+
+/// Reads the state. None: `last` is still current.
+pub(super) fn read_changed<'a>(
+    backend: &'a Backend,
+    query: &'a HealthQuery,
+    options: ReadOptions,
+    last: Option<&'a State>,
+) -> BoxFuture<'a, Result<Option<Arc<State>>, Error>> {
+    match query {
+        HealthQuery::Service(call) => read(backend, call, &call.service, options, last).boxed(),
+        HealthQuery::Connect(call) => read(backend, call, &call.service, options, last).boxed(),
+    }
+}
+
+async fn read(
+    backend: &Backend,
+    call: &impl Call<Reply = Vec<InstanceHealth>>,
+    service: &str,
+    options: ReadOptions,
+    last: Option<&State>,
+) -> Result<Option<Arc<State>>, Error> {
+    let reply = backend.call_lazy(call, options, None).await?;
+    let has_changed = last.is_none_or(|last| last.is_outdated_by(&reply));
+    Ok(has_changed.then(|| Arc::new(State::new(service, reply.map(LazyAnswer::evaluate)))))
+}

@@ -1,0 +1,132 @@
+//! A subscription to the health of a service: all instances first, then what differs after each change.
+//!
+//! There is no buffer of past events, so a client that resumes gets a new snapshot. The subscribers of a service share one
+//! blocking query (`feed`), and those who may read all instances also the encoded changes (`state`).
+
+mod feed;
+mod state;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_backend::calls::health::{ConnectHealth, ServiceHealth};
+use agent_backend::views::{HealthQuery, ViewRequest};
+use agent_backend::{Backend, Error, PermissionWatch, ReadOptions};
+use bytes::Bytes;
+use futures_util::FutureExt;
+
+use self::feed::{Feed, read_changed};
+use self::state::{Encoding, State};
+use super::grpc::{Status, frame, refuse_enterprise};
+use super::protobuf::{Payload, SubscribeRequest};
+use crate::Context;
+
+pub use self::feed::Feeds;
+
+const SERVICE_HEALTH: i32 = 1;
+const CONNECT_HEALTH: i32 = 2;
+/// A change of the token that only another datacenter knows of ends the subscription after this time at most.
+const REMOTE_WAIT: Duration = Duration::from_secs(30);
+
+pub(super) struct Subscription {
+    /// Has the client's token.
+    backend: Backend,
+    query: HealthQuery,
+    encoding: Encoding,
+    /// None for another datacenter.
+    feed: Option<Feed>,
+    /// The client has instances from an earlier subscription.
+    resumes: bool,
+    sent: Option<Arc<State>>,
+}
+
+impl Subscription {
+    /// For one of HashiCorp's clients.
+    pub(super) fn of_consul(context: &Context, request: SubscribeRequest) -> Result<Self, Status> {
+        let subject = request.subject.unwrap_or_default();
+        let service = if subject.key.is_empty() { request.key } else { subject.key };
+        let query = match request.topic {
+            SERVICE_HEALTH => HealthQuery::Service(ServiceHealth::of(service)),
+            CONNECT_HEALTH => HealthQuery::Connect(ConnectHealth { service, ..ConnectHealth::default() }),
+            _ => return Err(Status::Unimplemented("the service mesh is not supported")),
+        };
+        if !subject.peer_name.is_empty() || !request.peer_name.is_empty() {
+            return Err(Status::Unimplemented("cluster peering is not supported"));
+        }
+        refuse_enterprise(&[&subject.namespace, &subject.partition, &request.namespace, &request.partition])?;
+        if query.service().is_empty() {
+            return Err(Status::InvalidArgument("Key is required"));
+        }
+        let backend = context.backend.with_sent_token(&request.token);
+        let backend = if request.datacenter.is_empty() { backend } else { backend.in_datacenter(&request.datacenter) };
+        Ok(Self { backend, query, encoding: Encoding::Consul, feed: None, resumes: request.index != 0, sent: None })
+    }
+
+    /// For one of our clients.
+    pub(super) fn of_view(context: &Context, request: ViewRequest) -> Result<Self, Status> {
+        if request.datacenter != context.datacenter {
+            return Err(Status::FailedPrecondition("this server belongs to another datacenter"));
+        }
+        // Whether such a feed needs filtering would tell the health of hidden instances.
+        if matches!(&request.query, HealthQuery::Service(call) if call.passing_only) {
+            return Err(Status::InvalidArgument("a view has the instances of any status"));
+        }
+        let backend = context.backend.with_sent_token(&request.token);
+        Ok(Self { backend, query: request.query, encoding: Encoding::View, feed: None, resumes: false, sent: None })
+    }
+
+    /// Admits the subscriber. Its stream must end when its permissions change.
+    pub(super) async fn start(&mut self, feeds: &Feeds) -> Result<PermissionWatch, Status> {
+        let permissions = PermissionWatch::new(&self.backend).await;
+        if !self.backend.is_remote() {
+            // The feed reads as the agent. This read of no service applies the rate limit, and refuses a bad token.
+            let admitted = self.backend.call(ServiceHealth::default(), ReadOptions::STALE).await;
+            admitted.map_err(|error| self.status_of(error))?;
+            self.feed = Some(feeds.join(&self.backend, &self.query)?);
+        }
+        Ok(permissions)
+    }
+
+    /// Waits for the frames of the next events, which may be none.
+    pub(super) async fn next(&mut self) -> Result<Bytes, Status> {
+        let Some(now) = self.read().await.map_err(|error| self.status_of(error))? else { return Ok(Bytes::new()) };
+        if self.encoding == Encoding::View && now.is_cut_off() {
+            return Err(Status::CutOff);
+        }
+        let before = self.sent.replace(Arc::clone(&now));
+        let frames = now.frames_after(before.as_ref(), self.encoding)?;
+        if before.is_none() && self.resumes {
+            return Ok([frame(&now.event(Payload::NewSnapshotToFollow(true))), frames].concat().into());
+        }
+        Ok(frames)
+    }
+
+    /// None: nothing has changed.
+    async fn read(&mut self) -> Result<Option<Arc<State>>, Error> {
+        let sent = self.sent.as_deref();
+        let min_index = sent.map_or(0, State::index);
+        let Some(feed) = &mut self.feed else {
+            let options = ReadOptions { min_index, wait: REMOTE_WAIT, ..ReadOptions::STALE };
+            // Other permissions there give another reply at the same index.
+            return read_changed(&self.backend, &self.query, options, None).await;
+        };
+        let whole = feed.next().await?;
+        let token = self.backend.authorizer().boxed().await?;
+        // An earlier read with the token may have been ahead of the feed.
+        if whole.index() >= min_index && whole.is_readable_by(&token) {
+            return Ok(Some(whole));
+        }
+        read_changed(&self.backend, &self.query, ReadOptions::STALE, sent).await
+    }
+
+    fn status_of(&self, error: Error) -> Status {
+        let has_instances = self.resumes || self.sent.is_some();
+        let is_denied = matches!(error.origin(), Error::AclNotFound(_) | Error::PermissionDenied(_));
+        match self.encoding {
+            Encoding::View if is_denied => Status::PermissionDenied(error),
+            // It goes on serving its instances after any status but ABORTED, and learns the cause when it subscribes again.
+            Encoding::Consul if is_denied && has_instances => Status::Aborted,
+            _ => error.into(),
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! The instances of a service at one index, and the frames that take a subscriber there.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Weak};
+
+use agent_backend::Reply;
+use agent_backend::views::{Edit, ViewUpdate};
+use agent_cache::SharedRow;
+use agent_store::query::InstanceHealth;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use prost::Message;
+use shared_acl::{Access, Authorizer, Resource};
+use shared_api::health::ServiceEntry;
+
+use crate::grpc::{Status, frame};
+use crate::protobuf::{Batch, Event, Instance, Payload, Update};
+
+/// Below the 4 MiB that gRPC's clients take by default.
+const BATCH_BYTES_MAX: usize = 3 << 20;
+/// During a burst of changes, subscribers come from several earlier states.
+const TRANSITIONS_MAX: usize = 32;
+/// Longer than an election, which must not make all clients subscribe again.
+const LEADERLESS_MS_MAX: u64 = 3_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Encoding {
+    /// Consul's events.
+    Consul,
+    /// A [`ViewUpdate`].
+    View,
+}
+
+pub(super) struct State {
+    reply: Reply<Vec<InstanceHealth>>,
+    /// The name that was asked for, and those of the instances: ACLs regard case, and proxies have names of their own.
+    service_names: Vec<String>,
+    /// The latest first.
+    transitions: Mutex<VecDeque<Transition>>,
+}
+
+struct Transition {
+    /// Dangling for a snapshot.
+    from: Weak<State>,
+    encoding: Encoding,
+    /// None: the subscriber needs a new snapshot.
+    frames: Option<Bytes>,
+}
+
+impl State {
+    pub(super) fn new(service: &str, reply: Reply<Vec<InstanceHealth>>) -> Self {
+        let mut service_names = vec![service.to_owned()];
+        for name in reply.answer.iter().map(|it| &it.service.fields.name) {
+            if name != service && service_names.last() != Some(name) {
+                service_names.push(name.clone());
+            }
+        }
+        Self { reply, service_names, transitions: Mutex::default() }
+    }
+
+    pub(super) fn index(&self) -> u64 {
+        self.reply.index.max(1)
+    }
+
+    /// Whether the other servers may have gone on without this one.
+    pub(super) fn is_cut_off(&self) -> bool {
+        is_cut_off(&self.reply)
+    }
+
+    pub(super) fn is_outdated_by<T>(&self, reply: &Reply<T>) -> bool {
+        let has_same_contact = self.reply.known_leader == reply.known_leader && self.is_cut_off() == is_cut_off(reply);
+        self.reply.index != reply.index || !has_same_contact
+    }
+
+    pub(super) fn is_readable_by(&self, token: &Authorizer) -> bool {
+        let reads_services = self.service_names.iter().all(|name| token.allows(Resource::Service, name, Access::Read));
+        let reads_node = |it: &InstanceHealth| token.allows(Resource::Node, &it.node.fields.name, Access::Read);
+        reads_services && (token.reads_all(Resource::Node) || self.reply.answer.iter().all(reads_node))
+    }
+
+    /// The frames for a subscriber that has `before`, or else a snapshot. They are encoded once.
+    pub(super) fn frames_after(&self, before: Option<&Arc<Self>>, encoding: Encoding) -> Result<Bytes, Status> {
+        let from = before.map(Arc::downgrade).unwrap_or_default();
+        let mut transitions = self.transitions.lock();
+        if let Some(known) = transitions.iter().find(|it| it.encoding == encoding && it.from.ptr_eq(&from)) {
+            return known.frames.clone().ok_or(Status::Aborted);
+        }
+        let frames = match (encoding, before) {
+            (Encoding::View, _) => Some(self.view_update(before.map_or(&[], |it| &it.reply.answer)).to_frame()),
+            (Encoding::Consul, Some(before)) => self.batch(before)?,
+            (Encoding::Consul, None) => Some(self.snapshot()?),
+        };
+        transitions.truncate(TRANSITIONS_MAX - 1);
+        transitions.push_front(Transition { from, encoding, frames: frames.clone() });
+        frames.ok_or(Status::Aborted)
+    }
+
+    pub(super) fn event(&self, payload: Payload) -> Event {
+        Event { index: self.index(), payload: Some(payload) }
+    }
+
+    fn view_update(&self, before: &[InstanceHealth]) -> ViewUpdate {
+        let Reply { index, known_leader, last_contact_ms, is_filtered, ref answer } = self.reply;
+        ViewUpdate { index, known_leader, last_contact_ms, is_filtered, edits: diff(before, answer).edits }
+    }
+
+    fn update(&self, is_gone: bool, instance: &InstanceHealth) -> Result<Event, Status> {
+        let instance = Some(Instance::of(&ServiceEntry::from(instance))?);
+        Ok(self.event(Payload::ServiceHealth(Box::new(Update { op: is_gone.into(), instance }))))
+    }
+
+    fn snapshot(&self) -> Result<Bytes, Status> {
+        let mut frames = Vec::new();
+        for instance in &self.reply.answer {
+            frames.extend_from_slice(&frame(&self.update(false, instance)?));
+        }
+        frames.extend_from_slice(&frame(&self.event(Payload::EndOfSnapshot(true))));
+        Ok(frames.into())
+    }
+
+    /// A client wakes its readers once for each index, so a change is one batch with a higher one. None: it cannot be.
+    fn batch(&self, before: &Self) -> Result<Option<Bytes>, Status> {
+        let Diff { edits, gone } = diff(&before.reply.answer, &self.reply.answer);
+        let mut events = Vec::new();
+        for instance in gone {
+            events.push(self.update(true, instance)?);
+        }
+        for edit in &edits {
+            if let Edit::Insert(instance) = edit {
+                events.push(self.update(false, instance)?);
+            }
+        }
+        if events.is_empty() {
+            return Ok(Some(Bytes::new()));
+        }
+        let batch = self.event(Payload::Batch(Batch { events }));
+        let is_valid = self.index() > before.index() && batch.encoded_len() <= BATCH_BYTES_MAX;
+        Ok(is_valid.then(|| frame(&batch)))
+    }
+}
+
+fn is_cut_off<T>(reply: &Reply<T>) -> bool {
+    !reply.known_leader && reply.last_contact_ms > LEADERLESS_MS_MAX
+}
+
+struct Diff<'a> {
+    edits: Vec<Edit>,
+    gone: Vec<&'a InstanceHealth>,
+}
+
+fn diff<'a>(old: &'a [InstanceHealth], new: &'a [InstanceHealth]) -> Diff<'a> {
+    let key = |it: &'a InstanceHealth| (&it.node.fields.name, &it.service.fields.id);
+    let mut positions: HashMap<_, usize> = old.iter().map(key).zip(0..).collect();
+    let mut edits = Vec::new();
+    for instance in new {
+        let is_same = |at: &usize| old[*at].is_shared_with(instance) || old[*at] == *instance;
+        match (positions.remove(&key(instance)).filter(is_same), edits.last_mut()) {
+            (Some(at), Some(Edit::Keep(_, end))) if *end == at => *end += 1,
+            (Some(at), _) => edits.push(Edit::Keep(at, at + 1)),
+            (None, _) => edits.push(Edit::Insert(instance.clone())),
+        }
+    }
+    Diff { edits, gone: old.iter().filter(|it| positions.contains_key(&key(it))).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_store::query::Service;
+    use bytes::BytesMut;
+
+    use super::*;
+
+    /// Has an instance for each ID and port.
+    fn state(instances: impl Iterator<Item = (u16, u16)>) -> Arc<State> {
+        let instance = |(id, port): (u16, u16)| {
+            let mut service = Service::default();
+            service.fields.id = id.to_string();
+            service.fields.port = port;
+            InstanceHealth { node: Arc::default(), service: Arc::new(service), checks: Vec::new() }
+        };
+        Arc::new(State::new("", Reply::without_index(instances.map(instance).collect())))
+    }
+
+    /// Returns the size of the update.
+    #[track_caller]
+    fn check(before: Option<&Arc<State>>, after: &State) -> usize {
+        let frame = after.frames_after(before, Encoding::View).unwrap();
+        assert!(ViewUpdate::take(&mut BytesMut::from(&frame[..frame.len() - 1])).unwrap().is_none());
+        let update = ViewUpdate::take(&mut BytesMut::from(&*frame)).unwrap().unwrap();
+        assert_eq!(update.apply(before.map_or(&[], |it| &it.reply.answer)).unwrap().answer, after.reply.answer);
+        frame.len()
+    }
+
+    #[test]
+    fn an_update_leads_from_any_state_to_any_other() {
+        // Each of four instances is absent, or has one of two ports.
+        let numbered =
+            |number: u16| state([1, 3, 9, 27].into_iter().map(|id| (id, number / id % 3)).filter(|it| it.1 > 0));
+        let states: Vec<_> = (0..81).map(numbered).collect();
+        for after in &states {
+            for before in states.iter().map(Some).chain([None]) {
+                check(before, after);
+            }
+        }
+    }
+
+    #[test]
+    fn a_snapshot_is_compressed_and_a_change_has_one_instance() {
+        let before = state((0..1_000).map(|id| (id, 80)));
+        assert!(check(None, &before) < 20_000);
+        assert!(check(Some(&before), &state((0..1_000).map(|id| (id, if id == 500 { 81 } else { 80 })))) < 500);
+    }
+
+    #[test]
+    fn an_invalid_update_is_refused() {
+        for frame in [&b"\0\xff\0\0\0"[..], b"\0\0\0\0\x01x", b"\x01\0\0\0\x01x"] {
+            assert!(ViewUpdate::take(&mut BytesMut::from(frame)).is_err(), "{frame:?}");
+        }
+        let one = state([(1, 80)].into_iter());
+        for edits in [vec![Edit::Keep(0, 2)], vec![Edit::Keep(1, 0)], vec![Edit::Keep(0, 1), Edit::Keep(0, 1)]] {
+            assert!(ViewUpdate { edits, ..ViewUpdate::default() }.apply(&one.reply.answer).is_err());
+        }
+    }
+}

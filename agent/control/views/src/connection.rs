@@ -1,0 +1,92 @@
+//! The gRPC connections to servers. The subscriptions at a server share one, which closes after the last of them.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use agent_backend::views::SUBSCRIBE_VIEW;
+use agent_rpc::Pool;
+use agent_runtime::tasks::Tasks;
+use bytes::Bytes;
+use h2::client::SendRequest;
+use h2::{Ping, PingPong, RecvStream};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::subscriber::Error;
+
+/// Only a ping tells a paused or unreachable server from one whose services do not change.
+const PING_INTERVAL: Duration = Duration::from_secs(5);
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// Most snapshots arrive without a wait for more window.
+const WINDOW_BYTES: u32 = 1 << 20;
+
+/// By server, and by whether TLS was required: after a reload switches it on, no token travels in plain text.
+#[derive(Default)]
+pub(crate) struct Connections(Mutex<HashMap<(SocketAddr, bool), Weak<Connection>>>);
+
+/// Has no value during the handshake, and closes with the connection.
+pub(crate) struct Connection(watch::Receiver<Option<SendRequest<Bytes>>>);
+
+impl Connections {
+    pub(crate) fn to(&self, server: SocketAddr, pool: &Pool, tasks: &Tasks) -> Arc<Connection> {
+        let key = (server, pool.always_encrypts());
+        let mut connections = self.0.lock();
+        connections.retain(|_, it| it.upgrade().is_some_and(|it| it.0.has_changed().is_ok()));
+        if let Some(open) = connections.get(&key).and_then(Weak::upgrade) {
+            return open;
+        }
+        let (opened, requests) = watch::channel(None);
+        let connection = Arc::new(Connection(requests));
+        connections.insert(key, Arc::downgrade(&connection));
+        let pool = pool.clone();
+        // It ends with the views, which end with the group.
+        tasks.spawn("grpc connection", async move {
+            tokio::select! {
+                result = drive(server, &pool, &opened) => if let Err(error) = result {
+                    tracing::warn!(target: "agent.client", %server, %error, "streaming connection to server failed");
+                },
+                () = opened.closed() => {}
+            }
+        });
+        connection
+    }
+}
+
+impl Connection {
+    pub(crate) async fn subscribe(&self, request: Bytes) -> Result<RecvStream, Error> {
+        let requests = self.0.clone().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        let head = hyper::Request::post(format!("http://server{SUBSCRIBE_VIEW}"));
+        // All its parts are constants.
+        let head = head.header("content-type", "application/grpc+msgpack").body(()).expect("a valid request");
+        let (response, mut body) = requests.ok_or(Error::Closed)?.ready().await?.send_request(head, false)?;
+        body.send_data(request, true)?;
+        Ok(response.await?.into_body())
+    }
+}
+
+async fn drive(
+    server: SocketAddr,
+    pool: &Pool,
+    opened: &watch::Sender<Option<SendRequest<Bytes>>>,
+) -> Result<(), Error> {
+    let mut builder = h2::client::Builder::new();
+    builder.enable_push(false).initial_window_size(WINDOW_BYTES).initial_connection_window_size(WINDOW_BYTES);
+    let (requests, mut connection) = builder.handshake(pool.open_grpc(server).await?).await?;
+    // Only a second call returns none.
+    let pings = connection.ping_pong().expect("the first call");
+    opened.send_replace(Some(requests));
+    tokio::select! {
+        biased;
+        result = connection => Ok(result?),
+        () = until_silent(pings) => Err(Error::Silent(PING_TIMEOUT)),
+    }
+}
+
+async fn until_silent(mut pings: PingPong) {
+    while matches!(timeout(PING_TIMEOUT, pings.ping(Ping::opaque())).await, Ok(Ok(_))) {
+        sleep(PING_INTERVAL).await;
+    }
+}

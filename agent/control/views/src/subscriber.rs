@@ -1,0 +1,136 @@
+//! Keeps one view current. Each subscription begins with a snapshot, so nothing is carried over from another server,
+//! another history or other permissions.
+
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use agent_backend::Backend;
+use agent_backend::views::{MessageError, ViewState, ViewUpdate};
+use agent_rpc::DialError;
+use bytes::{Bytes, BytesMut};
+use h2::RecvStream;
+use hyper::HeaderMap;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use tokio::time::{sleep, timeout};
+
+use crate::connection::Connection;
+use crate::{Shared, States};
+
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Then a subscription moves to the first server of the rotation, so that a restarted server gets its share again.
+const LIFETIME_MS: Range<u64> = 600_000..1_200_000;
+/// Between two subscriptions. Random, since all clients of a server lose it together.
+const PAUSE_MS: Range<u64> = 20..200;
+
+/// Why a subscription has ended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error(transparent)]
+    Dial(#[from] DialError),
+    #[error(transparent)]
+    Http2(#[from] h2::Error),
+    #[error("the connection is closed")]
+    Closed,
+    #[error("no response within {0:?}")]
+    Silent(Duration),
+    /// The server has no leader.
+    #[error("{0}")]
+    Unavailable(String),
+    /// Another server may take it, or this one again.
+    #[error("{0}")]
+    Declined(String),
+    /// No other server is asked: one that lags would still accept a deleted token.
+    #[error("{0}")]
+    Denied(String),
+    #[error(transparent)]
+    RateLimit(#[from] agent_backend::Error),
+    #[error(transparent)]
+    Message(#[from] MessageError),
+}
+
+impl Error {
+    fn from_trailers(trailers: &HeaderMap) -> Self {
+        let value = |name: &str| trailers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default();
+        let text = value("grpc-message").to_owned();
+        match value("grpc-status") {
+            "7" => Self::Denied(text),
+            "14" => Self::Unavailable(text),
+            _ => Self::Declined(text),
+        }
+    }
+}
+
+pub(crate) struct Subscriber<'a> {
+    shared: &'a Shared,
+    backend: Backend,
+    request: Bytes,
+    states: &'a States,
+    /// Stays open between two subscriptions.
+    connection: Option<Arc<Connection>>,
+}
+
+impl<'a> Subscriber<'a> {
+    pub(crate) fn new(shared: &'a Shared, backend: Backend, request: Bytes, states: &'a States) -> Self {
+        Self { shared, backend, request, states, connection: None }
+    }
+
+    /// Returns when no server takes the subscription.
+    pub(crate) async fn run(mut self) {
+        let mut rng = SmallRng::from_os_rng();
+        let mut tried = Vec::new();
+        while let Some(server) = self.backend.view_servers().into_iter().find(|it| !tried.contains(it)) {
+            let lifetime = Duration::from_millis(rng.random_range(LIFETIME_MS));
+            let ended = timeout(lifetime, self.follow(server)).await;
+            let had_snapshot = self.states.send_replace(None).is_some();
+            if let Ok(Err(error)) = ended {
+                tracing::debug!(target: "agent.client", %server, %error, "subscription ended");
+                match error {
+                    Error::Denied(_) | Error::RateLimit(_) | Error::Message(_) => return,
+                    Error::Declined(_) => {}
+                    _ => self.backend.demote_server(server),
+                }
+            }
+            tried.push(server);
+            if had_snapshot {
+                tried.clear();
+                sleep(Duration::from_millis(rng.random_range(PAUSE_MS))).await;
+            }
+        }
+    }
+
+    async fn follow(&mut self, server: SocketAddr) -> Result<(), Error> {
+        let connection = self.shared.connections.to(server, self.backend.admit_call()?, self.backend.tasks());
+        self.connection = Some(Arc::clone(&connection));
+        let mut received = BytesMut::new();
+        let snapshot = async {
+            let mut body = connection.subscribe(self.request.clone()).await?;
+            self.apply_next(&mut body, &mut received).await.map(|()| body)
+        };
+        let mut body = timeout(SNAPSHOT_TIMEOUT, snapshot).await.map_err(|_| Error::Silent(SNAPSHOT_TIMEOUT))??;
+        metrics::counter!("quorate.views.snapshots").increment(1);
+        loop {
+            self.apply_next(&mut body, &mut received).await?;
+        }
+    }
+
+    async fn apply_next(&self, body: &mut RecvStream, received: &mut BytesMut) -> Result<(), Error> {
+        let update = loop {
+            if let Some(update) = ViewUpdate::take(received)? {
+                break update;
+            }
+            let Some(data) = body.data().await.transpose()? else {
+                return Err(body.trailers().await?.as_ref().map_or(Error::Closed, Error::from_trailers));
+            };
+            body.flow_control().release_capacity(data.len())?;
+            received.extend_from_slice(&data);
+        };
+        let reply = update.apply(self.states.borrow().as_ref().map_or(&[], |state| &state.reply.answer))?;
+        let version = self.shared.last_version.fetch_add(1, Ordering::Relaxed) + 1;
+        self.states.send_replace(Some(Arc::new(ViewState { version, reply })));
+        Ok(())
+    }
+}
