@@ -61,6 +61,9 @@ fn clients_register_get_changes_without_an_election_and_return_after_a_restart()
         assert_eq!(servers[0].get("/v1/health/state/critical").json().as_array().unwrap().len(), CLIENTS as usize);
         assert_eq!(streams.subscribe().await.unwrap().failures, 0);
         assert_eq!(streams.change().await.unwrap().failures, 0);
+        let mut views = Swarm::new(CLIENTS, ports.clone(), SPEED, STEP_TIME_MAX);
+        assert_eq!(views.view(CLIENTS).await.unwrap().failures, 0);
+        assert_eq!(views.change().await.unwrap().failures, 0);
         assert_eq!(term(&servers[0]), term_before, "an election");
 
         swarm.begin();

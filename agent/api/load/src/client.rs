@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tokio_yamux::Control;
 
-use crate::connection::{Calls, subscribe, with_connection};
+use crate::connection::{Calls, Program, subscribe, with_connection};
 use crate::{COMMON, INSTANCES_PER_NODE, INSTANCES_PER_SERVICE, Shared};
 
 /// Sets the status of the client's last instance.
@@ -81,15 +81,19 @@ impl Client {
         }
     }
 
-    pub(crate) async fn stream(self) {
+    /// Only watches a service: by the subscription of a program, or else by blocking queries.
+    pub(crate) async fn follow(self, service: &str, subscription: Option<Program>) {
         let mut rng = SmallRng::seed_from_u64(self.number.into());
         for turn in self.number.. {
             let server = self.shared.server(turn);
-            let service = &Self::new(0, &self.shared).service(1);
-            self.shared.failed(
-                self.number,
-                subscribe(self.address(), server, service, || self.shared.arrived(self.number, true)).await,
-            );
+            let report = || self.shared.arrived(self.number, true);
+            let client = &self;
+            let poll = |control| async move { client.watch(&control, service).await };
+            let result = match subscription {
+                Some(program) => subscribe(program, self.address(), server, service, report).await,
+                None => with_connection(self.address(), server, poll).await,
+            };
+            self.shared.failed(self.number, result);
             sleep(Duration::from_secs_f64(rng.random_range(0.5..1.5))).await;
         }
     }

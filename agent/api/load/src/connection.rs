@@ -2,10 +2,12 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use agent_rpc::msgpack::{Scan, decode, encode, field};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
+use h2::{Ping, PingPong};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
@@ -14,6 +16,8 @@ use tokio_yamux::{Config, Control, Session, StreamHandle};
 /// The first bytes of the two protocols.
 const MULTIPLEXED: u8 = 4;
 const GRPC: u8 = 8;
+/// As in `agent-views`.
+const PING_INTERVAL: Duration = Duration::from_secs(5);
 
 async fn connect(from: Ipv4Addr, server: SocketAddr, protocol: u8) -> io::Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
@@ -73,24 +77,53 @@ impl Calls {
     }
 }
 
-/// Subscribes to the health of a service with a short name. Reports the end of its snapshot, and then each change.
-pub(crate) async fn subscribe(from: Ipv4Addr, server: SocketAddr, service: &str, report: impl Fn()) -> io::Result<()> {
+/// The program whose subscription a client sends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Program {
+    Consul,
+    Quorate,
+}
+
+impl Program {
+    /// The gRPC service and the message of a subscription to a service with a short name.
+    fn request(self, service: &str) -> io::Result<(&'static str, Vec<u8>)> {
+        if self == Self::Consul {
+            let length = u8::try_from(service.len()).map_err(io::Error::other)?;
+            return Ok(("subscribe.StateChangeSubscription", [&[0x08, 1, 0x12, length], service.as_bytes()].concat()));
+        }
+        let query = json!({"Service": {"service": service, "tag": null, "passing_only": false, "node_meta": {}}});
+        Ok(("quorate.Health", encode(&json!({"query": query, "token": "", "datacenter": "dc1"}))))
+    }
+}
+
+/// Subscribes to the health of a service. Reports the end of its snapshot, and then each change. Decodes neither: real
+/// clients do that on their own hosts.
+pub(crate) async fn subscribe(
+    program: Program,
+    from: Ipv4Addr,
+    server: SocketAddr,
+    service: &str,
+    report: impl Fn(),
+) -> io::Result<()> {
     /// The last bytes of the event that ends a snapshot: field 2 is true.
     const END_OF_SNAPSHOT: [u8; 2] = [0x10, 1];
     /// That event has nothing else but its index.
     const END_BYTES_MAX: usize = 18;
-    let (mut sender, connection) =
+    let (mut sender, mut connection) =
         h2::client::handshake(connect(from, server, GRPC).await?).await.map_err(io::Error::other)?;
-    let request = hyper::Request::post("http://server/subscribe.StateChangeSubscription/Subscribe");
+    let pings = connection.ping_pong().filter(|_| program == Program::Quorate);
+    let (grpc_service, message) = program.request(service)?;
+    let request = hyper::Request::post(format!("http://server/{grpc_service}/Subscribe"));
     let request = request.header("content-type", "application/grpc").body(()).map_err(io::Error::other)?;
-    let length = u8::try_from(service.len()).map_err(io::Error::other)?;
-    let message = [&[0, 0, 0, 0, length + 4, 0x08, 1, 0x12, length], service.as_bytes()].concat();
+    let length = u8::try_from(message.len()).map_err(io::Error::other)?;
+    let message = [&[0, 0, 0, 0, length], &*message].concat();
     let read = async {
         let (response, mut out) = sender.send_request(request, false)?;
         out.send_data(message.into(), true)?;
         let mut body = response.await?.into_body();
         let mut received = BytesMut::new();
-        let mut has_snapshot = false;
+        // Our snapshot is one message.
+        let mut has_snapshot = program == Program::Quorate;
         while let Some(data) = body.data().await.transpose()? {
             body.flow_control().release_capacity(data.len())?;
             received.extend_from_slice(&data);
@@ -107,6 +140,20 @@ pub(crate) async fn subscribe(from: Ipv4Addr, server: SocketAddr, service: &str,
         }
         Ok(())
     };
-    tokio::select! { result = read => result, result = connection => result }.map_err(io::Error::other)?;
+    let ended = tokio::select! {
+        biased;
+        result = connection => result,
+        result = read => result,
+        result = keep_alive(pings) => result,
+    };
+    ended.map_err(io::Error::other)?;
     Err(io::Error::other("the server closed the subscription"))
+}
+
+async fn keep_alive(pings: Option<PingPong>) -> Result<(), h2::Error> {
+    let Some(mut pings) = pings else { return std::future::pending().await };
+    loop {
+        pings.ping(Ping::opaque()).await?;
+        tokio::time::sleep(PING_INTERVAL).await;
+    }
 }

@@ -1,8 +1,9 @@
 //! Plays many of HashiCorp's clients against servers of either program, each with a loopback address and a connection
-//! of its own. `assets/bench/record.py` drives it.
+//! of its own. `assets/bench/record.py` and `watchers.py` drive it.
 //!
 //! A client registers its node with checked instances, compares them with the catalog, and sends coordinates. It watches
 //! two services: a small one that all clients watch, and one of a hundred instances.
+//! Or it only watches one large service, also by the subscription of our own clients.
 
 mod client;
 mod connection;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_runtime::clock;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use shared_time::Moment;
 use tokio::sync::{mpsc, watch};
@@ -21,13 +23,16 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use self::client::{Client, Order};
-use self::connection::{Calls, with_connection};
+use self::connection::{Calls, Program, with_connection};
 
 pub const INSTANCES_PER_NODE: u32 = 20;
 const INSTANCES_PER_SERVICE: u32 = 100;
 /// The service that all clients watch, and its instances.
 const COMMON: &str = "database";
 const COMMON_INSTANCES: u32 = 3;
+/// The service with an instance on each of many nodes, and how many of those register at once.
+const LARGE: &str = "large";
+const WRITERS: usize = 32;
 const POLL: Duration = Duration::from_millis(100);
 /// No more replies are due after this silence.
 const QUIET: Duration = Duration::from_secs(1);
@@ -102,6 +107,8 @@ pub struct Swarm {
     tasks: JoinSet<()>,
     orders: Vec<mpsc::Sender<Order>>,
     began: Moment,
+    /// The service that all clients watch.
+    watched: &'static str,
     is_failing: bool,
 }
 
@@ -121,6 +128,7 @@ impl Swarm {
             tasks: JoinSet::new(),
             orders: Vec::new(),
             began: clock::now(),
+            watched: COMMON,
             is_failing: false,
         }
     }
@@ -148,19 +156,26 @@ impl Swarm {
 
     /// Instead of all that, each client subscribes to one service of a hundred instances.
     pub async fn subscribe(&mut self) -> Result<StepResult, Error> {
-        self.begin();
-        for number in 0..self.shared.count {
-            self.tasks.spawn(Client::new(number, &self.shared).stream());
-        }
-        self.until("snapshots", self.shared.count, |seen| &seen.arrivals).await
+        self.follow("service-0-1", Some(Program::Consul)).await
+    }
+
+    /// Instead of all that, registers one large service, to which each client subscribes as ours do.
+    pub async fn view(&mut self, instances: u32) -> Result<StepResult, Error> {
+        self.register_large(instances).await?;
+        self.follow(LARGE, Some(Program::Quorate)).await
+    }
+
+    /// Like [`Self::view`], with blocking queries.
+    pub async fn poll(&mut self, instances: u32) -> Result<StepResult, Error> {
+        self.register_large(instances).await?;
+        self.follow(LARGE, None).await
     }
 
     /// Changes an instance of the service that all clients watch, or subscribe to.
     pub async fn change(&mut self) -> Result<StepResult, Error> {
         self.is_failing = !self.is_failing;
-        let service = if self.orders.is_empty() { "service-0-1" } else { COMMON };
         self.begin();
-        self.write(0, service, if self.is_failing { "warning" } else { "passing" }).await?;
+        self.write(0, self.watched, if self.is_failing { "warning" } else { "passing" }).await?;
         self.until("watchers", self.shared.count, |seen| &seen.arrivals).await
     }
 
@@ -193,6 +208,20 @@ impl Swarm {
     /// Waits until each client has the first replies to both of its queries.
     pub async fn until_watching(&self) -> Result<StepResult, Error> {
         self.until("first replies", 2 * self.shared.count, |seen| &seen.arrivals).await
+    }
+
+    async fn register_large(&self, instances: u32) -> io::Result<()> {
+        let writes = stream::iter(0..instances).map(|number| self.write(number, LARGE, "passing"));
+        writes.buffer_unordered(WRITERS).try_collect::<Vec<_>>().await.map(drop)
+    }
+
+    async fn follow(&mut self, service: &'static str, subscription: Option<Program>) -> Result<StepResult, Error> {
+        self.watched = service;
+        self.begin();
+        for number in 0..self.shared.count {
+            self.tasks.spawn(Client::new(number, &self.shared).follow(service, subscription));
+        }
+        self.until("snapshots", self.shared.count, |seen| &seen.arrivals).await
     }
 
     async fn write(&self, number: u32, service: &str, status: &str) -> io::Result<u64> {

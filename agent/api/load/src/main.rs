@@ -8,6 +8,7 @@ use serde_json::json;
 
 /// Consul takes seven minutes to register 10,000 clients on two cores.
 const STEP_TIME_MAX: Duration = Duration::from_secs(600);
+const LARGE_INSTANCES: u32 = 1_000;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -26,6 +27,8 @@ async fn main() -> io::Result<()> {
             "register" => swarm.register().await,
             "watch" => swarm.watch().await,
             "subscribe" => swarm.subscribe().await,
+            "view" => swarm.view(LARGE_INSTANCES).await,
+            "poll" => swarm.poll(LARGE_INSTANCES).await,
             "change" => swarm.change().await,
             "fail" => swarm.flap("critical").await,
             "pass" => swarm.flap("passing").await,
