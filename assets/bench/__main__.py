@@ -26,6 +26,7 @@ from bench import (
     throughput,
     timing,
     training,
+    watchers,
     workloads,
 )
 from bench.cluster import BenchError, Run, Samples, Table
@@ -64,7 +65,8 @@ BENCHES = {
         *(timing.startup, timing.bootstrap, timing.elect_kill, timing.elect_stop, timing.gossip, timing.idle),
         *(timing.failover, timing.datacenters),
         *(history.history, history.history_memory),
-        *(scale.blocking, scale.large, scale.big_catalog, record.record, identity.identity, training.training),
+        *(scale.blocking, scale.large, scale.big_catalog, record.record, watchers.watchers),
+        *(identity.identity, training.training),
     )
 }
 # `cost` takes all programs at once.
@@ -96,7 +98,7 @@ def parse() -> argparse.Namespace:
     about = "for big_catalog; repeatable: the console for the --program of this name (default: the release build)"
     add("--console", action="append", default=[], type=named_program, metavar="NAME=PATH", help=about)
     add("--etcd", type=programs.executable, help="for replicated and zones: this etcd takes turns too")
-    add("--load", type=programs.executable, help="for record (default: the release build of agent-load)")
+    add("--load", type=programs.executable, help="for record and watchers (default: the release build of agent-load)")
     add("--nodes", type=int, action="append", help="for record; repeatable (default: 1000 and 10000)")
     add("--reps", type=int, help="repetitions (default: 5, or 1 for counts and training alone)")
     add("--trials", type=int, default=1, help="failures in each repetition of elections and gossip (default: 1)")
@@ -189,7 +191,7 @@ def main() -> int:
     programs.require("ip", *{tool for name in options.benches for tool in TOOLS.get(name, [])})
     if options.etcd:
         programs.require("h2load")
-    if "record" in options.benches:
+    if {"record", "watchers"} & set(options.benches):
         options.load = options.load or programs.built("agent-load")
     if not options.program or "cost" in options.benches:
         # The private network has no way to Debian.
