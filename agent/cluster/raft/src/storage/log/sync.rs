@@ -5,6 +5,7 @@
 //! acknowledged and the agent stops.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +29,9 @@ pub(super) const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const SLOW_AFTER: Duration = Duration::from_secs(1);
 /// A longer write is synced in pieces, each an operation of its own: a disk that makes progress does not hang.
 const PIECE_BYTES: usize = 8 << 20;
+/// Zeros are written ahead of the frames, up to a multiple of this. The first write of an allocated block changes the
+/// file's metadata, which doubles the time of its sync.
+const ZEROED_BYTES: u64 = 256 << 10;
 /// The name of the next segment until it is in use. A file with this name is deleted when the log is opened.
 const NEXT: &str = "next.tmp";
 
@@ -262,6 +266,7 @@ impl<'a> Writer<'a> {
                         let position = offset + (index * PIECE_BYTES) as u64;
                         self.segment(*number)?.write_at(position, piece).map_err(write_error)?;
                     }
+                    self.zero_ahead(*number, *offset..offset + bytes.len() as u64)?;
                 }
                 DiskStep::Remove { .. } => {}
             }
@@ -278,6 +283,21 @@ impl<'a> Writer<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Follows frames that have crossed a multiple of [`ZEROED_BYTES`] with zeros up to the next one.
+    fn zero_ahead(&mut self, number: u64, frames: Range<u64>) -> io::Result<()> {
+        let end = frames.end.next_multiple_of(ZEROED_BYTES);
+        if frames.start.next_multiple_of(ZEROED_BYTES) == end {
+            return Ok(());
+        }
+        let file = self.segment(number)?;
+        let length = end.min(file.size()?).saturating_sub(frames.end);
+        match file.write_at(frames.end, &vec![0; usize::try_from(length).unwrap_or(0)]) {
+            // These bytes read as zero anyway.
+            Err(error) if is_no_space(&error) => Ok(()),
+            result => result,
+        }
     }
 
     /// A head claims that everything before it is on disk, so that is synced first. The head itself is synced before
