@@ -8,6 +8,7 @@ mod membership;
 mod node;
 pub mod offline;
 mod open;
+mod read_index;
 mod recovery;
 #[cfg(test)]
 pub(crate) mod sim;

@@ -32,6 +32,7 @@ use super::membership::data_loss::Admission;
 use super::membership::maintenance::Maintenance;
 use super::membership::operator::Operation;
 use super::open::{self, Storage};
+use super::read_index::ReadIndex;
 use super::storage::OpenRaft;
 use super::storage::compaction::Compaction;
 use super::storage::entry_time::EntryClock;
@@ -67,6 +68,7 @@ struct Inner {
     log: LogStore,
     published: Arc<PublishedStore>,
     state: watch::Receiver<RaftState>,
+    read_index: ReadIndex,
     entry_clock: Mutex<EntryClock>,
     stall: disk_faults::Stall,
     in_flight: Semaphore,
@@ -182,6 +184,7 @@ impl Raft {
             published,
             core,
             state,
+            read_index: ReadIndex::default(),
             entry_clock: Mutex::default(),
             in_flight: Semaphore::new(IN_FLIGHT_BYTES_MAX as usize),
             applies: metrics::counter!("consul.raft.apply"),
@@ -291,6 +294,9 @@ impl Raft {
     /// leader after the call began.
     pub fn barrier(&self) -> BoxFuture<'_, Result<(), WriteError>> {
         Box::pin(async move {
+            if self.inner.read_index.confirm(&self.inner.reconfiguration).await {
+                return Ok(());
+            }
             match self.inner.core.ensure_linearizable(ReadPolicy::ReadIndex).await {
                 Ok(_) => Ok(()),
                 Err(RaftError::APIError(

@@ -75,7 +75,7 @@ impl Judge {
     pub(crate) fn asked(&mut self, bytes: &[u8]) {
         let Ok(asked) = payload::decode::<Request>(bytes) else { return };
         match asked.message {
-            Message::Append(record) => {
+            Message::Append(record) | Message::PipelinedAppend(record) => {
                 let Ok(request) = record.into_request() else { return };
                 let leader = request.vote.leader_id;
                 self.leads(leader.term, &leader.voted_for.to_string());

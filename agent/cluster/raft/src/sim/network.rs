@@ -214,7 +214,10 @@ impl Net {
                 }
                 judge.observe_term(at, response.vote.leader_id.term);
             }
-            (Message::Append(record), Response::Append(AppendResponseRecord::Success)) => {
+            (
+                Message::Append(record) | Message::PipelinedAppend(record),
+                Response::Append(AppendResponseRecord::Success),
+            ) => {
                 if let Ok(request) = record.into_request() {
                     judge.observe_term(at, request.vote.leader_id.term);
                 }

@@ -2,16 +2,19 @@
 //! bulk priority. `server` is the other end. A stream of entries that cannot continue ends with an error, so that
 //! openraft determines again what that peer needs.
 
-use std::future::Future;
+use std::future::{Future, ready};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agent_rpc::{FRAME_BYTES_MAX, Pool, Priority, RefusalCode};
 use agent_runtime::clock;
 use agent_store::command::VALUE_BYTES_MAX;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{BoxStream, Stream};
 use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
-use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -22,6 +25,7 @@ use super::message::{
     AppendRequestRecord, Message, Response, SnapshotChunk, SnapshotChunkResponse, TransferRequestRecord,
     TransferResponseRecord, id_bytes,
 };
+use super::pipeline::{self, Acknowledgement};
 use super::request::{self, RequestError};
 use crate::command_size;
 use crate::election::observations::Observations;
@@ -67,7 +71,13 @@ impl RaftNetworkFactory<Config> for ClientFactory {
     async fn new_client(&mut self, target: ServerId, node: &Peer) -> PeerClient {
         let configured_address = node.address.clone();
         let context = self.clone();
-        PeerClient { target, configured_address, is_for_heartbeats: false, context }
+        PeerClient {
+            target,
+            configured_address,
+            is_for_heartbeats: false,
+            can_pipeline: AtomicBool::new(true),
+            context,
+        }
     }
 
     async fn new_heartbeat_client(&mut self, target: ServerId, node: &Peer) -> PeerClient {
@@ -82,10 +92,12 @@ pub(crate) struct PeerClient {
     configured_address: String,
     /// Heartbeats have no entries; neither do some messages of a stream of entries.
     is_for_heartbeats: bool,
+    /// False once the peer has turned out to run an earlier version.
+    can_pipeline: AtomicBool,
     context: ClientFactory,
 }
 
-type RpcError = RPCError<Config>;
+pub(super) type RpcError = RPCError<Config>;
 
 impl PeerClient {
     fn address(&self) -> Result<SocketAddr, Failure> {
@@ -111,12 +123,63 @@ impl PeerClient {
         })
     }
 
-    /// The message for entries, with the stamps of the entries that they continue.
-    fn append_message(&self, request: AppendEntriesRequest<Config>) -> Message {
+    pub(super) fn can_pipeline(&self) -> bool {
+        self.can_pipeline.load(Ordering::Relaxed)
+    }
+
+    /// `follows_batch`: the preceding entries are still in flight. `empty_timeout` is for a request without entries.
+    pub(super) async fn append(
+        &self,
+        mut rpc: AppendEntriesRequest<Config>,
+        follows_batch: bool,
+        empty_timeout: Duration,
+    ) -> Result<AppendEntriesResponse<Config>, RpcError> {
+        let total = rpc.entries.len();
+        if total == 0 && !self.is_for_heartbeats {
+            let checked = self.check_not_purged(rpc.prev_log_id.as_ref());
+            checked.map_err(|failure| self.rpc_error(RPCTypes::AppendEntries, failure))?;
+        }
+        let (count, bytes) = split_batch(&rpc.entries);
+        rpc.entries.truncate(count);
+        let (priority, timeout) = match total {
+            0 => (Priority::Urgent, empty_timeout),
+            _ => (Priority::Bulk, APPEND_TIMEOUT + APPEND_TIMEOUT_PER_MIB * (bytes >> 20)),
+        };
+        let last_sent = rpc.entries.last().map(|entry| entry.log_id);
+        let vote = rpc.vote;
+        self.admit_learner(&vote).await;
+        let message = if follows_batch { Message::PipelinedAppend } else { Message::Append };
+        let sent = self.send(priority, message(self.stamped(rpc)), timeout).await;
+        match sent {
+            Err(Failure::Unsupported(_)) => self.can_pipeline.store(false, Ordering::Relaxed),
+            // It may come back upgraded.
+            Err(Failure::Unreachable(_)) => self.can_pipeline.store(true, Ordering::Relaxed),
+            _ => {}
+        }
+        let error = |failure| self.rpc_error(RPCTypes::AppendEntries, failure);
+        let response = match sent.map_err(error)? {
+            Response::Append(response) => response,
+            Response::NoLog => return Err(error(self.handle_missing_log(&vote))),
+            _ => return Err(error(Failure::wrong_response())),
+        };
+        self.context.observed.lost_voters.remove(self.target);
+        match response.into() {
+            // openraft would take this for a partly written batch, and the entry that it had sent last before the
+            // snapshot for the end of that part.
+            AppendEntriesResponse::PartialSuccess(None) if !self.is_for_heartbeats => {
+                Err(error(Failure::Invalid("it is still installing a snapshot".to_owned())))
+            }
+            AppendEntriesResponse::Success if count < total => Ok(AppendEntriesResponse::PartialSuccess(last_sent)),
+            response => Ok(response),
+        }
+    }
+
+    /// Adds the stamps of the entries that the request continues.
+    fn stamped(&self, request: AppendEntriesRequest<Config>) -> AppendRequestRecord {
         let ids = [request.prev_log_id, request.leader_commit].into_iter().flatten();
         let mut record = AppendRequestRecord::from(request);
         record.stamps = ids.filter_map(|id| self.context.log.last_command_stamp(id.index)).map(Into::into).collect();
-        Message::Append(record)
+        record
     }
 
     /// Admits a learner that reported that it has no log. This is not part of the call that was refused: openraft
@@ -343,7 +406,7 @@ impl Failure {
 }
 
 /// The number of `entries` that go into one message, at least one if there is any, and roughly their bytes.
-fn split_batch(entries: &[Entry]) -> (usize, u32) {
+pub(super) fn split_batch(entries: &[Entry]) -> (usize, u32) {
     let mut count = 0;
     let mut bytes = 0_u32;
     for entry in entries {
@@ -364,40 +427,24 @@ impl RaftNetworkV2<Config> for PeerClient {
 
     async fn append_entries(
         &mut self,
-        mut rpc: AppendEntriesRequest<Config>,
+        rpc: AppendEntriesRequest<Config>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Config>, RpcError> {
-        let total = rpc.entries.len();
-        if total == 0 && !self.is_for_heartbeats {
-            let checked = self.check_not_purged(rpc.prev_log_id.as_ref());
-            checked.map_err(|failure| self.rpc_error(RPCTypes::AppendEntries, failure))?;
+        self.append(rpc, false, option.hard_ttl()).await
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Acknowledgement>, RpcError>>
+    where
+        S: Stream<Item = AppendEntriesRequest<Config>> + OptionalSend + Unpin + 'static,
+    {
+        if self.is_for_heartbeats {
+            return stream_append_sequential(self, input, option);
         }
-        let (count, bytes) = split_batch(&rpc.entries);
-        rpc.entries.truncate(count);
-        let (priority, timeout) = match total {
-            0 => (Priority::Urgent, option.hard_ttl()),
-            _ => (Priority::Bulk, APPEND_TIMEOUT + APPEND_TIMEOUT_PER_MIB * (bytes >> 20)),
-        };
-        let last_sent = rpc.entries.last().map(|entry| entry.log_id);
-        let vote = rpc.vote;
-        self.admit_learner(&vote).await;
-        let sent = self.send(priority, self.append_message(rpc), timeout).await;
-        let error = |failure| self.rpc_error(RPCTypes::AppendEntries, failure);
-        let response = match sent.map_err(error)? {
-            Response::Append(response) => response,
-            Response::NoLog => return Err(error(self.handle_missing_log(&vote))),
-            _ => return Err(error(Failure::wrong_response())),
-        };
-        self.context.observed.lost_voters.remove(self.target);
-        match response.into() {
-            // openraft would take this for a partly written batch, and the entry that it had sent last before the
-            // snapshot for the end of that part.
-            AppendEntriesResponse::PartialSuccess(None) if !self.is_for_heartbeats => {
-                Err(error(Failure::Invalid("it is still installing a snapshot".to_owned())))
-            }
-            AppendEntriesResponse::Success if count < total => Ok(AppendEntriesResponse::PartialSuccess(last_sent)),
-            response => Ok(response),
-        }
+        Box::pin(ready(Ok(pipeline::run(self, &self.context.log, Box::pin(input), option.hard_ttl()))))
     }
 
     async fn vote(&mut self, rpc: VoteRequest<Config>, option: RPCOption) -> Result<VoteResponse<Config>, RpcError> {

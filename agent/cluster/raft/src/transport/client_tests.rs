@@ -8,9 +8,11 @@ use agent_rpc::{Pool, Refusal, RefusalCode, Service, payload, serve};
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_tls::Certificates;
+use futures_util::{StreamExt, stream};
 use openraft::errors::RPCError;
 use openraft::network::{RPCOption, RaftNetworkFactory as _, RaftNetworkV2 as _};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::storage::RaftLogStorageExt as _;
 use tokio::sync::mpsc;
 
 use super::client::{CHUNK_BYTES, ClientFactory};
@@ -20,7 +22,7 @@ use crate::election::observations::Observations;
 use crate::election::vote_reason::{Objection, VoteReason};
 use crate::storage::file::MemoryDisk;
 use crate::storage::log::{LogStore, SEGMENT_BYTES_IN_MEMORY};
-use crate::types::{Config, LogId, Peer, ServerId, Vote};
+use crate::types::{Config, Entry, LogId, Payload, Peer, ServerId, Vote};
 
 const PURGED: u64 = 9;
 
@@ -151,4 +153,70 @@ async fn an_objection_is_understood_from_voters_of_this_version_and_of_earlier_o
     };
     assert!(is_excluded_by(earlier(VoteReason::duplicate_id().text)).await);
     assert!(!is_excluded_by(earlier("its log is ahead".to_owned())).await);
+}
+
+/// Replicates requests, given as (previous, last) index, from a log that ends at 40. Returns the acknowledged indexes,
+/// with `None` for an error, and what the peer received.
+async fn replicate(sessions: &[&[(u64, u64)]], is_earlier_version: bool) -> (Vec<Option<u64>>, Vec<String>) {
+    let id = |index| LogId::new_term_index(1, index);
+    let entries =
+        move |prev: u64, last: u64| (prev + 1..=last).map(move |at| Entry { log_id: id(at), payload: Payload::Blank });
+    let (received, messages) = std::sync::mpsc::channel();
+    let respond = move |message| {
+        let (kind, record) = match message {
+            Message::Append(record) => ("plain", record),
+            Message::PipelinedAppend(record) if !is_earlier_version => ("pipelined", record),
+            _ => return None,
+        };
+        let request = record.into_request().unwrap();
+        received.send(format!("{}+{} {kind}", request.prev_log_id.unwrap().index, request.entries.len())).unwrap();
+        Some(Response::Append(Answer::Success.into()))
+    };
+    let request = |&(prev, last): &(u64, u64)| AppendEntriesRequest::<Config> {
+        vote: Vote::new_committed(1, ServerId(1)),
+        prev_log_id: Some(id(prev)),
+        entries: entries(prev, last).collect(),
+        leader_commit: None,
+    };
+    let acknowledged = with_peer(respond, async |mut clients, peer| {
+        clients.log.blocking_append(entries(PURGED, 40)).await.unwrap();
+        let mut client = clients.new_client(ServerId(2), &peer).await;
+        let mut acknowledged = Vec::new();
+        for session in sessions {
+            let requests = stream::iter(session.iter().map(request).collect::<Vec<_>>());
+            let mut answers = client.stream_append(requests, RPCOption::new(LONG)).await.unwrap();
+            while let Some(answer) = answers.next().await {
+                acknowledged.push(answer.ok().map(|matching| matching.unwrap().unwrap().index));
+            }
+        }
+        acknowledged
+    })
+    .await;
+    let mut messages: Vec<String> = messages.try_iter().collect();
+    messages.sort();
+    (acknowledged, messages)
+}
+
+#[tokio::test]
+async fn small_batches_follow_each_other_and_a_large_one_is_awaited() {
+    let (acknowledged, messages) = replicate(&[&[(10, 11), (11, 12), (12, 30), (30, 31)]], false).await;
+    assert_eq!(acknowledged, [11, 12, 30, 31].map(Some));
+    assert_eq!(messages, ["10+1 plain", "11+1 pipelined", "12+18 pipelined", "30+1 plain"]);
+}
+
+#[tokio::test]
+async fn no_answer_counts_for_a_later_commit_notice() {
+    let (acknowledged, messages) = replicate(&[&[(10, 11), (11, 11)]], false).await;
+    assert_eq!(acknowledged, [Some(11)]);
+    assert_eq!(messages, ["10+1 plain", "11+0 plain"]);
+    let (acknowledged, messages) = replicate(&[&[(10, 11), (11, 11), (11, 12)]], false).await;
+    assert_eq!(acknowledged, [Some(12)]);
+    assert_eq!(messages, ["10+1 plain", "11+1 pipelined"]);
+}
+
+#[tokio::test]
+async fn a_follower_of_an_earlier_version_gets_one_batch_at_a_time() {
+    let (acknowledged, messages) = replicate(&[&[(10, 11), (11, 12)], &[(11, 12), (12, 13)]], true).await;
+    assert_eq!(acknowledged, [Some(11), None, Some(12), Some(13)]);
+    assert_eq!(messages, ["10+1 plain", "11+1 plain", "12+1 plain"]);
 }

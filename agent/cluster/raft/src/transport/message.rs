@@ -39,6 +39,10 @@ pub(crate) enum Message {
     },
     /// Asks for the address that the server advertises. Earlier versions refuse it as malformed.
     Address,
+    /// Like `Append`, after entries that may still be on their way. Earlier versions refuse it as malformed.
+    PipelinedAppend(AppendRequestRecord),
+    /// Asks for the term of the server's last vote. Earlier versions refuse it as malformed.
+    Term,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -57,12 +61,13 @@ pub(crate) enum Response {
         objection: Option<Objection>,
     },
     Address(String),
+    Term(u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct AppendRequestRecord {
     vote: VoteRecord,
-    prev: Option<LogIdRecord>,
+    pub(crate) prev: Option<LogIdRecord>,
     commit: Option<LogIdRecord>,
     entries: Vec<EntryRecord>,
     /// Stamps of earlier entries, which the follower compares with its own. Earlier versions send none.

@@ -7,6 +7,7 @@ pub(super) mod copy_probe;
 pub(super) mod forward;
 pub(super) mod incoming_snapshot;
 pub(super) mod message;
+mod pipeline;
 pub(super) mod request;
 pub(super) mod server;
 #[cfg(test)]

@@ -20,7 +20,7 @@ use tokio::sync::Mutex;
 
 use super::incoming_snapshot::{IncomingSnapshot, TransferProgress};
 use super::message::{
-    Message, Request, Response, SnapshotChunk, SnapshotChunkResponse, StampRecord, TransferRequestRecord,
+    AppendRequestRecord, Message, Request, Response, SnapshotChunk, SnapshotChunkResponse, TransferRequestRecord,
     TransferResponseRecord, VoteResponseRecord, id_bytes,
 };
 use crate::bootstrap::Takeover;
@@ -102,10 +102,15 @@ impl Server {
         }
         let from = call.peer.ip();
         let response = match request.message {
-            Message::Append(mut record) => {
-                let stamps = std::mem::take(&mut record.stamps);
-                self.append(record.into_request()?, &stamps, call.payload.len()).await?
+            Message::Append(record) => self.append(record, call.payload.len()).await?,
+            Message::PipelinedAppend(record) => {
+                // Each call has a task of its own, so it can overtake the one before. The wait ends with its deadline.
+                let prev = record.prev.map(LogId::from);
+                self.log.until_last(|last| last >= prev).await;
+                self.append(record, call.payload.len()).await?
             }
+            // The log has a vote before the candidate learns of it; openraft's metrics may not.
+            Message::Term => self.log.vote().map_or(Response::NoLog, |vote| Response::Term(vote.leader_id.term)),
             // Earlier versions send these two messages, and recognise an objection by its text.
             Message::Vote(request) => Response::Vote(self.vote(request.into(), from, false).await?.0),
             Message::PreVote(request) => Response::Vote(self.vote(request.into(), from, true).await?.0),
@@ -138,12 +143,9 @@ impl Server {
     }
 
     /// `bytes` is the length of the message.
-    async fn append(
-        &self,
-        request: AppendEntriesRequest<Config>,
-        stamps: &[StampRecord],
-        bytes: usize,
-    ) -> Result<Response, Refusal> {
+    async fn append(&self, mut record: AppendRequestRecord, bytes: usize) -> Result<Response, Refusal> {
+        let stamps = std::mem::take(&mut record.stamps);
+        let request = record.into_request()?;
         if self.needs_admission(&request.vote) {
             return Ok(Response::NoLog);
         }

@@ -29,7 +29,7 @@ const VALUE_BYTES: usize = 32 << 10;
 pub(crate) struct Server {
     pub(crate) raft: Raft,
     tasks: Tasks,
-    address: String,
+    pub(crate) address: String,
 }
 
 pub(crate) async fn port() -> TcpListener {
@@ -69,7 +69,7 @@ pub(crate) fn nobody() -> OnApplied {
 }
 
 /// A leader that purges all entries up to its last snapshot.
-async fn lone_leader(dir: &Path) -> Server {
+pub(crate) async fn lone_leader(dir: &Path) -> Server {
     let small = |options: &mut Options| {
         (options.bootstrap, options.retention.trailing_logs) = (true, 0);
     };

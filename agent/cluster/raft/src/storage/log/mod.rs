@@ -82,6 +82,8 @@ struct Shared {
     wakeup: Condvar,
     /// Notified when frames were written, and when the space on the disk has changed.
     progress: Notify,
+    /// Notified when entries were appended, before they are written.
+    appended: Notify,
     /// Why the log cannot grow; none while it can.
     no_space: watch::Sender<Option<NoSpace>>,
     /// The start of the disk operation in progress.
@@ -165,6 +167,7 @@ impl LogStore {
             state: Mutex::new(State::new(recovered, segment_bytes)),
             wakeup: Condvar::new(),
             progress: Notify::new(),
+            appended: Notify::new(),
             no_space: watch::Sender::new(None),
             busy_since: watch::Sender::new(None),
             on_failure,
@@ -238,6 +241,24 @@ impl LogStore {
         self.shared.lock().is_closing = true;
         self.shared.wake();
         self.shared.ended.cancelled().await;
+    }
+
+    /// Returns once the last entry, which may not be on disk yet, meets the condition.
+    pub(crate) async fn until_last(&self, is_met: impl Fn(Option<LogId>) -> bool) {
+        loop {
+            // Receives `notify_waiters` from here on.
+            let appended = self.shared.appended.notified();
+            let last = self.shared.lock().index.last();
+            if is_met(last) {
+                return;
+            }
+            appended.await;
+        }
+    }
+
+    /// The last vote, which may not be on disk yet.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.shared.lock().index.vote()
     }
 
     /// The last purged entry.
@@ -369,7 +390,7 @@ impl RaftLogReader<Config> for LogStore {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.shared.lock().index.vote())
+        Ok(self.vote())
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
@@ -446,6 +467,7 @@ impl RaftLogStorage<Config> for LogStore {
             state.waiters.push(Waiter::Openraft(callback));
         }
         self.shared.wake();
+        self.shared.appended.notify_waiters();
         Ok(())
     }
 

@@ -1,0 +1,151 @@
+//! Replicates to one follower without waiting for the answer to each batch.
+//!
+//! A request without entries is a commit notice. It is held for a moment, since the next batch has its news too.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use agent_runtime::clock;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, FuturesOrdered};
+use futures_util::{FutureExt, StreamExt};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use shared_time::Moment;
+
+use super::client::{PeerClient, RpcError, split_batch};
+use crate::storage::log::LogStore;
+use crate::types::{Config, LogId};
+
+/// With this many entries in flight, further ones wait and form a larger batch: each costs the follower a sync.
+const ENTRIES_IN_FLIGHT_MAX: usize = 8;
+/// How long a commit notice waits for a batch to replace it. Timers round it up to the next millisecond.
+const NOTICE_LINGER: Duration = Duration::from_micros(500);
+
+type Request = AppendEntriesRequest<Config>;
+pub(super) type Acknowledgement = Result<StreamAppendResult<Config>, RpcError>;
+
+/// A request whose answer is outstanding.
+struct InFlight {
+    prev: Option<LogId>,
+    last: Option<LogId>,
+    entries: usize,
+    /// A later notice ends at the same entry. openraft would take a success for the answer to that too, and so for proof
+    /// of a later contact, on which consistent reads rely.
+    is_success_withheld: bool,
+}
+
+struct Pipeline<'c> {
+    client: &'c PeerClient,
+    log: &'c LogStore,
+    notice_timeout: Duration,
+    requests: BoxStream<'static, Request>,
+    takes_requests: bool,
+    /// With the time at which it is due.
+    notice: Option<(Request, Moment)>,
+    in_flight: VecDeque<InFlight>,
+    /// In the order of `in_flight`.
+    answers: FuturesOrdered<BoxFuture<'c, Result<AppendEntriesResponse<Config>, RpcError>>>,
+}
+
+/// Ends after the first answer that is no full success; openraft then starts another.
+pub(super) fn run<'c>(
+    client: &'c PeerClient,
+    log: &'c LogStore,
+    requests: BoxStream<'static, Request>,
+    notice_timeout: Duration,
+) -> BoxStream<'c, Acknowledgement> {
+    let pipeline = Box::new(Pipeline {
+        client,
+        log,
+        notice_timeout,
+        requests,
+        takes_requests: true,
+        notice: None,
+        in_flight: VecDeque::new(),
+        answers: FuturesOrdered::new(),
+    });
+    stream::unfold(pipeline, |mut pipeline| async move { Some((pipeline.next().await?, pipeline)) }).boxed()
+}
+
+impl Pipeline<'_> {
+    async fn next(&mut self) -> Option<Acknowledgement> {
+        loop {
+            let notice_in = self.send_due_notice();
+            let entries_max = if self.client.can_pipeline() { ENTRIES_IN_FLIGHT_MAX } else { 1 };
+            let has_room = self.takes_requests && self.entries_in_flight() < entries_max;
+            let next_request = async {
+                // Without further entries it would be a notice, which withholds a success.
+                if let Some(latest) = self.in_flight.back() {
+                    self.log.until_last(|last| last > latest.last).await;
+                }
+                self.requests.next().await
+            };
+            let linger = async { tokio::time::sleep(notice_in.unwrap_or_default()).await };
+            tokio::select! {
+                biased;
+                Some(answer) = self.answers.next() => {
+                    if let Some(acknowledgement) = self.acknowledge(answer) {
+                        return Some(acknowledgement);
+                    }
+                }
+                request = next_request, if has_room => match request {
+                    Some(notice) if notice.entries.is_empty() => self.hold(notice),
+                    Some(batch) => self.send(batch),
+                    None => self.takes_requests = false,
+                },
+                () = linger, if notice_in.is_some() => {}
+                else => return None,
+            }
+        }
+    }
+
+    fn entries_in_flight(&self) -> usize {
+        self.in_flight.iter().map(|request| request.entries).sum()
+    }
+
+    fn hold(&mut self, notice: Request) {
+        for earlier in &mut self.in_flight {
+            earlier.is_success_withheld |= earlier.last == notice.prev_log_id;
+        }
+        let due = self.notice.as_ref().map_or_else(|| clock::now() + NOTICE_LINGER, |(_, due)| *due);
+        self.notice = Some((notice, due));
+    }
+
+    /// Returns the time left for a notice that waits for nothing else.
+    fn send_due_notice(&mut self) -> Option<Duration> {
+        // A follower that lacks the entry before a notice concludes that it has lost it.
+        let (_, due) = self.notice.as_ref().filter(|_| self.in_flight.is_empty())?;
+        let left = due.since(clock::now());
+        if self.takes_requests && !left.is_zero() {
+            return Some(left);
+        }
+        let (notice, _) = self.notice.take()?;
+        self.send(notice);
+        None
+    }
+
+    fn send(&mut self, request: Request) {
+        self.notice = None;
+        let (entries, _) = split_batch(&request.entries);
+        // The next request would leave a gap.
+        if entries < request.entries.len() {
+            self.takes_requests = false;
+        }
+        let follows_batch = self.entries_in_flight() > 0;
+        let prev = request.prev_log_id;
+        let last = request.entries.last().map(|entry| entry.log_id).or(prev);
+        self.in_flight.push_back(InFlight { prev, last, entries, is_success_withheld: false });
+        self.answers.push_back(self.client.append(request, follows_batch, self.notice_timeout).boxed());
+    }
+
+    fn acknowledge(&mut self, answer: Result<AppendEntriesResponse<Config>, RpcError>) -> Option<Acknowledgement> {
+        let InFlight { prev, last, is_success_withheld, .. } = self.in_flight.pop_front()?;
+        if matches!(answer, Ok(AppendEntriesResponse::Success)) {
+            return (!is_success_withheld).then_some(Ok(Ok(last)));
+        }
+        self.takes_requests = false;
+        self.notice = None;
+        self.answers = FuturesOrdered::new();
+        Some(answer.map(|response| response.into_stream_result(prev, last)))
+    }
+}
