@@ -402,3 +402,22 @@ async fn id_of_36_digits_names_no_session() {
     server.check(&format!("PUT /v1/session/renew/{id}"), 404, &format!("Session id '{id}' not found")).await;
     server.shut_down().await;
 }
+
+#[tokio::test]
+async fn a_node_is_found_and_watched_by_its_id() {
+    let server = TestServer::new().await;
+    let id = "db000000-0000-0000-0000-000000000001";
+    let register = async |service: &str| {
+        let body = serde_json::json!({"ID": id, "Node": "n", "Address": "10.0.0.1", "Service": {"Service": service}});
+        assert_eq!(server.ask("PUT /v1/catalog/register", &body).await.0, 200);
+    };
+    register("first").await;
+    let found = server.request(&format!("GET /v1/catalog/node/{id}")).await;
+    assert!(found.body.contains("first"), "{}", found.body);
+    let watch = format!("GET /v1/catalog/node/{id}?index={}", found.header("x-consul-index"));
+    let both = async { tokio::join!(server.request(&watch), register("second")) };
+    let (changed, ()) = tokio::time::timeout(std::time::Duration::from_secs(60), both).await.unwrap();
+    assert!(changed.body.contains("second"), "{}", changed.body);
+    assert_eq!(server.request("GET /v1/catalog/node/db").await.body.trim(), "null");
+    server.shut_down().await;
+}

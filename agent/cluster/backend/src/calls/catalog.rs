@@ -163,6 +163,7 @@ impl Composed for MatchingServices {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CatalogNode {
+    /// Its name, or else its whole ID.
     pub node: String,
 }
 
@@ -182,11 +183,20 @@ impl Read for CatalogNode {
     }
 
     fn topic(&self) -> Topic {
-        Topic::Node(fold_name(&self.node))
+        // An ID can pass to a node of any name.
+        let may_be_id = uuid::Uuid::try_parse(&self.node).is_ok();
+        if may_be_id { Topic::Catalog } else { Topic::Node(fold_name(&self.node)) }
+    }
+
+    fn index(&self, store: &Store) -> u64 {
+        match store.node_name(&self.node) {
+            Some(name) => store.index_of(&Topic::Node(fold_name(name))),
+            None => store.index_of(&self.topic()),
+        }
     }
 
     fn run(&self, store: &Store) -> Self::Reply {
-        store.node_services(&self.node)
+        store.node_services(&self.node).or_else(|| store.node_services(store.node_name_by_id(&self.node)?))
     }
 
     fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
@@ -196,7 +206,7 @@ impl Read for CatalogNode {
     /// Earlier agents report index 1 for a node that does not exist. A query that waits from there on waits until the
     /// node exists.
     fn has_changed(&self, store: &Store, index: u64) -> bool {
-        self.index(store) > index && (index != 1 || store.node_name(&self.node).is_some())
+        self.index(store) > index && (index != 1 || self.run(store).is_some())
     }
 }
 
