@@ -41,6 +41,11 @@ pub fn is_blank(value: &Value) -> bool {
 
 struct GoFormatter<F>(F);
 
+/// Has no branch, so that the compiler compares many bytes at once.
+fn may_need_escape(text: &str) -> bool {
+    text.bytes().fold(false, |found, byte| found | (byte == b'<') | (byte == b'>') | (byte == b'&') | (byte == 0xe2))
+}
+
 /// Finds the next character that Go escapes and `serde_json` does not: its offset, its length and the escape.
 fn next_escape(text: &str) -> Option<(usize, usize, &'static [u8])> {
     let bytes = text.as_bytes();
@@ -73,6 +78,9 @@ fn write_float<W: ?Sized + Write>(writer: &mut W, value: f64) -> io::Result<()> 
 impl<F: Formatter> Formatter for GoFormatter<F> {
     fn write_string_fragment<W: ?Sized + Write>(&mut self, writer: &mut W, fragment: &str) -> io::Result<()> {
         let mut rest = fragment;
+        if !may_need_escape(rest) {
+            return writer.write_all(rest.as_bytes());
+        }
         while let Some((at, width, escape)) = next_escape(rest) {
             writer.write_all(&rest.as_bytes()[..at])?;
             writer.write_all(escape)?;

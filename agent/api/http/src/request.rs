@@ -12,7 +12,6 @@ use agent_cache::CacheControl;
 use axum::body::{Body, Bytes};
 use axum::http::Method;
 use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, HeaderMap};
-use futures_util::FutureExt;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use parking_lot::Mutex;
 use shared_go::strconv::parse_uint;
@@ -319,8 +318,7 @@ impl ApiRequest {
 
     async fn read_once<C: Call>(&self, call: &C, params: ReadParams) -> Result<Reply<LazyAnswer<C>>, Error> {
         let options = params.to_options();
-        // Boxed, so that a blocking query takes no more memory than it needs while it waits.
-        let mut reply = self.backend.call_lazy(call, options, self.shared_watch.as_ref()).boxed();
+        let mut reply = self.backend.call_lazy(call, options, self.shared_watch.as_ref());
         if options.min_index == 0 {
             return Ok(reply.await?);
         }
@@ -328,7 +326,7 @@ impl ApiRequest {
             reply = &mut reply => return Ok(reply?),
             () = self.stop.cancelled() => {}
         }
-        let now = self.backend.call_lazy(call, ReadOptions { min_index: 0, ..options }, None).boxed();
+        let now = self.backend.call_lazy(call, ReadOptions { min_index: 0, ..options }, None);
         match timeout(SHUTDOWN_READ_TIMEOUT, now).await {
             Ok(reply) => Ok(reply?),
             Err(_) => Err(Error::ShuttingDown),

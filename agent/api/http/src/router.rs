@@ -14,7 +14,7 @@ use agent_backend::SharedWatch;
 use agent_runtime::clock;
 use axum::extract::Request;
 use axum::http::header::{CONNECTION, EXPECT, HOST, HeaderMap, HeaderValue, TRANSFER_ENCODING};
-use axum::http::{Method, StatusCode, Version};
+use axum::http::{Method, StatusCode, Uri, Version};
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::routing::any;
@@ -260,8 +260,7 @@ async fn serve_endpoint(
     let Some(params) = Params::parse(parts.uri.query().unwrap_or_default()) else {
         return response::finish(response::status(StatusCode::INTERNAL_SERVER_ERROR), gzip).await;
     };
-    let url = redacted_url(&parts.uri, &params, &path);
-    let log = RequestLog { method: parts.method.clone(), url, peer: caller.peer, started: clock::now() };
+    let started = clock::now();
     // Distances change without a change of the store.
     let shared_watch = shared_watch.filter(|_| !params.has("near"));
     let backend = match parts.extensions.get() {
@@ -270,6 +269,7 @@ async fn serve_endpoint(
     };
     let audited = caller.audit(&backend, &parts).await;
     let Caller { context, peer, stop } = caller;
+    let log = RequestLog { method: parts.method.clone(), uri: parts.uri, path: &path, peer, started };
     let backend = match params.datacenter() {
         Some(datacenter) if ENDPOINTS[at].takes_datacenter() => backend.in_datacenter(datacenter),
         _ => backend,
@@ -287,7 +287,7 @@ async fn serve_endpoint(
         stop,
         shared_watch,
     };
-    let response = call_endpoint(at, request, &path, &log).await;
+    let response = call_endpoint(at, request, &log).await;
     drop(log);
     if let Some(audited) = audited {
         audited.complete(response.status().as_u16());
@@ -324,16 +324,24 @@ pub(super) fn is_host(value: &[u8]) -> bool {
 }
 
 /// Logs a request when dropped, which happens for coalesced requests too.
-struct RequestLog {
+struct RequestLog<'p> {
     method: Method,
-    url: String,
+    uri: Uri,
+    /// Decoded.
+    path: &'p str,
     peer: SocketAddr,
     started: Moment,
 }
 
-impl Drop for RequestLog {
+impl RequestLog<'_> {
+    fn url(&self) -> String {
+        redacted_url(&self.uri, self.path)
+    }
+}
+
+impl Drop for RequestLog<'_> {
     fn drop(&mut self) {
-        tracing::debug!(target: "agent.http", method = %self.method, url = %self.url, from = %self.peer,
+        tracing::debug!(target: "agent.http", method = %self.method, url = %self.url(), from = %self.peer,
             latency = %shared_go::duration::format(clock::now().since(self.started)), "Request finished");
     }
 }
@@ -351,12 +359,13 @@ impl Drop for LatencyTimer {
 }
 
 /// Checks restrictions and the method, then calls the handler.
-async fn call_endpoint(at: usize, request: ApiRequest, path: &str, log: &RequestLog) -> Response {
+async fn call_endpoint(at: usize, request: ApiRequest, log: &RequestLog<'_>) -> Response {
+    let path = log.path;
     let method = &log.method;
     let endpoint = &ENDPOINTS[at];
     let method_index = endpoint.methods.iter().position(|known| known == method);
     if *method == Method::GET && request.content_length().is_some_and(|length| length > 0) {
-        tracing::warn!(target: "agent.http", url = %log.url, from = %log.peer,
+        tracing::warn!(target: "agent.http", url = %log.url(), from = %log.peer,
             "GET request has a non-empty body that will be ignored: parameters belong in the query string");
     }
     let result = if is_blocked(&request.context, path) {
@@ -396,7 +405,7 @@ async fn call_endpoint(at: usize, request: ApiRequest, path: &str, log: &Request
         Err(mut failure) => {
             failure.has_query_meta |= *method == Method::GET && failure.error.is_refused_token() && has_meta(path);
             if failure.error.is_logged() {
-                tracing::error!(target: "agent.http", method = %method, url = %log.url, from = %log.peer,
+                tracing::error!(target: "agent.http", method = %method, url = %log.url(), from = %log.peer,
                     error = %redacted_error(&failure.error, path), "Request error");
             }
             response::error(&failure, &endpoint.allow())
@@ -436,12 +445,13 @@ fn may_write(allowed: &[Network], method: &Method, peer: SocketAddr) -> bool {
 }
 
 /// The path and query for the log, without ACL tokens. `path` is the decoded one.
-fn redacted_url(uri: &axum::http::Uri, params: &Params, path: &str) -> String {
+fn redacted_url(uri: &Uri, path: &str) -> String {
     let mut url = match secret_in(path) {
         Some(secret) => path.replacen(&format!("/{secret}"), "/<hidden>", 1),
         None => uri.path().to_owned(),
     };
     let Some(query) = uri.query() else { return url };
+    let Some(params) = Params::parse(query) else { return url };
     url.push('?');
     for pair in query.split_inclusive(['&', ';']) {
         let is_token = Params::parse(pair).is_some_and(|pair| pair.non_empty("token").is_some());
@@ -537,10 +547,9 @@ mod tests {
             ("/v1/acl/info/s3cret", "/v1/acl/info/<hidden>"),
             ("/v1/acl/token/self?token=", "/v1/acl/token/self?token="),
         ] {
-            let uri: axum::http::Uri = target.parse().expect("a target");
-            let params = Params::parse(uri.query().unwrap_or_default()).expect("a query");
+            let uri: Uri = target.parse().expect("a target");
             let path = unescape_path(uri.path()).and_then(Result::ok).expect("a path");
-            assert_eq!(redacted_url(&uri, &params, &path), expected);
+            assert_eq!(redacted_url(&uri, &path), expected);
         }
         let error = Error::RejectedByServer("Cannot find token \"s3cret\"".to_owned());
         assert_eq!(redacted_error(&error, "/v1/acl/token/S3CRET"), "Cannot find token \"<hidden>\"");

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use agent_rpc::payload;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use shared_time::Moment;
 
 use crate::acl::identity::Permissions;
@@ -26,13 +27,13 @@ impl Backend {
 
     /// Like [`Self::call`], but leaves it to the caller whether the call runs. A blocking query may share its watch
     /// with identical ones.
-    pub async fn call_lazy<C: Call>(
-        &self,
-        call: &C,
+    pub fn call_lazy<'a, C: Call>(
+        &'a self,
+        call: &'a C,
         options: ReadOptions,
-        shared: Option<&Arc<dyn SharedWatch>>,
-    ) -> Result<Reply<LazyAnswer<C>>, Error> {
-        C::execute(self, Origin::Client, Reading::new(call, options, shared)).await
+        shared: Option<&'a Arc<dyn SharedWatch>>,
+    ) -> BoxFuture<'a, Result<Reply<LazyAnswer<C>>, Error>> {
+        C::execute(self, Origin::Client, Reading::new(call, options, shared))
     }
 
     /// Revalidates an answer that was read with `index`. When a stale read would return the same one, returns
