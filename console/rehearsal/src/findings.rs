@@ -28,7 +28,6 @@ pub(crate) fn of_inventory(inventory: &Inventory) -> Vec<Finding> {
                 let fix = "with auto_encrypt, run agent connect ca set-config after the move; see federation.md";
                 (Warning, "intermediate-ca", "the CA of a secondary datacenter is not taken over", fix)
             }
-            Feature::SessionChecks => (Blocker, "session-checks", "checks would not follow their sessions", STAY),
             Feature::UnknownRecords => {
                 (Warning, "unknown-records", "records of a later or an Enterprise release", KEPT)
             }

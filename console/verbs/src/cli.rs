@@ -100,7 +100,7 @@ pub const VERBS: &[Verb] = &[
         name: "migrate",
         arguments: "[flags]",
         help: "replace the servers of Consul by those of Quorate, or go back\n\
-               Exit code: 0 when done, 2 if undone or no go, 3 if unfinished or different, 1 if it could not begin.\n\
+               Exit code: 0 when done, 2 if undone or no go, 3 if unfinished, 4 if different, 1 if it could not begin.\n\
                It needs a management token. console --help has the flags for address, token and TLS.",
         flags: &["send-token", "ssh-servers", "json"],
         run: |options| {

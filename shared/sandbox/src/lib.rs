@@ -90,6 +90,5 @@ pub enum Feature {
     CaProvider,
     /// The CA of a secondary datacenter, whose root has its key in the primary.
     IntermediateCa,
-    SessionChecks,
     UnknownRecords,
 }

@@ -80,9 +80,6 @@ fn register(inventory: &mut Inventory, registration: Registration) {
     if inventory.nodes.last() != Some(&registration.node) {
         inventory.nodes.push(registration.node);
     }
-    if registration.check.is_some_and(|check| check.kind == "session") {
-        count(inventory, Feature::SessionChecks, "checks", 1);
-    }
     let Some(service) = registration.service else { return };
     *inventory.services.entry(service.service.to_lowercase()).or_default() += 1;
     if !matches!(service.kind.as_str(), "" | "typical") {
@@ -122,6 +119,7 @@ mod tests {
         let aws_iam = json!({"Type": "aws-iam", "Config": {"BoundIAMPrincipalARNs": ["arn:aws:iam::1:role/a"]}});
         let of_consul = [30, 31, 32, 33, 42].map(|kind| (other(kind), None));
         for (record, expected) in of_consul.into_iter().chain([
+            (Record::Registration(from_value(json!({"Check": {"Type": "session"}})).unwrap()), None),
             (ca("consul"), None),
             (ca("vault"), Some(Feature::CaProvider)),
             (service(json!({"Service": "web"})), None),
