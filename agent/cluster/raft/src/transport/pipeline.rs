@@ -18,6 +18,8 @@ use crate::types::{Config, LogId};
 
 /// With this many entries in flight, further ones wait and form a larger batch: each costs the follower a sync.
 const ENTRIES_IN_FLIGHT_MAX: usize = 8;
+/// On a slow link, the wait behind more bytes would use up the timeout of the next batch.
+const BYTES_IN_FLIGHT_MAX: u32 = 64 << 10;
 /// How long a commit notice waits for a batch to replace it. Timers round it up to the next millisecond.
 const NOTICE_LINGER: Duration = Duration::from_micros(500);
 
@@ -29,6 +31,7 @@ struct InFlight {
     prev: Option<LogId>,
     last: Option<LogId>,
     entries: usize,
+    bytes: u32,
     /// A later notice ends at the same entry. openraft would take a success for the answer to that too, and so for proof
     /// of a later contact, on which consistent reads rely.
     is_success_withheld: bool,
@@ -71,12 +74,11 @@ impl Pipeline<'_> {
     async fn next(&mut self) -> Option<Acknowledgement> {
         loop {
             let notice_in = self.send_due_notice();
-            let entries_max = if self.client.can_pipeline() { ENTRIES_IN_FLIGHT_MAX } else { 1 };
-            let has_room = self.takes_requests && self.entries_in_flight() < entries_max;
+            let has_room = self.takes_requests && !self.is_full();
             let next_request = async {
                 // Without further entries it would be a notice, which withholds a success.
                 if let Some(latest) = self.in_flight.back() {
-                    self.log.until_last(|last| last > latest.last).await;
+                    self.log.until_after(latest.last).await;
                 }
                 self.requests.next().await
             };
@@ -97,6 +99,12 @@ impl Pipeline<'_> {
                 else => return None,
             }
         }
+    }
+
+    fn is_full(&self) -> bool {
+        let entries_max = if self.client.can_pipeline() { ENTRIES_IN_FLIGHT_MAX } else { 1 };
+        let bytes: u32 = self.in_flight.iter().map(|request| request.bytes).sum();
+        self.entries_in_flight() >= entries_max || bytes >= BYTES_IN_FLIGHT_MAX
     }
 
     fn entries_in_flight(&self) -> usize {
@@ -126,7 +134,7 @@ impl Pipeline<'_> {
 
     fn send(&mut self, request: Request) {
         self.notice = None;
-        let (entries, _) = split_batch(&request.entries);
+        let (entries, bytes) = split_batch(&request.entries);
         // The next request would leave a gap.
         if entries < request.entries.len() {
             self.takes_requests = false;
@@ -134,7 +142,7 @@ impl Pipeline<'_> {
         let follows_batch = self.entries_in_flight() > 0;
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-        self.in_flight.push_back(InFlight { prev, last, entries, is_success_withheld: false });
+        self.in_flight.push_back(InFlight { prev, last, entries, bytes, is_success_withheld: false });
         self.answers.push_back(self.client.append(request, follows_batch, self.notice_timeout).boxed());
     }
 

@@ -105,8 +105,9 @@ impl Server {
             Message::Append(record) => self.append(record, call.payload.len()).await?,
             Message::PipelinedAppend(record) => {
                 // Each call has a task of its own, so it can overtake the one before. The wait ends with its deadline.
-                let prev = record.prev.map(LogId::from);
-                self.log.until_last(|last| last >= prev).await;
+                if let Some(prev) = record.prev {
+                    self.log.until_contains(prev.into()).await;
+                }
                 self.append(record, call.payload.len()).await?
             }
             // The log has a vote before the candidate learns of it; openraft's metrics may not.

@@ -243,13 +243,21 @@ impl LogStore {
         self.shared.ended.cancelled().await;
     }
 
-    /// Returns once the last entry, which may not be on disk yet, meets the condition.
-    pub(crate) async fn until_last(&self, is_met: impl Fn(Option<LogId>) -> bool) {
+    /// Returns once there is a later entry, which may not be on disk yet.
+    pub(crate) async fn until_after(&self, id: Option<LogId>) {
+        self.until(|index| index.last() > id).await;
+    }
+
+    /// Returns once this entry was appended, and not only another one at its index.
+    pub(crate) async fn until_contains(&self, id: LogId) {
+        self.until(|index| index.purged() >= Some(id) || index.stamp(id.index).is_some_and(|own| own.id == id)).await;
+    }
+
+    async fn until(&self, is_met: impl Fn(&index::EntryIndex) -> bool) {
         loop {
             // Receives `notify_waiters` from here on.
             let appended = self.shared.appended.notified();
-            let last = self.shared.lock().index.last();
-            if is_met(last) {
+            if is_met(&self.shared.lock().index) {
                 return;
             }
             appended.await;
