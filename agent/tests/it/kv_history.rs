@@ -68,6 +68,7 @@ fn permissions_flags_and_limits_are_obeyed() {
     cluster.run(ROOT, "kv history -enable -max-versions 500000 /");
     cluster.run(ROOT, "kv put app/private/key hush");
     assert_eq!(cluster.versions("-recurse app/"), []);
+    assert_eq!(cluster.client.get(&format!("/v1/kv-history/va?recurse=false&token={ROOT}")).status, 200);
     for (token, line, expected) in [
         (DEPLOYER, "kv history app/private/key", "Permission denied"),
         (DEPLOYER, "kv history -purge app/x", "Permission denied"),

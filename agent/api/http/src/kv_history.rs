@@ -81,7 +81,7 @@ fn write(request: &ApiRequest, command: HistoryCommand) -> BoxFuture<'_, Result<
 /// Refuses keys that `block_endpoints` hides below `/v1/kv/`, and unknown parameters: a `?dry-run` must not restore.
 fn admit(request: &ApiRequest, params: &[&str]) -> Result<(), Error> {
     let path = format!("/v1/kv/{}", request.tail);
-    let is_tree = request.params.has("recurse");
+    let is_tree = request.params.get("recurse").is_some_and(|value| value != "false");
     let hides = |blocked: &String| path.starts_with(blocked) || (is_tree && blocked.starts_with(&path));
     if request.context.block_endpoints.iter().any(hides) {
         return Err(Error::EndpointBlocked);

@@ -59,7 +59,7 @@ export function morph(old, fresh) {
     }
     return differs;
   }
-  if (old.isEqualNode(fresh) || isEdited(old)) {
+  if (old.isEqualNode(fresh) || isEdited(old) || old.hasAttribute("data-fixed")) {
     return false;
   }
   morphAttributes(old, fresh);

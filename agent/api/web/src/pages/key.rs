@@ -98,7 +98,7 @@ async fn conflict(request: &PageRequest, key: String, draft: Draft) -> PageResul
     let current = read(request, &key).await?.unwrap_or_else(|| Arc::new(absent(&key)));
     let text = request
         .say(|| t!("Nothing was written: somebody else changed {key} meanwhile. Its value is below your text.", key));
-    let draft = Draft { index: current.modify_index, ..draft };
+    let draft = Draft { index: current.modify_index, flags: current.flags, ..draft };
     show(request, key, current, Some(draft), Some(Notice { mark: Mark::Failed, text })).await
 }
 
@@ -157,7 +157,7 @@ fn draw(scene: &Scene<'_>, key: &str, entry: &KvEntry, lock: &Lock, draft: Optio
         @match draft.or_else(|| editable(entry)) {
             Some(draft) => (value_form(scene, &draft, is_review)),
             None => {
-                p { (marked(Mark::Quiet, t!("This value can only be shown here. To change it:"))) " " code { "agent kv put " (text(key)) " @FILE" } }
+                p { (marked(Mark::Quiet, t!("This value can only be shown here. To change it:"))) " " code { "agent kv put " (text(&history::argument(key))) " @FILE" } }
                 (value(entry))
             }
         }

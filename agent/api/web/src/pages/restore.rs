@@ -80,14 +80,14 @@ fn name(keys: &Selection) -> &str {
     if keys.name().is_empty() { t!("all keys") } else { keys.name() }
 }
 
-/// The preview is inside the form, which a live page leaves alone once it is confirmed.
+/// The preview is inside the form, which a live page leaves alone: the reader confirms what they have read.
 fn form(scene: &Scene<'_>, keys: &Selection, index: u64, plan: &RestorePlan, versions: Option<&History>) -> Markup {
     let is_prefix = matches!(keys, Selection::Prefix(_));
     let recurse = if is_prefix { " -recurse" } else { "" };
     let argument = history::argument(keys.name());
     let command = format!("agent kv restore{recurse} -index={index} -preview-index={} {argument}", plan.preview_index);
     html! {
-        form .dialog method="post" {
+        form .dialog method="post" data-fixed {
             (scene.token.field())
             input type="hidden" name="cas" value=(plan.preview_index);
             @if is_prefix { p { (marked(Mark::Warning, t!("This undoes all later writes of these keys."))) } }
