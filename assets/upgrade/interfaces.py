@@ -41,7 +41,7 @@ def verbs(agent: str, words: tuple[str, ...] = ()) -> Iterator[tuple[str, list[s
     _, out, err = run(agent, *words, "-h")
     text = out + err
     if words:
-        yield " ".join(words), sorted(set(re.findall(r"^  (-[a-z0-9][a-z0-9-]*)(?=[=,]|  |$)", text, re.M)))
+        yield " ".join(words), sorted(set(re.findall(r"^  (-[a-z0-9][a-z0-9-]*)(?=[=,_]|  |$)", text, re.M)))
     below = re.split(r"^(?:Subcommands|Available commands are):$", text, flags=re.M)
     for word in re.findall(r"^    ([a-z][a-z-]*)  ", below[1], re.M) if len(below) > 1 else []:
         yield from verbs(agent, (*words, word))
