@@ -150,9 +150,10 @@ fn servers_with_other_files_or_none_form_no_cluster() {
     logs(&three, "this server no bootstrap_snapshot");
     let indexes = [&one, &two, &three].map(|it| it.get("/v1/status/bootstrap").json()["SnapshotIndex"].as_u64());
     assert!(matches!(indexes, [Some(new), Some(old), None] if new > old), "{indexes:?}");
-    for server in [one, two, three] {
-        logs(&server, "3 of 3 servers");
-        assert_eq!(raft_stat(&server, "last_log_index"), "0");
+    // All keep running: `two` and `three` may know of each other only through `one`.
+    for server in [&one, &two, &three] {
+        logs(server, "3 of 3 servers");
+        assert_eq!(raft_stat(server, "last_log_index"), "0");
     }
 }
 
