@@ -216,6 +216,7 @@ impl RaftStateMachine<Config> for StateMachine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, body: SnapshotFile) -> io::Result<()> {
+        tracing::info!(target: "agent.server.raft", "installing a snapshot");
         let body = self.adopt(body).await?;
         let (body, store) = blocking(move || {
             let store = Store::load(body.reader()).map_err(io::Error::other)?;
@@ -229,6 +230,7 @@ impl RaftStateMachine<Config> for StateMachine {
         #[cfg(test)]
         crate::sim::seams::installed(&self.snapshots.place(), meta.last_log_id, &self.store);
         self.publish(Some(&Changes::everything()));
+        tracing::info!(target: "agent.server.raft", "installed the snapshot");
         Ok(())
     }
 
