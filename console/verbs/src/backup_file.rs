@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::Path;
 
-use agent_archive::{Record, StateError, StateReader};
+use agent_state_file::{Record, StateError, StateReader};
 use color_eyre::eyre::{Result, WrapErr, eyre};
 use console_ui::backup::{Backup, Entry};
 use shared_api::acl::Link;

@@ -5,9 +5,10 @@ use std::io::{BufReader, Read, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use agent_archive::{Contents, StateError};
+use agent_archive::Contents;
 use agent_datadir::Unpacked;
 use agent_runtime::atomic_file::PRIVATE;
+use agent_state_file::StateError;
 use serde_json::Value;
 use shared_api::query;
 use shared_client::{Answer, Client};

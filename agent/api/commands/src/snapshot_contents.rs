@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{BufReader, ErrorKind, Read};
 use std::path::Path;
 
-use agent_archive::{Contents, Record, StateError, StateReader};
+use agent_archive::Contents;
+use agent_state_file::{Record, StateError, StateReader};
 use serde::Serialize;
 use serde_json::json;
 use shared_client::input::{SETTINGS_BYTES_MAX, read_file};
@@ -90,7 +91,7 @@ fn decode(call: &Call) -> Result<Output, Output> {
     let mut printed = print(format!("{}\n", json!({"Type": "SnapshotHeader", "Data": meta})).as_bytes());
     read_records(path, |record, name, _| {
         if printed.is_ok() {
-            printed = print(format!("{}\n", json!({"Type": name, "Data": record.to_json()})).as_bytes());
+            printed = print(format!("{}\n", json!({"Type": name, "Data": agent_archive::to_json(record)})).as_bytes());
         }
     })?;
     match printed {

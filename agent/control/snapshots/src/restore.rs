@@ -6,10 +6,11 @@ use std::fs::File;
 use std::io::{BufReader, Read, Seek};
 use std::time::Duration;
 
-use agent_archive::{Contents, StateError, Unused};
+use agent_archive::{Contents, Unused};
 use agent_backend::operations::snapshot::UploadSnapshot;
 use agent_backend::{Backend, Error, RETRY_PAUSE};
 use agent_runtime::clock;
+use agent_state_file::StateError;
 use agent_store::command::{Command, FORMAT, RestoreCommand};
 use agent_store::restore::downgrade_piece;
 use bytes::Bytes;

@@ -4,9 +4,10 @@ use std::fs::File;
 use std::io::{self, BufReader, Read, Seek};
 use std::path::{Path, PathBuf};
 
-use agent_archive::{Contents, StateError, convert};
+use agent_archive::{Contents, convert};
 use agent_runtime::clock;
 use agent_snapshots::{STATE_BYTES_MAX, restore_steps};
+use agent_state_file::StateError;
 use agent_store::Store;
 use agent_store::command::{Command, Outcome};
 use sha2::{Digest, Sha256};

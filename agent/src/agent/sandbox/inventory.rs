@@ -2,8 +2,9 @@
 //!
 //! A CA, system metadata, federation states, virtual IPs and resources are no sign of use: Consul writes them itself.
 
-use agent_archive::{Contents, Record, StateError, StateReader};
+use agent_archive::Contents;
 use agent_snapshots::STATE_BYTES_MAX;
+use agent_state_file::{Record, StateError, StateReader};
 use serde_json::json;
 use shared_api::ca::BUILT_IN;
 use shared_api::catalog::Registration;

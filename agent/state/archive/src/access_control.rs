@@ -5,12 +5,11 @@
 
 use std::sync::Arc;
 
+use agent_state_file::{Record, decode_record};
 use agent_store::command::AdoptedAcl;
 use agent_store::query::{AclRole, AclRoleRow, AclToken, AclTokenRow};
 use agent_store::{InvalidRecord, Store};
 use shared_api::acl::{Policy, Role, Token};
-
-use super::state_file::{Record, decode_record};
 
 /// The name of the table index with the last command that created a first token.
 pub(super) const BOOTSTRAP_INDEX: &str = "acl-token-bootstrap";

@@ -1,10 +1,9 @@
 //! The CA in an archive. A restore keeps its records as they are, and the leader reads them when the CA is next needed.
 
+use agent_state_file::{Record, decode_record, kind};
 use agent_store::Store;
 use sha2::{Digest, Sha256};
 use shared_api::ca::{Authority, BUILT_IN, PRIVATE_KEY, ProviderState};
-
-use super::state_file::{Record, decode_record, kind};
 
 /// The CA of the last restored archive. Its key is empty if that is with another provider, or in another datacenter.
 pub fn restored_authority(view: &Store) -> Option<Authority> {

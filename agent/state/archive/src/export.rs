@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
+use agent_state_file::{Record, StateWriter, TableIndex, decode_record, kind};
 use agent_store::history::HistoryRecord;
 use agent_store::query::{
     AclPolicy, AclRoleRow, AclTokenRow, AutopilotEntry, KvEntry, NodeHealth, PreparedQuery, Session,
@@ -13,7 +14,6 @@ use shared_api::ca::Authority;
 use shared_api::catalog::{Node, Registration};
 use shared_api::login::{AuthMethod, BindingRule};
 
-use super::state_file::{Record, StateWriter, TableIndex, decode_record, kind};
 use super::{access_control, ca};
 
 /// The tables whose indexes an archive has. After a restore, Consul's answers for them change.
@@ -117,7 +117,7 @@ impl Export {
             out.write(&Record::Key((&**entry).into()))?;
         }
         for record in &self.history {
-            out.write(&Record::History(record.clone()))?;
+            out.write(&Record::History(agent_codec::encode(&record).into()))?;
         }
         for query in &self.prepared_queries {
             out.write(&Record::PreparedQuery(Box::new((&**query).into())))?;

@@ -6,9 +6,10 @@
 use std::collections::HashSet;
 use std::io::Read;
 
-use agent_store::PieceWriter;
+use agent_state_file::{Record, RecordError, StateError, StateReader, TableIndex, kind};
 use agent_store::command::HISTORY_FORMAT;
 use agent_store::query::{AclPolicy, Check, KvEntry, Node, PreparedQuery, Service, Session};
+use agent_store::{InvalidRecord, PieceWriter};
 use bytes::Bytes;
 use shared_api::catalog::Registration;
 use shared_api::encoding::ByteString;
@@ -17,7 +18,6 @@ use shared_api::kv::KvPair;
 use uuid::Uuid;
 
 use super::access_control;
-use super::state_file::{Record, RecordError, StateError, StateReader, TableIndex, kind};
 
 /// A piece ends with the record that makes it longer than this.
 const PIECE_BYTES: usize = 1 << 20;
@@ -108,7 +108,7 @@ pub fn convert(
     let contents = Contents { last_index: reader.last_index(), format_max: known.format_max, ..Contents::default() };
     let mut import = Import { known, contents, nodes: HashSet::new(), pieces: PieceWriter::default() };
     while let Some(record) = reader.next_record()? {
-        import.add(record, reader.value()).map_err(|reason| reader.error(reason))?;
+        import.add(record, reader.value()).map_err(|refusal| reader.error(RecordError::Invalid(refusal.into())))?;
         if import.pieces.length() > PIECE_BYTES {
             send(import.pieces.take())?;
         }
@@ -133,6 +133,17 @@ impl<R: Read> Read for Counted<R> {
     }
 }
 
+/// Why the store cannot take a record.
+#[derive(Debug, thiserror::Error)]
+enum Refusal {
+    #[error(transparent)]
+    Decode(#[from] agent_codec::DecodeError),
+    #[error(transparent)]
+    Invalid(#[from] InvalidRecord),
+    #[error("a node has no name")]
+    UnnamedNode,
+}
+
 struct Import<'a> {
     known: &'a Contents,
     contents: Contents,
@@ -142,16 +153,20 @@ struct Import<'a> {
 }
 
 impl Import<'_> {
-    fn add(&mut self, record: Record, value: &[u8]) -> Result<(), RecordError> {
+    fn add(&mut self, record: Record, value: &[u8]) -> Result<(), Refusal> {
         match record {
             Record::Registration(registration) if !registration.peer_name.is_empty() => {
                 self.keep(kind::REGISTRATION, value)
             }
             Record::Registration(registration) => self.register(*registration)?,
             Record::Key(entry) => self.add_key(entry, value)?,
-            Record::History(record) if self.use_format(HISTORY_FORMAT) => self.pieces.history(record),
-            // Kept for later, it would lack the writes until then.
-            Record::History(_) => {}
+            Record::History(encoded) => {
+                let record = agent_codec::decode(&encoded)?;
+                // Kept for later, it would lack the writes until then.
+                if self.use_format(HISTORY_FORMAT) {
+                    self.pieces.history(record);
+                }
+            }
             Record::Session(session) => {
                 let session = Session::try_from(session)?;
                 self.see(session.create_index, session.modify_index);
@@ -246,7 +261,7 @@ impl Import<'_> {
         self.pieces.unused(kind, &Bytes::copy_from_slice(value));
     }
 
-    fn add_key(&mut self, entry: KvPair<ByteString>, value: &[u8]) -> Result<(), RecordError> {
+    fn add_key(&mut self, entry: KvPair<ByteString>, value: &[u8]) -> Result<(), Refusal> {
         self.see(entry.create_index, entry.modify_index);
         let Some(entry) = entry.into_text() else {
             self.keep(kind::KEY, value);
@@ -258,11 +273,11 @@ impl Import<'_> {
         Ok(())
     }
 
-    fn register(&mut self, registration: Registration) -> Result<(), RecordError> {
+    fn register(&mut self, registration: Registration) -> Result<(), Refusal> {
         self.see(registration.create_index, registration.modify_index);
         let name = &registration.node;
         if name.is_empty() {
-            return Err(RecordError::UnnamedNode);
+            return Err(Refusal::UnnamedNode);
         }
         if self.nodes.insert(name.to_lowercase()) {
             let mut node = Node::from(registration.to_node());

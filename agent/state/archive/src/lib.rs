@@ -1,15 +1,15 @@
 //! PURE: Consul's snapshot archive, in which a cluster is backed up and moves from Consul to Quorate and back.
 //!
-//! `shared/snapshot` is the gzipped tar with its checksums, and `state_file` has the records of its file `state.bin`.
+//! `shared/snapshot` is the gzipped tar with its checksums, and `agent-state-file` has the records of its file `state.bin`.
 //! Everything is read and written as a stream, so an archive takes little memory whatever its size.
 
 mod access_control;
 mod ca;
 mod export;
 mod import;
+mod json;
 #[cfg(test)]
 mod restore_tests;
-mod state_file;
 #[cfg(test)]
 mod tests;
 
@@ -17,4 +17,4 @@ pub use self::access_control::adoption;
 pub use self::ca::restored_authority;
 pub use self::export::Export;
 pub use self::import::{Contents, Unused, convert};
-pub use self::state_file::{Record, RecordError, StateError, StateReader, StateWriter};
+pub use self::json::to_json;

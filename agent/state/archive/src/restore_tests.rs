@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use agent_state_file::{Record, StateReader, kind};
 use agent_store::command::{self, AclCommand, Command, KvCommand, Outcome, RestoreCommand};
 use agent_store::{PieceWriter, Store, Topic};
 use shared_api::acl::Token;
@@ -12,7 +13,6 @@ use shared_snapshot::{Metadata, read, write};
 use shared_time::WallTime;
 use uuid::Uuid;
 
-use super::state_file::{Record, StateReader, kind};
 use super::tests::{GENUINE, STATE_BYTES_MAX, records};
 use super::{Contents, Export, adoption, convert};
 
@@ -218,7 +218,7 @@ fn restored_by_an_earlier_version() -> Server {
             };
             pieces.unused(kind, &bytes::Bytes::copy_from_slice(reader.value()));
         }
-        Ok::<_, super::StateError>(())
+        Ok::<_, agent_state_file::StateError>(())
     });
     collected.expect("valid");
     let id = Uuid::from_u128(9);

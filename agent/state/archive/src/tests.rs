@@ -2,14 +2,13 @@
 
 use std::io::{self, Write};
 
+use agent_state_file::{Record, StateReader, StateWriter};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use proptest::prelude::*;
 use shared_snapshot::Metadata;
 use shared_time::WallTime;
-
-use super::state_file::{Record, StateReader, StateWriter};
 
 /// Has nodes, services of the mesh, checks, a session with a lock, queries, access control and a key that is no text.
 pub(super) const GENUINE: &[u8] = include_bytes!("consul-1.8.7.snap");
@@ -22,7 +21,7 @@ pub(super) fn records(archive: &[u8]) -> Result<(Metadata, Vec<Record>), shared_
         while let Some(record) = reader.next_record()? {
             records.push(record);
         }
-        Ok::<_, super::StateError>(records)
+        Ok::<_, agent_state_file::StateError>(records)
     })
 }
 

@@ -12,7 +12,6 @@ use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use agent_archive::{StateReader, StateWriter};
 use agent_backend::{AccessControl, Backend, Options, ServerPool};
 use agent_dns::Context;
 use agent_gossip::Gossip;
@@ -22,6 +21,7 @@ use agent_login::testing::Issuer;
 use agent_prepared_query::PreparedQueries;
 use agent_rpc::msgpack;
 use agent_runtime::tasks::Tasks;
+use agent_state_file::{StateReader, StateWriter};
 use agent_swim::codec::{Message, kind};
 use agent_swim::member::{to_meta, to_tags};
 use agent_swim::packet::{PACKET_BYTES_MAX, unpack};

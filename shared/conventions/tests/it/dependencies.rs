@@ -13,6 +13,7 @@ const PURE: &[&str] = &[
     "agent-filter",
     "agent-legacy",
     "agent-query-rules",
+    "agent-state-file",
     "agent-store",
     "agent-swim",
     "console-ui",

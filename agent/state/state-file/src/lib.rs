@@ -1,18 +1,16 @@
-//! The file `state.bin`: a map with the last index, then records of one byte for the kind and one MessagePack value.
+//! PURE: the file `state.bin` of an archive: a map with the last index, then records of one byte for the kind and one MessagePack value.
 //!
 //! [`StateReader`] first finds the end of each value, whatever its type, and decodes only the records that this version
-//! uses. The others stay bytes, which [`StateWriter`] writes back.
+//! uses. The others stay bytes, which [`StateWriter`] writes back. Nothing here knows the store, so the console reads
+//! a backup without compiling it.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 
-use agent_store::InvalidRecord;
-use agent_store::history::HistoryRecord;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use shared_api::acl::{Policy, Role, Token};
-use shared_api::ca::{Configuration, HIDDEN, PrivateKey, ProviderState, Root};
+use shared_api::ca::{Configuration, ProviderState, Root};
 use shared_api::catalog::Registration;
 use shared_api::encoding::ByteString;
 use shared_api::kv::KvPair;
@@ -26,37 +24,37 @@ const RECORD_BYTES_MAX: usize = 64 << 20;
 /// Lists and maps inside each other. Consul's own records have 8.
 const DEPTH_MAX: usize = 64;
 /// Records are small, and each call of gzip and of the checksums has a cost of its own.
-pub(super) const BUFFER_BYTES: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// Consul refuses an archive with an unknown kind of record, and discards the value of a tombstone. So the history of keys
 /// is written as the values of tombstones with this key.
 const HISTORY_KEY: &str = "quorate/kv-history";
 
 /// Consul's numbers of the records that this version uses.
-pub(super) mod kind {
-    pub(crate) const REGISTRATION: u8 = 0;
-    pub(crate) const KEY: u8 = 2;
-    pub(crate) const SESSION: u8 = 3;
-    pub(crate) const TOMBSTONE: u8 = 5;
-    pub(crate) const PREPARED_QUERY: u8 = 7;
-    pub(crate) const AUTOPILOT: u8 = 9;
-    pub(crate) const TABLE_INDEX: u8 = 16;
-    pub(crate) const COORDINATES: u8 = 6;
+pub mod kind {
+    pub const REGISTRATION: u8 = 0;
+    pub const KEY: u8 = 2;
+    pub const SESSION: u8 = 3;
+    pub const TOMBSTONE: u8 = 5;
+    pub const PREPARED_QUERY: u8 = 7;
+    pub const AUTOPILOT: u8 = 9;
+    pub const TABLE_INDEX: u8 = 16;
+    pub const COORDINATES: u8 = 6;
     /// Parts of large writes that were not complete.
-    pub(crate) const UNFINISHED_WRITES: u8 = 29;
-    pub(crate) const ACL_TOKEN: u8 = 17;
-    pub(crate) const ACL_POLICY: u8 = 19;
-    pub(crate) const ACL_ROLE: u8 = 23;
-    pub(crate) const BINDING_RULE: u8 = 25;
-    pub(crate) const AUTH_METHOD: u8 = 27;
+    pub const UNFINISHED_WRITES: u8 = 29;
+    pub const ACL_TOKEN: u8 = 17;
+    pub const ACL_POLICY: u8 = 19;
+    pub const ACL_ROLE: u8 = 23;
+    pub const BINDING_RULE: u8 = 25;
+    pub const AUTH_METHOD: u8 = 27;
     /// The kinds that may be of Consul before 1.4.
-    pub(crate) const ACCESS_CONTROL: [u8; 4] = [4, 11, ACL_TOKEN, ACL_POLICY];
-    pub(crate) const CA_ROOT: u8 = 13;
-    pub(crate) const CA_KEY: u8 = 14;
-    pub(crate) const CA_CONFIG: u8 = 15;
-    pub(crate) const CA: [u8; 3] = [CA_ROOT, CA_KEY, CA_CONFIG];
+    pub const ACCESS_CONTROL: [u8; 4] = [4, 11, ACL_TOKEN, ACL_POLICY];
+    pub const CA_ROOT: u8 = 13;
+    pub const CA_KEY: u8 = 14;
+    pub const CA_CONFIG: u8 = 15;
+    pub const CA: [u8; 3] = [CA_ROOT, CA_KEY, CA_CONFIG];
     /// Intentions and config entries.
-    pub(crate) const SERVICE_MESH: [u8; 2] = [12, 22];
+    pub const SERVICE_MESH: [u8; 2] = [12, 22];
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -66,7 +64,8 @@ pub enum Record {
     Session(Session),
     /// A deleted key: only its name and its modify index are set.
     Tombstone(KvPair<ByteString>),
-    History(HistoryRecord),
+    /// A record of the history of keys, still encoded: only the store knows its form.
+    History(Bytes),
     PreparedQuery(Box<PreparedQuery>),
     Autopilot(AutopilotConfiguration),
     TableIndex(TableIndex),
@@ -87,28 +86,6 @@ impl Record {
     pub fn key(&self) -> Option<String> {
         let Self::Key(entry) = self else { return None };
         Some(String::from_utf8_lossy(&entry.key.0).into_owned())
-    }
-
-    /// The record as the HTTP API would show it. Null for one that has binary data and is not used here.
-    pub fn to_json(self) -> Value {
-        match self {
-            Self::Registration(it) => json!(it),
-            Self::Key(it) | Self::Tombstone(it) => json!(it.into_text()),
-            Self::History(it) => json!(it),
-            Self::Session(it) => json!(it),
-            Self::PreparedQuery(it) => json!(it),
-            Self::Autopilot(it) => json!(it),
-            Self::TableIndex(it) => json!(it),
-            Self::AclToken(it) => json!(it),
-            Self::AclPolicy(it) => json!(it),
-            Self::AclRole(it) => json!(it),
-            Self::AuthMethod(it) => json!(it),
-            Self::BindingRule(it) => json!(it),
-            Self::CaRoot(it) => json!(it),
-            Self::CaKey(it) => json!(ProviderState { private_key: PrivateKey(HIDDEN.to_owned()), ..it }),
-            Self::CaConfig(it) => json!(it.shown()),
-            Self::Other(_, value) => decode(&value).unwrap_or_default(),
-        }
     }
 }
 
@@ -137,10 +114,9 @@ pub enum RecordError {
     Read(#[from] io::Error),
     #[error(transparent)]
     Decode(#[from] agent_codec::DecodeError),
+    /// The receiver of the state refuses the record.
     #[error(transparent)]
-    Invalid(#[from] InvalidRecord),
-    #[error("a node has no name")]
-    UnnamedNode,
+    Invalid(Box<dyn std::error::Error + Send + Sync>),
 }
 
 /// The state is no valid one. The text names the record.
@@ -213,12 +189,12 @@ impl<R: Read> StateReader<R> {
     }
 }
 
-pub(super) fn decode_record(kind: u8, value: &[u8]) -> Result<Record, RecordError> {
+pub fn decode_record(kind: u8, value: &[u8]) -> Result<Record, RecordError> {
     Ok(match kind {
         kind::REGISTRATION => Record::Registration(decode(value)?),
         kind::KEY => Record::Key(decode(value)?),
         kind::SESSION => Record::Session(decode(value)?),
-        kind::TOMBSTONE => decode_tombstone(decode(value)?)?,
+        kind::TOMBSTONE => tombstone_or_history(decode(value)?),
         kind::PREPARED_QUERY => Record::PreparedQuery(decode(value)?),
         kind::AUTOPILOT => Record::Autopilot(decode(value)?),
         kind::TABLE_INDEX => Record::TableIndex(decode(value)?),
@@ -234,9 +210,9 @@ pub(super) fn decode_record(kind: u8, value: &[u8]) -> Result<Record, RecordErro
     })
 }
 
-fn decode_tombstone(tombstone: KvPair<ByteString>) -> Result<Record, RecordError> {
+fn tombstone_or_history(tombstone: KvPair<ByteString>) -> Record {
     let has_history = tombstone.key.0 == HISTORY_KEY.as_bytes() && !tombstone.value.is_empty();
-    Ok(if has_history { Record::History(decode(&tombstone.value)?) } else { Record::Tombstone(tombstone) })
+    if has_history { Record::History(tombstone.value) } else { Record::Tombstone(tombstone) }
 }
 
 fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, RecordError> {
@@ -333,7 +309,7 @@ impl<W: Write> StateWriter<W> {
             Record::Tombstone(entry) => self.put(kind::TOMBSTONE, entry),
             Record::History(record) => {
                 let key = ByteString::from(HISTORY_KEY.to_owned());
-                let value = agent_codec::encode(record).into();
+                let value = record.clone();
                 self.put(kind::TOMBSTONE, &KvPair { key, value, modify_index: 1, ..KvPair::default() })
             }
             Record::PreparedQuery(query) => self.put(kind::PREPARED_QUERY, query),
