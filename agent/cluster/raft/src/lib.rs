@@ -8,6 +8,7 @@ mod membership;
 mod node;
 pub mod offline;
 mod open;
+mod proposal_queue;
 mod read_index;
 mod recovery;
 #[cfg(test)]

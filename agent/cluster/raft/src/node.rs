@@ -32,6 +32,7 @@ use super::membership::data_loss::Admission;
 use super::membership::maintenance::Maintenance;
 use super::membership::operator::Operation;
 use super::open::{self, Storage};
+use super::proposal_queue::ProposalQueue;
 use super::read_index::ReadIndex;
 use super::storage::OpenRaft;
 use super::storage::compaction::Compaction;
@@ -68,6 +69,7 @@ struct Inner {
     log: LogStore,
     published: Arc<PublishedStore>,
     state: watch::Receiver<RaftState>,
+    proposals: ProposalQueue,
     read_index: ReadIndex,
     entry_clock: Mutex<EntryClock>,
     stall: disk_faults::Stall,
@@ -182,6 +184,7 @@ impl Raft {
                 takeover,
             },
             published,
+            proposals: ProposalQueue::start(core.clone(), tasks),
             core,
             state,
             read_index: ReadIndex::default(),
@@ -236,7 +239,7 @@ impl Raft {
                 return Err(WriteError::NotLeader);
             }
             let permit = inner.in_flight.acquire_many(command_size(&command).min(IN_FLIGHT_BYTES_MAX)).await;
-            let _permit = permit.map_err(|_| WriteError::NotLeader)?;
+            let permit = permit.map_err(|_| WriteError::NotLeader)?;
             let mut stall = inner.stall.clone();
             if let Some(cause) = stall.borrow_and_update().as_ref() {
                 metrics::counter!("quorate.raft.refused_no_space").increment(1);
@@ -253,15 +256,16 @@ impl Raft {
                 _ => None,
             };
             let proposal = Proposal { at: self.entry_time(), command };
+            let is_concurrent = in_flight > permit.num_permits();
             let start = clock::now();
             let written = tokio::select! {
                 biased;
-                written = inner.core.client_write(proposal) => written,
+                written = inner.proposals.write(proposal, is_concurrent) => written,
                 Ok(cause) = stall.wait_for(Option::is_some) => {
                     return Err(WriteError::Unknown(cause.as_deref().unwrap_or_default().to_owned()));
                 }
             };
-            match written {
+            match written.map_err(|stopped| WriteError::Unknown(stopped.to_string()))? {
                 Ok(written) => {
                     inner.applies.increment(1);
                     inner.commit_time.record(clock::now().since(start).as_secs_f64() * 1_000.0);
@@ -272,8 +276,8 @@ impl Raft {
                     Ok((consul_index(written.log_id.index), written.data))
                 }
                 // openraft returns this only before it appends.
-                Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(WriteError::NotLeader),
-                Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => {
+                Err(ClientWriteError::ForwardToLeader(_)) => Err(WriteError::NotLeader),
+                Err(ClientWriteError::LogEntryDiscarded(_)) => {
                     Err(WriteError::Unknown("another server became the leader".to_owned()))
                 }
                 Err(error) => Err(WriteError::Unknown(error.to_string())),

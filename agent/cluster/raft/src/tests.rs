@@ -170,6 +170,25 @@ async fn concurrent_writes_are_all_applied() {
     end(raft, tasks).await;
 }
 
+/// All but the first pass the queue of proposals.
+async fn write_together(raft: &Raft) -> Vec<Result<(u64, agent_store::command::Outcome), WriteError>> {
+    let writes = futures_util::future::join_all((0..8).map(|key| raft.write(set(&key.to_string(), "x"))));
+    tokio::time::timeout(Duration::from_secs(30), writes).await.expect("every write is answered")
+}
+
+#[tokio::test]
+async fn queued_writes_end_when_raft_stops() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (raft, tasks, _notices) = open_in(dir.path(), |_| {}).await;
+    let (written, ()) = tokio::join!(biased; write_together(&raft), raft.shutdown());
+    for (key, written) in written.into_iter().enumerate() {
+        let is_applied = value(&raft, &key.to_string()).is_some();
+        assert!(matches!(written, Err(WriteError::Unknown(_))) || is_applied, "{written:?}");
+    }
+    assert!(write_together(&raft).await.iter().all(Result::is_err));
+    assert!(tasks.end(Duration::from_secs(30)).await, "every task ends");
+}
+
 #[tokio::test]
 async fn without_bootstrap_there_is_no_leader_and_writes_are_refused() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -178,7 +197,9 @@ async fn without_bootstrap_there_is_no_leader_and_writes_are_refused() {
     let mut options = options(Some(dir.path().join("raft")));
     options.bootstrap = false;
     let raft = Raft::open(options, &tasks, notices, Arc::new(|_, _| {})).await.expect("opens");
-    assert!(matches!(raft.write(set("a", "1")).await, Err(WriteError::NotLeader)));
+    for written in write_together(&raft).await {
+        assert!(matches!(written, Err(WriteError::NotLeader)), "{written:?}");
+    }
     assert!(matches!(raft.barrier().await, Err(WriteError::NotLeader)));
     end(raft, tasks).await;
 }

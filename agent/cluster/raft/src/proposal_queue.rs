@@ -1,0 +1,66 @@
+//! Passes the writes that arrive together to openraft as one batch. `node` queues them.
+//!
+//! tokio runs a woken task next, so openraft's core would otherwise take each write alone, and repeat for each of them
+//! its round of appending, replicating and publishing metrics.
+
+use agent_runtime::tasks::Tasks;
+use openraft::alias::WriteResponderOf;
+use openraft::errors::Fatal;
+use openraft::impls::ProgressResponder;
+use openraft::raft::ClientWriteResult;
+use tokio::sync::mpsc;
+
+use crate::storage::OpenRaft;
+use crate::types::{Config, Proposal};
+
+/// A full queue delays the writers.
+const QUEUE_LENGTH: usize = 1_024;
+
+pub(crate) struct ProposalQueue {
+    core: OpenRaft,
+    queue: mpsc::Sender<Queued>,
+}
+
+type Queued = (Proposal, WriteResponderOf<Config>);
+
+impl ProposalQueue {
+    pub(crate) fn start(core: OpenRaft, tasks: &Tasks) -> Self {
+        let (queue, queued) = mpsc::channel(QUEUE_LENGTH);
+        let end = tasks.token();
+        let submitting = submit(core.clone(), queued);
+        tasks.spawn("raft-proposals", async move {
+            end.run_until_cancelled(submitting).await;
+        });
+        Self { core, queue }
+    }
+
+    /// Returns once the proposal is applied or refused. `is_concurrent`: other writes are in progress; a lone one is not
+    /// queued.
+    pub(crate) async fn write(
+        &self,
+        proposal: Proposal,
+        is_concurrent: bool,
+    ) -> Result<ClientWriteResult<Config>, Fatal<Config>> {
+        let (responder, result) = ProgressResponder::complete_only();
+        if is_concurrent {
+            self.queue.send((proposal, responder)).await.map_err(|_| Fatal::Stopped)?;
+        } else {
+            self.core.client_write_ff(proposal, Some(responder)).await?;
+        }
+        result.await.map_err(|_| Fatal::Stopped)
+    }
+}
+
+/// Ends when Raft has stopped, which fails the queued writes.
+async fn submit(core: OpenRaft, mut queued: mpsc::Receiver<Queued>) -> Result<(), Fatal<Config>> {
+    while let Some(first) = queued.recv().await {
+        // The requests that are ready join the batch.
+        tokio::task::yield_now().await;
+        let mut next = Some(first);
+        while let Some((proposal, responder)) = next {
+            core.client_write_ff(proposal, Some(responder)).await?;
+            next = queued.try_recv().ok();
+        }
+    }
+    Ok(())
+}
