@@ -372,6 +372,11 @@ async fn read_frames(read: ReadHalf, shared: &Shared) {
 async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Outgoing>, shared: &Shared) {
     let mut bytes = BytesMut::new();
     while let Some(first) = frames.recv().await {
+        let is_busy = shared.lock().calls.len() > 1;
+        if is_busy {
+            // The callers that are ready share the write. tokio would run this task again after each of them.
+            tokio::task::yield_now().await;
+        }
         let mut next = Some(first);
         while let Some(frame) = next {
             if !encode(frame, shared, &mut bytes) {

@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 
 /// Lists and maps within each other. Consul's messages have fewer than ten levels.
 const DEPTH_MAX: usize = 64;
+const DEPTH_EXPECTED: usize = 16;
 
 /// The empty map, which answers a request that asks for nothing, and follows an error.
 pub const EMPTY: [u8; 1] = [0x80];
@@ -37,7 +38,9 @@ pub struct Scan {
 
 impl Default for Scan {
     fn default() -> Self {
-        Self { at: 0, missing: vec![1], values: 0 }
+        let mut missing = Vec::with_capacity(DEPTH_EXPECTED);
+        missing.push(1);
+        Self { at: 0, missing, values: 0 }
     }
 }
 

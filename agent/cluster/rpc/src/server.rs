@@ -256,7 +256,7 @@ async fn serve_connection(opened: AgentConnection, peer: SocketAddr, server: &Se
     let (read, write) = stream.into_split();
     tokio::select! {
         () = read_frames(read, server, &connection) => {}
-        () = write_frames(write, queued) => {}
+        () = write_frames(write, queued, &connection) => {}
     }
 }
 
@@ -355,7 +355,10 @@ fn start_request(
     if connection.lock().insert(id, cancel).is_some() {
         return Err(RefusalCode::Malformed);
     }
-    connection.requests_total.increment(1);
+    // Consul counts no messages of Raft.
+    if service != Service::Raft {
+        connection.requests_total.increment(1);
+    }
     let may_be_server = connection.is_server;
     let call = Call { service, priority, peer, may_be_server, deadline: clock::now() + time_left, payload };
     let is_legacy = connection.version < wire::VERSION_TAGGED;
@@ -403,9 +406,14 @@ impl ServerConnection {
 }
 
 /// Writes responses until the connection ends or the peer stops reading.
-async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Frame>) {
+async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Frame>, connection: &ServerConnection) {
     let mut bytes = BytesMut::new();
     while let Some(first) = frames.recv().await {
+        let is_busy = !connection.lock().is_empty();
+        if is_busy {
+            // The handlers that are ready share the write, as the callers of `connection` do.
+            tokio::task::yield_now().await;
+        }
         let mut next = Some(first);
         while let Some(frame) = next {
             if Codec::server().encode(frame, &mut bytes).is_err() {

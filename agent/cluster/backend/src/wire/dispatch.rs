@@ -43,7 +43,6 @@ impl Backend {
         let (kind, responding) = backend.dispatch(origin, request);
         let stopping = || Refusal::new(RefusalCode::Stopping, "another server has to execute the write");
         let _write = (kind == RequestKind::Write).then(|| self.begin_sent_write().ok_or_else(stopping)).transpose()?;
-        metrics::counter!("consul.rpc.request").increment(1);
         Ok(payload::encode(&responding.await.unwrap_or_else(Response::from)))
     }
 
