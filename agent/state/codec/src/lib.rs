@@ -22,8 +22,11 @@ pub use self::raw::Raw;
 use self::reader::Reader;
 use self::serializer::Writer;
 
+/// Room for most commands and messages, so that their buffer does not grow.
+const BYTES_EXPECTED: usize = 512;
+
 pub fn encode(value: &(impl Serialize + ?Sized)) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(128);
+    let mut bytes = Vec::with_capacity(BYTES_EXPECTED);
     append(value, &mut bytes);
     bytes
 }

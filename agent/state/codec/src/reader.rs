@@ -55,7 +55,9 @@ impl<'de> Reader<'de> {
         Self { rest: bytes, depth: 0, name: "", may_skip }
     }
 
-    pub(crate) fn token(&mut self) -> Result<Token<'de>> {
+    /// Inlined, so that each caller below keeps only the arms for its type, and no token is built in memory.
+    #[inline(always)]
+    fn inlined_token(&mut self) -> Result<Token<'de>> {
         let [marker] = self.array()?;
         Ok(match Marker::from_u8(marker) {
             Marker::Null => Token::Nil,
@@ -91,6 +93,10 @@ impl<'de> Reader<'de> {
         })
     }
 
+    pub(crate) fn token(&mut self) -> Result<Token<'de>> {
+        self.inlined_token()
+    }
+
     /// Takes the next value if it is nil.
     pub(crate) fn nil(&mut self) -> bool {
         let is_nil = self.peek() == Some(Marker::Null);
@@ -112,7 +118,7 @@ impl<'de> Reader<'de> {
     }
 
     pub(crate) fn unsigned(&mut self) -> Result<u64> {
-        match self.token()? {
+        match self.inlined_token()? {
             Token::Unsigned(value) => Ok(value),
             Token::Signed(value @ 0..) => Ok(value.unsigned_abs()),
             other => Err(other.mismatch("an unsigned integer")),
@@ -138,7 +144,7 @@ impl<'de> Reader<'de> {
 
     /// Strings and bytes are one type in the specification that Consul follows.
     pub(crate) fn bytes(&mut self) -> Result<&'de [u8]> {
-        match self.token()? {
+        match self.inlined_token()? {
             Token::String(bytes) | Token::Binary(bytes) => Ok(bytes),
             other => Err(other.mismatch("a string")),
         }
@@ -152,7 +158,7 @@ impl<'de> Reader<'de> {
 
     /// Enters a map, and returns the number of its entries.
     pub(crate) fn enter_map(&mut self) -> Result<u32> {
-        match self.token()? {
+        match self.inlined_token()? {
             Token::Map(count) => self.enter(count),
             other => Err(other.mismatch("a map")),
         }
@@ -188,7 +194,7 @@ impl<'de> Reader<'de> {
         let start = self.rest;
         let mut missing: u64 = 1;
         while missing > 0 {
-            let contents = match self.token()? {
+            let contents = match self.inlined_token()? {
                 Token::List(count) => u64::from(count),
                 Token::Map(count) => 2 * u64::from(count),
                 _ => 0,
@@ -200,7 +206,7 @@ impl<'de> Reader<'de> {
 
     /// Skips the next value, and fails if it would be nested too deeply below `levels` more.
     pub(crate) fn check_depth(&mut self, levels: u8) -> Result<()> {
-        let contents = match self.token()? {
+        let contents = match self.inlined_token()? {
             Token::List(count) => u64::from(count),
             Token::Map(count) => 2 * u64::from(count),
             _ => return Ok(()),
