@@ -6,6 +6,7 @@ use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use rustix::process::Signal;
 
 use crate::support::{Agent, Stream, eventually, http_request, leader_among, own_address, reserve_core, scratch};
@@ -219,6 +220,15 @@ fn commands_use_https_and_a_reload_takes_new_certificates_over() {
     assert!(metrics.contains("consul.agent.tls.cert.expiry"), "{metrics}");
 }
 
+/// Whether the agent takes all of a body that exceeds the window of HTTP/2, and answers 404.
+async fn is_drained(request: reqwest::RequestBuilder) -> bool {
+    let (end, has_ended) = tokio::sync::oneshot::channel();
+    let last_part = futures_util::stream::once(async { end.send(()).map(|()| Vec::new()).unwrap_or_default() });
+    let parts = futures_util::stream::iter(vec![vec![b'x'; 200 << 10]; 3]).chain(last_part);
+    let response = request.body(reqwest::Body::wrap_stream(parts.map(Ok::<_, std::io::Error>))).send().await;
+    response.is_ok_and(|response| response.status() == 404) && has_ended.await.is_ok()
+}
+
 #[tokio::test]
 async fn https_speaks_http_2_and_http_1() {
     let dir = scratch();
@@ -242,6 +252,9 @@ async fn https_speaks_http_2_and_http_1() {
         let (read, written) = tokio::join!(blocking.send(), write.send());
         assert_eq!(written.expect("answered").text().await.expect("a body").trim(), "true");
         assert!(read.expect("answered").text().await.expect("a body") == value, "{protocol}");
+        // The agent drains a body for a short time, which a busy machine may miss.
+        let attempts = futures_util::stream::iter(0..20).then(|_| is_drained(client.post(url("unknown"))));
+        assert!(attempts.any(std::future::ready).await, "{protocol}: the body of a refused request");
     }
 }
 

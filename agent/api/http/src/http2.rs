@@ -24,7 +24,7 @@ use tokio_util::io::StreamReader;
 use super::connection::{Client, Listener, SHUTDOWN_TIMEOUT};
 use super::http2_target::{FRAME_BYTES_MAX, PathEscaper};
 use super::shared_stream::SharedStream;
-use super::{Caller, response};
+use super::{Caller, request_body, response};
 
 /// Requests in progress on one connection, as in Go's server. Clients open another connection for more.
 const STREAMS_MAX: u32 = 250;
@@ -58,7 +58,7 @@ impl Service<Request<Incoming>> for Requests {
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         let is_write = !request.method().is_safe();
-        let response = self.caller.clone().respond(with_host(request).map(Body::new));
+        let response = request_body::respond(self.caller.clone(), with_host(request)).map(|(response, _)| response);
         if is_write {
             complete(response.boxed(), Arc::clone(&self.writes), self.tasks.clone()).map(Ok).boxed()
         } else {

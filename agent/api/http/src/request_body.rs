@@ -1,5 +1,5 @@
-//! A request body whose unread rest can be drained after the handler has returned, so that the connection can be
-//! reused. `server` creates one for each request with a body.
+//! Drains the unread rest of a request's body before the response. Otherwise HTTP/1 would close the connection, and
+//! HTTP/2 reset the stream, at which some clients discard the response.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,19 +7,36 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::Bytes;
+use axum::http::Request;
+use axum::http::header::EXPECT;
+use axum::response::Response;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
+
+use super::Caller;
 
 /// Limits for draining an unread body. If the connection is closed while the client still sends, the client gets a
 /// connection error instead of the response.
 const DRAIN_BYTES: usize = 1 << 20;
 const DRAIN_TIME: Duration = Duration::from_millis(500);
 
+/// Serves a request. Also returns whether its body was received to the end.
+pub(super) async fn respond(caller: Caller, request: Request<Incoming>) -> (Response, bool) {
+    let (head, body) = request.into_parts();
+    if body.is_end_stream() {
+        return (caller.respond(Request::from_parts(head, axum::body::Body::empty())).await, true);
+    }
+    let expects_continue = head.headers.contains_key(EXPECT);
+    let body = RequestBody::new(body);
+    let response = caller.respond(Request::from_parts(head, axum::body::Body::new(body.clone()))).await;
+    (response, body.drain(expects_continue).await)
+}
+
 /// Clones share the body.
 #[derive(Clone)]
-pub(super) struct RequestBody(Arc<Mutex<Shared>>);
+struct RequestBody(Arc<Mutex<Shared>>);
 
 struct Shared {
     body: Incoming,
@@ -27,7 +44,7 @@ struct Shared {
 }
 
 impl RequestBody {
-    pub(super) fn new(body: Incoming) -> Self {
+    fn new(body: Incoming) -> Self {
         Self(Arc::new(Mutex::new(Shared { body, is_read: false })))
     }
 
@@ -37,7 +54,7 @@ impl RequestBody {
 
     /// Discards the unread rest. Returns false if some of it remains, so that the connection must be closed. With
     /// `expects_continue` the client has not sent a body that no handler read: reading it now would request it.
-    pub(super) async fn drain(mut self, expects_continue: bool) -> bool {
+    async fn drain(mut self, expects_continue: bool) -> bool {
         if self.is_end_stream() {
             return true;
         }

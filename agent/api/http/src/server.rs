@@ -9,12 +9,11 @@ use std::time::Duration;
 
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{clock, sockets};
-use axum::body::Body;
-use axum::http::header::{CONNECTION, EXPECT, HeaderValue};
+use axum::http::header::{CONNECTION, HeaderValue};
 use axum::response::Response;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest};
@@ -25,11 +24,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::connection::{Client, Listener, RequestKind, SHUTDOWN_TIMEOUT};
 use super::https::{Https, accept};
-use super::request_body::RequestBody;
 use super::request_target::TargetEscaper;
 use super::shared_stream::SharedStream;
 use super::wire::Wire;
-use super::{Context, fast_path, http2};
+use super::{Context, fast_path, http2, request_body};
 use crate::unix_socket::UnixSocket;
 
 /// The size up to which hyper's buffers grow, unless a head may be larger.
@@ -276,17 +274,8 @@ async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
 }
 
 async fn respond(request: hyper::Request<Incoming>, client: &Client, context: &Arc<Context>) -> Response {
-    let (head, body) = request.into_parts();
-    let caller = client.caller(context);
-    if body.is_end_stream() {
-        let request = hyper::Request::from_parts(head, Body::empty());
-        return caller.respond(request).await;
-    }
-    let expects_continue = head.headers.contains_key(EXPECT);
-    let body = RequestBody::new(body);
-    let request = hyper::Request::from_parts(head, Body::new(body.clone()));
-    let mut response = caller.respond(request).await;
-    if !body.drain(expects_continue).await {
+    let (mut response, is_drained) = request_body::respond(client.caller(context), request).await;
+    if !is_drained {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     response
