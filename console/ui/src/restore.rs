@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use shared_api::kv_history::{History, RestorePlan, View};
-use shared_cluster::change_request::quoted;
+use shared_cluster::change_request::key_argument;
 
 use crate::backup::{Backup, Entries, Section};
 
@@ -39,8 +39,7 @@ impl Selection {
     /// The end of a `kv` command line.
     pub fn arguments(&self) -> String {
         let recurse = if self.is_prefix { " -recurse" } else { "" };
-        let end_of_flags = if self.name.starts_with('-') { " --" } else { "" };
-        format!("{recurse}{end_of_flags} {}", quoted(&self.name))
+        format!("{recurse} {}", key_argument(&self.name))
     }
 }
 

@@ -241,6 +241,15 @@ pub fn quoted(text: &str) -> String {
     }
 }
 
+/// A key or prefix as the last argument of a `kv` command, where `/` stands for all keys and one leading slash is dropped.
+pub fn key_argument(name: &str) -> String {
+    match name.chars().next() {
+        None | Some('/') => quoted(&format!("/{name}")),
+        Some('-') => format!("-- {}", quoted(name)),
+        Some(_) => quoted(name),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -248,6 +257,13 @@ mod tests {
     #[track_caller]
     fn check(order: &ChangeRequest, line: &str, shell: &str) {
         assert_eq!((order.line().as_str(), order.shell("agent", "h:1").as_str()), (line, shell));
+    }
+
+    #[test]
+    fn a_key_is_an_argument_that_the_commands_take() {
+        for (name, expected) in [("", "/"), ("app/", "app/"), ("/a", "//a"), ("-a", "-- -a"), ("a b", "'a b'")] {
+            assert_eq!(key_argument(name), expected);
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use agent_store::history::{HistoryQuery, Selection};
 use maud::{Markup, html};
 use shared_acl::Resource;
 use shared_api::kv_history::{History, Prefix, Version, View as Rows};
-use shared_cluster::change_request::quoted;
+use shared_cluster::change_request::key_argument;
 use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 
@@ -89,11 +89,6 @@ pub(super) fn difference(before: Option<&Version>, after: Option<&Version>) -> M
     }
 }
 
-/// The last argument of a command, which must not pass for a flag.
-pub(super) fn argument(name: &str) -> String {
-    if name.starts_with('-') { format!("-- {}", quoted(name)) } else { quoted(name) }
-}
-
 fn draw(scene: &Scene<'_>, query: &HistoryQuery, history: &History) -> Markup {
     let links = scene.links;
     let path = query.keys.name();
@@ -113,7 +108,7 @@ fn draw(scene: &Scene<'_>, query: &HistoryQuery, history: &History) -> Markup {
         }
         @if !is_key { (elements::partial(scene, &[Resource::Key])) }
         @if history.prefixes.is_empty() {
-            @let prefix = if folder.is_empty() { "PREFIX".to_owned() } else { argument(folder) };
+            @let prefix = if folder.is_empty() { "PREFIX".to_owned() } else { key_argument(folder) };
             p {
                 (marked(Mark::Quiet, t!("The history is off here. To record changes from now on:")))
                 " " code { "agent kv history -enable " (text(&prefix)) }

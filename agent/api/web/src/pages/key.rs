@@ -11,6 +11,7 @@ use agent_store::query::KvEntry;
 use axum::http::StatusCode;
 use maud::{Markup, html};
 use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::change_request::key_argument;
 use shared_cluster::key_value::{self, ValueFormat};
 use shared_cluster::mark::Mark;
 use shared_cluster::value_syntax;
@@ -157,7 +158,7 @@ fn draw(scene: &Scene<'_>, key: &str, entry: &KvEntry, lock: &Lock, draft: Optio
         @match draft.or_else(|| editable(entry)) {
             Some(draft) => (value_form(scene, &draft, is_review)),
             None => {
-                p { (marked(Mark::Quiet, t!("This value can only be shown here. To change it:"))) " " code { "agent kv put " (text(&history::argument(key))) " @FILE" } }
+                p { (marked(Mark::Quiet, t!("This value can only be shown here. To change it:"))) " " code { "agent kv put " (text(&key_argument(key))) " @FILE" } }
                 (value(entry))
             }
         }

@@ -5,6 +5,7 @@ use agent_store::history::{HistoryQuery, Point, RestoreTarget, Selection};
 use axum::http::StatusCode;
 use maud::{Markup, html};
 use shared_api::kv_history::{Action, History, RESTORE_PATH, RestorePlan, View as Rows};
+use shared_cluster::change_request::key_argument;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::Confirmation;
 use shared_go::url;
@@ -88,7 +89,7 @@ fn name(keys: &Selection) -> &str {
 fn form(scene: &Scene<'_>, keys: &Selection, index: u64, plan: &RestorePlan, versions: Option<&History>) -> Markup {
     let is_prefix = matches!(keys, Selection::Prefix(_));
     let recurse = if is_prefix { " -recurse" } else { "" };
-    let argument = history::argument(keys.name());
+    let argument = key_argument(keys.name());
     let command = format!("agent kv restore{recurse} -index={index} -preview-index={} {argument}", plan.preview_index);
     html! {
         form .dialog method="post" data-fixed {
