@@ -65,6 +65,8 @@ fn raft_screen_shows_contact_and_sync_times() {
     }
     assert_shows(&mut scenario, &["worst 41ms (unhealthy above 200ms)", "fsync here 0.4ms, max 4.0ms"]);
     assert_hides(&mut scenario, &[" ago"]);
+    scenario.polled(63_000, Polled::ElectionTimeout(300));
+    assert_shows(&mut scenario, &["worst 41ms (unhealthy above 300ms)"]);
     scenario.tick(123_000);
     assert_shows(&mut scenario, &["fsync here 0.4ms, max 4.0ms, 63s ago"]);
 }

@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
 
+use super::Model;
+
 /// Samples kept, one per second.
 const SAMPLES_MAX: usize = 120;
 /// Older values are displayed with their age.
@@ -69,6 +71,16 @@ pub struct AutopilotLimits {
     pub trailing: u64,
     /// `CleanupDeadServers`: autopilot removes failed servers.
     pub removes_dead: bool,
+}
+
+impl Model {
+    /// The silence after which autopilot considers a server unhealthy. Our servers allow at least three heartbeats,
+    /// which is their election timeout.
+    pub fn contact_limit_ms(&self) -> Option<u64> {
+        let configured = self.raft.autopilot_limits?.contact_ms;
+        let least = self.raft.election_timeout_ms.filter(|_| self.members.has_quorate_servers);
+        Some(configured.max(least.unwrap_or(0)))
+    }
 }
 
 #[cfg(test)]

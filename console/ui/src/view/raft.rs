@@ -64,12 +64,12 @@ fn contact_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let text = theme.part(Part::Text);
     let faint = theme.part(Part::Faint);
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
-    let Raft { contacts, sync_times, autopilot_limits: limits, .. } = &model.raft;
+    let Raft { contacts, sync_times, .. } = &model.raft;
     let mut pieces = vec![piece(t!("follower contact "), faint)];
     match contacts.median_and_max() {
         None => pieces.push(piece(t!("not measured"), text)),
         Some((median, max)) => {
-            let limit = limits.map(|limits| limits.contact_ms);
+            let limit = model.contact_limit_ms();
             // The highest bar is the limit, if it is known.
             let full = limit.unwrap_or(0).max(CONTACT_MS_MAX) as f64;
             let columns = usize::from(area.width / 10);

@@ -173,6 +173,7 @@ fn trailing_max(model: &Model) -> u64 {
 
 /// Why autopilot considers a server unhealthy, as far as its configuration shows.
 fn unhealthy_reason(model: &Model, server: &ServerRow) -> String {
+    let is_late = server.progress.contact_ms.zip(model.contact_limit_ms()).is_some_and(|(ms, limit)| ms > limit);
     match model.raft.autopilot_limits {
         _ if server.role == ServerRole::Silent => "NO, silent".into(),
         _ if server.role == ServerRole::CutOff => "cut off".into(),
@@ -180,7 +181,7 @@ fn unhealthy_reason(model: &Model, server: &ServerRow) -> String {
         Some(limits) if server.behind.is_some_and(|behind| behind > limits.trailing) => {
             format!("lag > {}", limits.trailing)
         }
-        Some(limits) if server.progress.contact_ms.is_some_and(|ms| ms > limits.contact_ms) => "NO, silent".into(),
+        _ if is_late => "NO, silent".into(),
         _ => "NO".into(),
     }
 }
