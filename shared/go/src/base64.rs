@@ -15,7 +15,7 @@ pub fn decode(text: &[u8]) -> Result<Vec<u8>, Error> {
     let text: Vec<u8> = text.iter().copied().filter(|byte| !matches!(byte, b'\r' | b'\n')).collect();
     STANDARD.decode(&text).map_err(|error| {
         let at = match error {
-            DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol(at, _) => at,
+            DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol { offset: at, .. } => at,
             // Go reports the start of the incomplete group.
             DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => text.len() - text.len() % 4,
         };

@@ -1,15 +1,23 @@
 //! Encodes JSON as Go's `encoding/json` does: escapes `<`, `>`, `&`, U+2028 and U+2029, writes numbers in Go's
-//! notation, and indents pretty output by four spaces. For HTTP responses and the values that watches hand over.
+//! notation and bytes in base64, and indents pretty output by four spaces. For HTTP responses and the values that watches
+//! hand over.
 
 use std::io::{self, Write};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::ser::{CharEscape, CompactFormatter, Formatter, PrettyFormatter, Serializer};
 
+/// Room for a small record, such as a key with its value.
+const BYTES_EXPECTED: usize = 512;
+/// A multiple of three, so that only the last chunk of a value has padding.
+const BASE64_CHUNK_BYTES: usize = 768;
+
 /// Encodes the bytes that Consul sends. Pretty output is indented and ends in a line feed.
 pub fn encode<T: Serialize + ?Sized>(value: &T, pretty: bool) -> serde_json::Result<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(256);
+    let mut bytes = Vec::with_capacity(BYTES_EXPECTED);
     if pretty {
         value.serialize(&mut Serializer::with_formatter(
             &mut bytes,
@@ -95,6 +103,16 @@ impl<F: Formatter> Formatter for GoFormatter<F> {
             CharEscape::FormFeed => writer.write_all(b"\\u000c"),
             other => self.0.write_char_escape(writer, other),
         }
+    }
+
+    fn write_byte_array<W: ?Sized + Write>(&mut self, writer: &mut W, value: &[u8]) -> io::Result<()> {
+        let mut encoded = [0; BASE64_CHUNK_BYTES / 3 * 4];
+        writer.write_all(b"\"")?;
+        for chunk in value.chunks(BASE64_CHUNK_BYTES) {
+            let length = STANDARD.encode_slice(chunk, &mut encoded).map_err(io::Error::other)?;
+            writer.write_all(&encoded[..length])?;
+        }
+        writer.write_all(b"\"")
     }
 
     fn write_f64<W: ?Sized + Write>(&mut self, writer: &mut W, value: f64) -> io::Result<()> {

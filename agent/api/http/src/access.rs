@@ -4,13 +4,15 @@
 use std::sync::Arc;
 
 use agent_store::command::Secret;
-use axum::http::header::{AUTHORIZATION, HeaderMap};
+use axum::http::header::{AUTHORIZATION, HeaderMap, HeaderName};
 use futures_util::FutureExt;
 use shared_acl::{Access, Authorizer, Denial, Resource, Scope};
 
 use super::error::Error;
 use super::event_access::StreamAccess;
 use super::request::{ApiRequest, Params};
+
+static TOKEN: HeaderName = HeaderName::from_static(shared_api::query::TOKEN);
 
 /// The permissions that all requests to an endpoint need. `router` checks them before the handler runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,12 +41,13 @@ pub(super) fn token<'a>(params: &'a Params, headers: &'a HeaderMap) -> &'a str {
 
 /// The token in `X-Consul-Token`, or else the bearer token.
 pub fn header_token(headers: &HeaderMap) -> Option<&str> {
-    let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).filter(|text| !text.is_empty());
+    let header =
+        |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok()).filter(|text| !text.is_empty());
     let bearer = || {
-        let (scheme, token) = header(AUTHORIZATION.as_str())?.split_once(' ')?;
+        let (scheme, token) = header(&AUTHORIZATION)?.split_once(' ')?;
         scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
     };
-    header("x-consul-token").or_else(bearer)
+    header(&TOKEN).or_else(bearer)
 }
 
 impl ApiRequest {
@@ -120,8 +123,6 @@ pub(super) fn check_write(token: &Authorizer, resource: Resource, name: &str) ->
 
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderName;
-
     use super::*;
 
     #[track_caller]

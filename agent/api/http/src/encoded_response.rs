@@ -1,6 +1,6 @@
 //! An HTTP/1.1 response as bytes, for the fast path: encoding, and writes that continue where the socket blocked.
 
-use std::io::{self, Write};
+use std::io;
 use std::sync::Arc;
 
 use agent_runtime::clock;
@@ -9,16 +9,31 @@ use axum::http::header::CONTENT_LENGTH;
 use axum::response::Response;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use shared_api::query;
 use tokio::net::TcpStream;
 
 use super::large_json::Pieces;
+use super::response;
 
 /// Bodies up to this size are copied behind the head, so that one write suffices.
 const INLINE_BODY_MAX: usize = 16 << 10;
+const HEAD_BYTES_EXPECTED: usize = 400;
+
+/// The headers of most responses, with their names in title case.
+const USUAL_HEADERS: [(&str, &str); 8] = [
+    ("content-type", "Content-Type"),
+    ("vary", "Vary"),
+    (query::INDEX, "X-Consul-Index"),
+    (query::KNOWN_LEADER, "X-Consul-Knownleader"),
+    (query::LAST_CONTACT, "X-Consul-Lastcontact"),
+    (query::QUERY_BACKEND, "X-Consul-Query-Backend"),
+    (query::DEFAULT_ACL_POLICY, "X-Consul-Default-Acl-Policy"),
+    (query::EFFECTIVE_CONSISTENCY, "X-Consul-Effective-Consistency"),
+];
 
 pub(super) struct EncodedResponse {
     /// Status line and headers, followed by the body if that is short.
-    head: Bytes,
+    head: Vec<u8>,
     /// The body, unless `head` contains it.
     body: Bytes,
     /// The body of a response that is too large to keep. Each connection renders it, in chunks.
@@ -31,23 +46,29 @@ impl EncodedResponse {
         let (mut parts, body) = response.into_parts();
         let pieces = parts.extensions.remove::<Pieces>();
         let body = if pieces.is_some() { Body::empty() } else { body };
-        // No size limit: the body is in memory already.
-        let body = axum::body::to_bytes(body, usize::MAX).await.map_err(io::Error::other)?;
+        let body = response::into_bytes(body).await.map_err(io::Error::other)?;
         let is_inline = body.len() <= INLINE_BODY_MAX;
-        let mut head = Vec::with_capacity(512 + if is_inline { body.len() } else { 0 });
+        let mut head = Vec::with_capacity(HEAD_BYTES_EXPECTED + if is_inline { body.len() } else { 0 });
         head.extend_from_slice(b"HTTP/1.1 ");
         head.extend_from_slice(parts.status.as_str().as_bytes());
         head.push(b' ');
         head.extend_from_slice(parts.status.canonical_reason().unwrap_or_default().as_bytes());
         for (name, value) in parts.headers.iter().filter(|(name, _)| **name != CONTENT_LENGTH) {
             head.extend_from_slice(b"\r\n");
-            write_title_case(name.as_str(), &mut head);
+            match USUAL_HEADERS.iter().find(|(usual, _)| *usual == name.as_str()) {
+                Some((_, title)) => head.extend_from_slice(title.as_bytes()),
+                None => write_title_case(name.as_str(), &mut head),
+            }
             head.extend_from_slice(b": ");
             head.extend_from_slice(value.as_bytes());
         }
         match pieces {
             Some(_) => head.extend_from_slice(b"\r\nTransfer-Encoding: chunked\r\nDate: "),
-            None => write!(head, "\r\nContent-Length: {}\r\nDate: ", body.len())?,
+            None => {
+                head.extend_from_slice(b"\r\nContent-Length: ");
+                head.extend_from_slice(itoa::Buffer::new().format(body.len()).as_bytes());
+                head.extend_from_slice(b"\r\nDate: ");
+            }
         }
         write_date(&mut head);
         head.extend_from_slice(if keep_alive { b"\r\n\r\n" } else { b"\r\nConnection: close\r\n\r\n" });
@@ -57,13 +78,13 @@ impl EncodedResponse {
         } else {
             body
         };
-        Ok(Arc::new(Self { head: head.into(), body, pieces, keep_alive }))
+        Ok(Arc::new(Self { head, body, pieces, keep_alive }))
     }
 
     /// One chunk of a chunked body; an empty one ends it.
     pub(super) fn chunk(bytes: &[u8]) -> Self {
         let head = [format!("{:x}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat();
-        Self { head: head.into(), body: Bytes::new(), pieces: None, keep_alive: true }
+        Self { head, body: Bytes::new(), pieces: None, keep_alive: true }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -92,7 +113,7 @@ impl EncodedResponse {
 
     #[cfg(test)]
     pub(super) fn for_test(head: &'static str, body: &'static str) -> Arc<Self> {
-        Arc::new(Self { head: Bytes::from(head), body: Bytes::from(body), pieces: None, keep_alive: true })
+        Arc::new(Self { head: head.into(), body: Bytes::from(body), pieces: None, keep_alive: true })
     }
 }
 
@@ -146,8 +167,10 @@ mod tests {
 
     #[test]
     fn header_names_are_written_in_title_case() {
-        let mut out = Vec::new();
-        write_title_case("x-consul-knownleader", &mut out);
-        assert_eq!(out, b"X-Consul-Knownleader");
+        for (name, title) in USUAL_HEADERS {
+            let mut out = Vec::new();
+            write_title_case(name, &mut out);
+            assert_eq!(out, title.as_bytes());
+        }
     }
 }

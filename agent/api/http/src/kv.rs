@@ -11,9 +11,9 @@ use axum::http::{HeaderValue, Method};
 use axum::response::Response;
 use bytes::Bytes;
 use shared_acl::{Access, Resource};
-use shared_api::kv::KvPair;
 
 use super::error::{Error, ErrorResponse};
+use super::kv_json::KvJson;
 use super::request::{ApiRequest, ReadParams, unescape_path};
 use super::response::{self, QueryMeta};
 use super::router::parent_segments;
@@ -39,8 +39,9 @@ pub(super) fn validate_key(key: &str) -> Result<(), Error> {
         return Err(Error::InvalidKey("leading or trailing spaces"));
     }
     // A proxy on the way may decode the key once more.
-    let decoded = unescape_path(key).and_then(Result::ok);
-    if decoded.is_some_and(|key| parent_segments(&key) > 0) {
+    let may_have_parent = key.bytes().any(|byte| matches!(byte, b'.' | b'%'));
+    let has_parent = || unescape_path(key).and_then(Result::ok).is_some_and(|key| parent_segments(&key) > 0);
+    if may_have_parent && has_parent() {
         return Err(Error::InvalidKey("an escaped \"..\" segment"));
     }
     Ok(())
@@ -67,7 +68,7 @@ async fn list(request: &ApiRequest, params: ReadParams) -> Result<Response, Erro
     if entries.is_empty() {
         return Ok(response::not_found(meta));
     }
-    let pairs = |entries: &[Arc<KvEntry>]| entries.iter().map(|entry| <KvPair>::from(&**entry)).collect::<Vec<_>>();
+    let pairs = |entries: &[Arc<KvEntry>]| entries.iter().cloned().map(KvJson).collect::<Vec<_>>();
     let mut response = large_json::respond(request, entries, |entry| large_json::key_bytes(entry), pairs)?;
     meta.insert_into(response.headers_mut());
     Ok(response)
@@ -81,7 +82,7 @@ async fn get(request: &ApiRequest, params: ReadParams) -> Result<Response, Error
     if request.params.has("raw") {
         return Ok(raw_response(&entry, meta));
     }
-    response::json_with_meta(request, meta, &[<KvPair>::from(&*entry)])
+    response::json_with_meta(request, meta, &[KvJson(entry)])
 }
 
 /// The plain value, with headers that prevent browsers from executing it.

@@ -37,6 +37,7 @@ mod https;
 mod keyring;
 mod kv;
 mod kv_history;
+mod kv_json;
 mod large_json;
 mod memory_budget;
 mod metrics;

@@ -207,7 +207,7 @@ impl ApiRequest {
     /// Parses the read parameters in Consul's order, so that of several errors the same one is reported.
     pub(super) fn read_params(&self) -> Result<ReadParams, ErrorResponse> {
         let consistency = self.consistency()?;
-        self.cache_control()?;
+        self.check_cache_control()?;
         let (wait, index) = self.blocking_params()?;
         Ok(ReadParams { consistency, max_stale: self.max_stale()?, index, wait })
     }
@@ -231,7 +231,11 @@ impl ApiRequest {
     /// Validates the consistency parameters, for endpoints without blocking queries.
     pub(super) fn check_consistency(&self) -> Result<(), Error> {
         self.consistency()?;
-        self.cache_control().map(drop)
+        self.check_cache_control()
+    }
+
+    fn check_cache_control(&self) -> Result<(), Error> {
+        if self.headers.contains_key(CACHE_CONTROL) { self.cache_control().map(drop) } else { Ok(()) }
     }
 
     fn max_stale(&self) -> Result<Duration, Error> {

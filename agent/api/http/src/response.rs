@@ -13,6 +13,8 @@ use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use futures_util::FutureExt;
+use http_body_util::BodyExt;
 use serde::Serialize;
 use shared_acl::ReadFilter;
 use shared_api::prepared_query::BodyMeta;
@@ -25,6 +27,8 @@ use super::request::{ApiRequest, ConsistencyMode};
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
+const VARIES_BY_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding");
+const ZERO: HeaderValue = HeaderValue::from_static("0");
 const STREAMING: HeaderValue = HeaderValue::from_static("streaming");
 const BLOCKING_QUERY: HeaderValue = HeaderValue::from_static("blocking-query");
 const INDEX: HeaderName = HeaderName::from_static(query::INDEX);
@@ -155,7 +159,7 @@ impl QueryMeta {
             headers.insert(INDEX, index.into());
         }
         headers.insert(KNOWN_LEADER, HeaderValue::from_static(if self.known_leader { "true" } else { "false" }));
-        headers.insert(LAST_CONTACT, self.last_contact_ms.into());
+        headers.insert(LAST_CONTACT, if self.last_contact_ms == 0 { ZERO } else { self.last_contact_ms.into() });
         headers.insert(QUERY_BACKEND, if self.is_streamed { STREAMING } else { BLOCKING_QUERY });
         if self.is_filtered {
             headers.insert(FILTERED_BY_ACLS, HeaderValue::from_static("true"));
@@ -289,15 +293,14 @@ fn escape_html(text: &str) -> String {
 }
 
 /// Adds `Vary`, and compresses the body if the client accepts gzip. Empty bodies and streams are not compressed.
-pub(super) async fn finish(response: Response, gzip: bool) -> Response {
-    let (mut parts, body) = response.into_parts();
-    parts.headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
-    let length = body.size_hint().exact();
-    if length.is_none_or(|length| length == 0) || !gzip || parts.headers.contains_key(CONTENT_ENCODING) {
-        return Response::from_parts(parts, body);
+pub(super) async fn finish(mut response: Response, gzip: bool) -> Response {
+    response.headers_mut().insert(VARY, VARIES_BY_ENCODING);
+    let has_whole_body = response.body().size_hint().exact().is_some_and(|length| length > 0);
+    if !gzip || !has_whole_body || response.headers().contains_key(CONTENT_ENCODING) {
+        return response;
     }
-    let limit = usize::try_from(length.unwrap_or(0)).unwrap_or(usize::MAX);
-    let Ok(bytes) = axum::body::to_bytes(body, limit).await else {
+    let (mut parts, body) = response.into_parts();
+    let Ok(bytes) = into_bytes(body).await else {
         return status(StatusCode::INTERNAL_SERVER_ERROR);
     };
     match compress(&bytes) {
@@ -308,6 +311,16 @@ pub(super) async fn finish(response: Response, gzip: bool) -> Response {
         }
         None => Response::from_parts(parts, Body::from(bytes)),
     }
+}
+
+/// Takes a body that is in memory, and so needs no limit.
+pub(super) async fn into_bytes(mut body: Body) -> Result<Bytes, axum::Error> {
+    let first = body.frame().await.transpose()?.and_then(|frame| frame.into_data().ok()).unwrap_or_default();
+    if body.is_end_stream() {
+        return Ok(first);
+    }
+    let rest = axum::body::to_bytes(body, usize::MAX).boxed().await?;
+    Ok([first, rest].concat().into())
 }
 
 /// Encodes a body as gzip.
@@ -336,6 +349,14 @@ pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_body_is_taken_whole() {
+        let parts = futures_util::stream::iter(["a", "", "bc"].map(Ok::<_, std::io::Error>));
+        for (body, expected) in [(Body::empty(), ""), (Body::from("a"), "a"), (Body::from_stream(parts), "abc")] {
+            assert_eq!(into_bytes(body).await.expect("bytes"), expected);
+        }
+    }
 
     #[test]
     fn bodies_of_any_size_are_valid_gzip() {

@@ -129,7 +129,8 @@ fn redirect_target(path: &str) -> Option<String> {
 
 /// Go's `path.Clean`, which here keeps a slash at the end.
 fn clean(path: &str) -> Cow<'_, str> {
-    if path.starts_with('/') && !path.contains("//") && !path.contains("/.") {
+    let may_be_unclean = path.as_bytes().windows(2).any(|pair| matches!(pair, b"//" | b"/."));
+    if path.starts_with('/') && !may_be_unclean {
         return path.into();
     }
     let mut parts: Vec<&str> = Vec::new();
@@ -387,7 +388,7 @@ async fn call_endpoint(at: usize, request: ApiRequest, log: &RequestLog<'_>) -> 
     } else if method_index.is_some() && endpoint.has(Flag::AccessControl) && !request.backend.has_access_control() {
         Err(Error::AclsDisabled.into())
     } else if let Some(index) = method_index {
-        let _timer = LatencyTimer { histogram: latency_histogram(at, index), started: clock::now() };
+        let _timer = LatencyTimer { histogram: latency_histogram(at, index), started: log.started };
         match endpoint.needs {
             Needs::Nothing | Needs::ByRequest => (endpoint.handler)(request).await,
             needs => match request.require_needed(needs).boxed().await {

@@ -217,7 +217,7 @@ impl Gossip {
 fn decode(text: &str) -> Result<Vec<u8>, KeyError> {
     STANDARD.decode(text).map_err(|error| {
         KeyError::NotBase64(match error {
-            base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol(at, _) => at,
+            base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol { offset: at, .. } => at,
             // Go reports the start of the incomplete group.
             base64::DecodeError::InvalidLength(length) => length / 4 * 4,
             base64::DecodeError::InvalidPadding => text.len(),
