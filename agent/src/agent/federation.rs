@@ -44,7 +44,8 @@ async fn flood(lan: Gossip, wan: Gossip) {
     let mut changes = lan.members();
     let mut tried = Vec::new();
     loop {
-        let (here, there) = (changes.borrow_and_update().clone(), wan.members().borrow().clone());
+        let here = changes.borrow_and_update().clone();
+        let there = wan.members().borrow().clone();
         let joined: HashSet<&str> = there
             .iter()
             .filter_map(ConsulServer::from_member)

@@ -75,11 +75,15 @@ impl Rules {
 
     fn parse_with(text: &str, is_stored: bool) -> Result<Self, RulesError> {
         let json = text.trim_start_matches('\u{feff}');
-        let object = match json.trim_start().starts_with('{') {
-            true if is_stored => parse_json(json).or_else(|error| shared_hcl::parse_json(json).map_err(|_| error)),
-            true => AllBlocks { refuses_replacement: true }.parse(json),
-            false if is_stored => shared_hcl::parse(without_last_name(text)).map_err(SyntaxError::Hcl),
-            false => shared_hcl::parse_unambiguous(text).map_err(SyntaxError::Hcl),
+        let is_json = json.trim_start().starts_with('{');
+        let object = if is_json && is_stored {
+            parse_json(json).or_else(|error| shared_hcl::parse_json(json).map_err(|_| error))
+        } else if is_json {
+            AllBlocks { refuses_replacement: true }.parse(json)
+        } else if is_stored {
+            shared_hcl::parse(without_last_name(text)).map_err(SyntaxError::Hcl)
+        } else {
+            shared_hcl::parse_unambiguous(text).map_err(SyntaxError::Hcl)
         };
         let object: Map<String, Value> = object.map_err(RulesError::Syntax)?;
         let mut rules = Self::default();

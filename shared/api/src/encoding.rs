@@ -77,10 +77,12 @@ pub(crate) mod binary {
     use super::*;
 
     pub(crate) fn serialize<S: Serializer>(bytes: &Bytes, out: S) -> Result<S::Ok, S::Error> {
-        match bytes.is_empty() {
-            true => out.serialize_none(),
-            false if out.is_human_readable() => out.serialize_str(&STANDARD.encode(bytes)),
-            false => out.serialize_bytes(bytes),
+        if bytes.is_empty() {
+            out.serialize_none()
+        } else if out.is_human_readable() {
+            out.serialize_str(&STANDARD.encode(bytes))
+        } else {
+            out.serialize_bytes(bytes)
         }
     }
 

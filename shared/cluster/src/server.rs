@@ -221,22 +221,20 @@ impl Observations<'_> {
         let elected_at = raft.leader_info().and_then(|leader| leader.since).unwrap_or_default();
         let is_silent_itself = report.contact_ms.is_some_and(|ms| ms > raft.election_timeout_ms());
         let changed_at = if is_silent_itself { elected_at } else { elected_at.max(report.changed_at) };
-        let role = match raft.is_with_leader(report) {
+        let by_leader = Evidence::Leader(self.reported_at());
+        let by_itself = Evidence::Itself(report.at);
+        if raft.is_with_leader(report) {
             // A paused server's last report stands until its connection times out.
-            true if self.is_silent() && report.contact_ms.is_none() && report.changed_at <= self.reported_at() => {
-                return (ServerRole::Silent, Evidence::Leader(self.reported_at()));
-            }
-            true => self.follower(),
-            false if self.is_silent() => ServerRole::CutOff,
-            false if report.at.micros_since(changed_at) < REPORT_DELAY_US => {
-                if progress.contact_term.is_some() && progress.matched.is_some() {
-                    return (self.follower(), Evidence::Leader(self.reported_at()));
-                }
-                ServerRole::Unknown
-            }
-            false => ServerRole::CutOff,
-        };
-        (role, Evidence::Itself(report.at))
+            let is_outdated = report.contact_ms.is_none() && report.changed_at <= self.reported_at();
+            let is_paused = self.is_silent() && is_outdated;
+            return if is_paused { (ServerRole::Silent, by_leader) } else { (self.follower(), by_itself) };
+        }
+        let has_just_changed = report.at.micros_since(changed_at) < REPORT_DELAY_US;
+        if self.is_silent() || !has_just_changed {
+            return (ServerRole::CutOff, by_itself);
+        }
+        let is_replicated_to = progress.contact_term.is_some() && progress.matched.is_some();
+        if is_replicated_to { (self.follower(), by_leader) } else { (ServerRole::Unknown, by_itself) }
     }
 
     fn role_out_of_reach(&self) -> (ServerRole, Evidence) {

@@ -2,7 +2,8 @@
 
 /// The differing lines between the common beginning and the common end of two texts.
 pub fn changed_lines<'a>(before: &'a str, after: &'a str) -> (Vec<&'a str>, Vec<&'a str>) {
-    let (before, after): (Vec<&str>, Vec<&str>) = (before.lines().collect(), after.lines().collect());
+    let before: Vec<&str> = before.lines().collect();
+    let after: Vec<&str> = after.lines().collect();
     let start = before.iter().zip(&after).take_while(|(a, b)| a == b).count();
     let before = &before[start..];
     let after = &after[start..];

@@ -147,10 +147,12 @@ pub(super) fn filter(
     language: &FilterHelp,
 ) -> Markup {
     let count = |count: u32| format::count(count.into());
-    let result = match page.matched == page.total {
-        _ if is_hidden(scene, resources, page.total) => "?".to_owned(),
-        true => count(page.total),
-        false => t!("{matched} of {total}", matched = count(page.matched), total = count(page.total)),
+    let result = if is_hidden(scene, resources, page.total) {
+        "?".to_owned()
+    } else if page.matched == page.total {
+        count(page.total)
+    } else {
+        t!("{matched} of {total}", matched = count(page.matched), total = count(page.total))
     };
     html! { (search(address, &result, language)) (partial(scene, resources)) }
 }

@@ -176,13 +176,11 @@ impl Connection {
 
     /// Sends a request and returns the response, unless the deadline passes before.
     pub async fn call(&self, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {
-        match self.is_legacy() {
-            // Boxed, so that the many blocking queries take no memory for this.
-            true => {
-                legacy::call(self.address(), service, payload, |sent| self.send(service, sent, deadline)).boxed().await
-            }
-            false => self.send(service, payload, deadline).await,
+        if !self.is_legacy() {
+            return self.send(service, payload, deadline).await;
         }
+        // Boxed, so that the many blocking queries take no memory for this.
+        legacy::call(self.address(), service, payload, |sent| self.send(service, sent, deadline)).boxed().await
     }
 
     async fn send(&self, service: Service, payload: Bytes, deadline: Moment) -> Result<Bytes, Error> {

@@ -72,7 +72,8 @@ impl Role {
 impl Snapshot {
     /// Adds the derived series and the labels.
     pub fn complete(&mut self, role: &Role) {
-        let (mut counters, mut samples) = (BTreeMap::<Series, Summary>::new(), Vec::new());
+        let mut counters = BTreeMap::<Series, Summary>::new();
+        let mut samples = Vec::new();
         for (series, summary) in &mut self.samples {
             for (derived, kind) in role.derived(&series.name) {
                 match kind {

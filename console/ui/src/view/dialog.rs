@@ -38,13 +38,13 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Some(dialog) = &scene.model.dialog else { return };
     let operations: Vec<&Operation> = dialog.operations(scene.model).collect();
     let view = DialogView { scene, dialog, columns: usize::from(area.width.min(WIDTH_MAX)).saturating_sub(4) };
-    let (lines, footer, hint) = match operations.is_empty() {
-        _ if let Some(run) = scene.model.task.as_ref().filter(|_| dialog.shows_task) => {
-            let (lines, footer) = view.task_progress(run);
-            (lines, footer, "")
-        }
-        false => (view.progress_of_all(&operations), vec![view.close()], t!("continues when closed")),
-        true => (view.lines(), view.footer(), t!("tab next field")),
+    let (lines, footer, hint) = if let Some(run) = scene.model.task.as_ref().filter(|_| dialog.shows_task) {
+        let (lines, footer) = view.task_progress(run);
+        (lines, footer, "")
+    } else if operations.is_empty() {
+        (view.lines(), view.footer(), t!("tab next field"))
+    } else {
+        (view.progress_of_all(&operations), vec![view.close()], t!("continues when closed"))
     };
     // Shows why a key was refused: in small terminals the dialog covers the status line.
     let remark = scene

@@ -67,10 +67,12 @@ fn repetitions(entry: &Entry) -> String {
 
 fn nothing_yet(scene: Scene<'_>) -> String {
     let is_hashicorp = scene.model.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
-    match scene.model.has_data() {
-        true if is_hashicorp => t!("no events yet; HashiCorp's agents keep no past events").to_owned(),
-        true => t!("no events yet").to_owned(),
-        false => placeholder::waiting(scene),
+    if !scene.model.has_data() {
+        placeholder::waiting(scene)
+    } else if is_hashicorp {
+        t!("no events yet; HashiCorp's agents keep no past events").to_owned()
+    } else {
+        t!("no events yet").to_owned()
     }
 }
 

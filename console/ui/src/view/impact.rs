@@ -52,10 +52,12 @@ fn lines(scene: Scene<'_>) -> Vec<Vec<Piece<'static>>> {
     let cost = selected.as_deref().and_then(|node| impact::leaving(&model.servers, node, false));
     if let (Some(node), Some(cost)) = (selected, cost) {
         let after = cost.after;
-        let (mark, words) = match cost.is_lost {
-            true => (Mark::Failed, t!("NO QUORUM").to_owned()),
-            false if after.is_at_risk() => (Mark::Warning, t!("ok, {spare} spare", spare = 0)),
-            false => (Mark::Good, t!("ok, {spare} spare", spare = after.spare())),
+        let (mark, words) = if cost.is_lost {
+            (Mark::Failed, t!("NO QUORUM").to_owned())
+        } else if after.is_at_risk() {
+            (Mark::Warning, t!("ok, {spare} spare", spare = 0))
+        } else {
+            (Mark::Good, t!("ok, {spare} spare", spare = after.spare()))
         };
         lines.push(Vec::new());
         let voters = wording::voters(after.voters);

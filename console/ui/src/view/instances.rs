@@ -50,26 +50,29 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         title.extend(list::order(scene, Pane::Instances));
     }
     let offers_maintenance = TABLE.iter().any(|key| key.keys == "M" && key.is_offered(model));
-    let hint = match focused {
-        true if offers_maintenance => t!("enter detail  M maintenance"),
-        true => t!("enter detail"),
-        false => "tab",
+    let hint = if !focused {
+        "tab"
+    } else if offers_maintenance {
+        t!("enter detail  M maintenance")
+    } else {
+        t!("enter detail")
     };
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
     if instances.shown() == 0 {
-        let text = match instances.service.is_empty() {
-            true => t!("no service is selected").to_owned(),
-            false if model.moment.is_some() && !instances.known => t!("not observed at that time").to_owned(),
-            false if is_hidden && instances.known => t!("the token can read none").to_owned(),
-            false => {
-                let is_filtered = instances.table.settings.filter.is_active() && instances.count() > 0;
-                let none = if model.services.known && !is_listed {
-                    t!("the service was removed from the catalog")
-                } else {
-                    t!("the service has no instances")
-                };
-                placeholder::reason(scene, Source::Instances, instances.known, is_filtered, none)
-            }
+        let text = if instances.service.is_empty() {
+            t!("no service is selected").to_owned()
+        } else if model.moment.is_some() && !instances.known {
+            t!("not observed at that time").to_owned()
+        } else if is_hidden && instances.known {
+            t!("the token can read none").to_owned()
+        } else {
+            let is_filtered = instances.table.settings.filter.is_active() && instances.count() > 0;
+            let none = if model.services.known && !is_listed {
+                t!("the service was removed from the catalog")
+            } else {
+                t!("the service has no instances")
+            };
+            placeholder::reason(scene, Source::Instances, instances.known, is_filtered, none)
         };
         return placeholder::draw(scene, inner, &text, buf);
     }

@@ -81,13 +81,13 @@ pub(super) fn draw(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
         for (index, text) in lines.into_iter().enumerate() {
             table.row(&fit, row(body, line), buf, lead, |column| {
                 let cell = cell(column);
-                match growing.is_some_and(|(growing, _)| *growing == column) {
-                    true => {
-                        let parts = columns[column].highlights(scene, list, &text);
-                        Cell { text: text.clone().into(), parts, ..cell }
-                    }
-                    false if index > 0 => Cell::new("", cell.style),
-                    false => cell,
+                if growing.is_some_and(|(growing, _)| *growing == column) {
+                    let parts = columns[column].highlights(scene, list, &text);
+                    Cell { text: text.clone().into(), parts, ..cell }
+                } else if index > 0 {
+                    Cell::new("", cell.style)
+                } else {
+                    cell
                 }
             });
             lead.mark = None;

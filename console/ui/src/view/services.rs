@@ -111,10 +111,12 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let services = &model.services;
     let focused = scene.focused(Pane::Services);
     let is_hidden = model.sees_no_services();
-    let count = match services.shown() == services.count() {
-        _ if is_hidden => "?".to_owned(),
-        true => services.count().to_string(),
-        false => t!("{shown} of {count}", shown = services.shown(), count = services.count()),
+    let count = if is_hidden {
+        "?".to_owned()
+    } else if services.shown() == services.count() {
+        services.count().to_string()
+    } else {
+        t!("{shown} of {count}", shown = services.shown(), count = services.count())
     };
     let count = if services.known { format!(" {count}") } else { String::new() };
     let mut title = vec![piece(t!("Services"), theme.part(Part::Strong)), piece(count, theme.part(Part::Text))];
@@ -159,10 +161,12 @@ pub(super) fn checks(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
     let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
     if rows.is_empty() {
-        let words = match model.checks.known {
-            _ if is_hidden => t!("the token can read none").to_owned(),
-            true => t!("no checks").to_owned(),
-            false => placeholder::waiting(scene),
+        let words = if is_hidden {
+            t!("the token can read none").to_owned()
+        } else if model.checks.known {
+            t!("no checks").to_owned()
+        } else {
+            placeholder::waiting(scene)
         };
         return placeholder::draw(scene, inner, &words, buf);
     }

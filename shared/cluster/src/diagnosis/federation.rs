@@ -47,13 +47,14 @@ pub enum Acls {
 impl Acls {
     /// `primary` is empty in the primary itself.
     pub fn new(is_stalled: bool, primary: String, cause: String, lag: Option<u64>) -> Self {
-        match is_stalled {
-            _ if primary.is_empty() => Self::Primary,
-            false => Self::Replicated { primary, lag },
-            true if cause.is_empty() => {
-                Self::Stalled { primary, cause: t!("the log of its leader has the cause").to_owned() }
-            }
-            true => Self::Stalled { primary, cause },
+        if primary.is_empty() {
+            Self::Primary
+        } else if !is_stalled {
+            Self::Replicated { primary, lag }
+        } else if cause.is_empty() {
+            Self::Stalled { primary, cause: t!("the log of its leader has the cause").to_owned() }
+        } else {
+            Self::Stalled { primary, cause }
         }
     }
 }

@@ -86,9 +86,11 @@ pub(super) async fn page(request: PageRequest, node: Node, change: &'static Chan
     let mut notice = None;
     if matches!(request.submission, Submission::Genuine(_)) {
         let name = &dialog.node.name;
-        let outcome = match change::is_confirmed(&dialog.confirmation, dialog.fields.text("confirm")) {
-            true if dialog.is_possible(&request) => change::send(&request, &dialog.request(&request.cluster)).await,
-            _ => Outcome::unconfirmed(&request),
+        let is_confirmed = change::is_confirmed(&dialog.confirmation, dialog.fields.text("confirm"));
+        let outcome = if is_confirmed && dialog.is_possible(&request) {
+            change::send(&request, &dialog.request(&request.cluster)).await
+        } else {
+            Outcome::unconfirmed(&request)
         };
         let failure = match outcome {
             Outcome::Done(None) if change.kind == OperationKind::Leave => return left(name.clone()),

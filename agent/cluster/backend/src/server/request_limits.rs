@@ -61,11 +61,10 @@ impl Limiter {
         let kind = if is_write { "global/write" } else { "global/read" };
         let mode = if is_enforced { "enforcing" } else { "permissive" };
         metrics::counter!("consul.rpc.rate_limit.exceeded", "limit_type" => kind, "mode" => mode).increment(1);
-        match is_enforced {
-            false => Ok(()),
-            true if is_write && is_leader() => Err(Throttled::Later),
-            true => Err(Throttled::Elsewhere),
+        if !is_enforced {
+            return Ok(());
         }
+        Err(if is_write && is_leader() { Throttled::Later } else { Throttled::Elsewhere })
     }
 }
 

@@ -98,7 +98,8 @@ fn of_key(ops: Vec<&Op>, versions: &[(u64, Vec<u8>)]) -> Vec<String> {
     ended.sort_by_key(|op| op.end);
     let mut began = ops;
     began.sort_by_key(|op| op.start);
-    let (mut at, mut last): (usize, Option<&Op>) = (0, None);
+    let mut at = 0_usize;
+    let mut last: Option<&Op> = None;
     let mut violations = Vec::new();
     for op in began {
         while let Some(done) = ended.get(at).filter(|done| done.end < op.start) {

@@ -254,7 +254,8 @@ impl Judge {
 
     /// Replays the log. Returns the versions of each key, and the commands with a wrong result.
     fn replay(&self) -> (BTreeMap<String, Versions>, Vec<String>) {
-        let (mut keys, mut wrong) = (BTreeMap::<String, Versions>::new(), Vec::new());
+        let mut keys = BTreeMap::<String, Versions>::new();
+        let mut wrong = Vec::new();
         let mut locks = LockModel::default();
         for (index, applied) in &self.applied {
             let (key, value, expected) = match &applied.command {

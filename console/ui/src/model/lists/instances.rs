@@ -112,9 +112,6 @@ impl Rows for InstanceRows {
 }
 
 pub fn mark(instance: &Instance) -> Mark {
-    match instance.is_in_maintenance() {
-        // Maintenance is no failure.
-        true => Mark::Suspect,
-        false => wording::health_mark(instance.health()),
-    }
+    // Maintenance is no failure.
+    if instance.is_in_maintenance() { Mark::Suspect } else { wording::health_mark(instance.health()) }
 }

@@ -53,11 +53,11 @@ impl Rows for MemberRows {
             .title(|model| (model.members.pool == Pool::Wan).then_some("DC".into()))
             .rank(3),
         // Present while clients are late, as after a change of servers. The filter knows it always.
-        Column::<Member>::new("REG", &["registered"], (3, 3), |model, row| match is_expected(&row.state) {
-            true if row.state.pool == Pool::Lan => {
-                Value::known(model.members.is_registered(row), |is| if is { "yes" } else { "no" }.into())
+        Column::<Member>::new("REG", &["registered"], (3, 3), |model, row| {
+            if !is_expected(&row.state) || row.state.pool != Pool::Lan {
+                return Value::Inapplicable;
             }
-            _ => Value::Inapplicable,
+            Value::known(model.members.is_registered(row), |is| if is { "yes" } else { "no" }.into())
         })
         .title(|model| (model.members.pool == Pool::Lan && model.members.late.count > 0).then_some("REG".into()))
         .rank(1),

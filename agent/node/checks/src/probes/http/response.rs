@@ -179,7 +179,8 @@ async fn read_headers<R: AsyncBufRead + Unpin>(lines: &mut Lines<'_, R>, head: &
 fn framing(head: &Head, method: &str, has_chunks: bool) -> Result<Framing, HeadError> {
     let all =
         |name: &str| head.headers.iter().filter(|(kept, _)| *kept == name).map(|(_, value)| value.clone()).collect();
-    let (encodings, lengths): (Vec<String>, Vec<String>) = (all("transfer-encoding"), all("content-length"));
+    let encodings: Vec<String> = all("transfer-encoding");
+    let lengths: Vec<String> = all("content-length");
     let is_chunked = match encodings.as_slice() {
         _ if !has_chunks => false,
         [] => false,
