@@ -69,12 +69,11 @@ fn breaches(files: &[(String, String)]) -> Vec<String> {
         let all = [names(manifest, "dependencies"), names(manifest, "dev-dependencies")].concat();
         let unused = all.iter().filter(|name| !is_used(name));
         found.extend(unused.map(|name| format!("{folder}Cargo.toml: no source file uses `{name}`")));
-        used.extend(all);
         let height = |folder: &str| LAYERS.iter().position(|layer| Some(*layer) == layer_of(folder));
         let higher = manifests.keys().filter(|other| height(folder).is_some() && height(other) > height(folder));
-        let upward =
-            higher.map(|other| package_in(other)).filter(|name| names(manifest, "dependencies").contains(name));
+        let upward = higher.map(|other| package_in(other)).filter(|name| all.contains(name));
         found.extend(upward.map(|name| format!("{folder}Cargo.toml: `{name}` is in a higher layer")));
+        used.extend(all);
         if PURE.contains(&package_in(folder).as_str()) {
             let is_ours = |name: &str| ["agent-", "console-", "shared-"].iter().any(|prefix| name.starts_with(prefix));
             let is_impure = |name: &str| SIDE_EFFECTS.contains(&name) || (is_ours(name) && !PURE.contains(&name));
@@ -119,7 +118,7 @@ fn unused_and_impure_dependencies_are_found() {
 fn a_dependency_on_a_higher_layer_is_found() {
     let files = [
         ("agent/api/dns/Cargo.toml", ""),
-        ("agent/cluster/raft/Cargo.toml", "[dependencies]\nagent-dns.workspace = true"),
+        ("agent/cluster/raft/Cargo.toml", "[dev-dependencies]\nagent-dns.workspace = true"),
         ("agent/cluster/raft/src/lib.rs", "use agent_dns::Context;"),
     ];
     let found = breaches(&files.map(|(path, text)| (path.to_owned(), text.to_owned())));

@@ -42,6 +42,12 @@ use crate::wire::{CALL_FORMAT, Request, TOKEN_FORMAT};
 use crate::{Backend, ReadOptions};
 
 const ID: Uuid = Uuid::from_u128(1 << 100);
+const PUBLIC_KEY: &str = "\
+-----BEGIN PUBLIC KEY-----
+MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAErODwj6tLkX1qCoAotIv3REF6kYzj
+Bk6Wml8S9fkjiH91SJy8ITEYvugCwRk4y5Jagn85mAKLk8k4qpJUbPv+TA==
+-----END PUBLIC KEY-----
+";
 const SECRET: &str = "7ad0e208-d312-b39d-37b0-cb5a6d97cd16";
 
 fn text(text: &str) -> String {
@@ -68,10 +74,7 @@ fn log() -> Vec<Command> {
     let query = PreparedQueryFields { id: ID, name: text("q"), ..PreparedQueryFields::default() };
     let token = AclTokenDraft { accessor: ID, secret: SECRET.into(), ttl: 3_600_000_000_000, ..Default::default() };
     let mut method = AuthMethod { name: text("m"), kind: text("jwt"), ..AuthMethod::default() };
-    method.config = serde_json::from_value(
-        serde_json::json!({"JWTValidationPubKeys": [agent_login::testing::Issuer::new("k").pem()]}),
-    )
-    .expect("options");
+    method.config = serde_json::from_value(serde_json::json!({"JWTValidationPubKeys": [PUBLIC_KEY]})).expect("options");
     let rule = BindingRule {
         id: ID.to_string(),
         auth_method: text("m"),
