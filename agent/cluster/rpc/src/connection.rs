@@ -119,7 +119,7 @@ impl Connection {
         tasks.spawn("rpc client connection", async move {
             tokio::select! {
                 () = read_frames(read, &calls) => {}
-                () = write_frames(write, frames, &calls) => {}
+                () = write_frames(write, frames, &calls, priority) => {}
                 () = token.cancelled() => {}
             }
             calls.close();
@@ -367,11 +367,11 @@ async fn read_frames(read: ReadHalf, shared: &Shared) {
 }
 
 /// Writes requests until the last clone of the connection is dropped or the peer stops reading.
-async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Outgoing>, shared: &Shared) {
+async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Outgoing>, shared: &Shared, priority: Priority) {
     let mut bytes = BytesMut::new();
     while let Some(first) = frames.recv().await {
         let is_busy = shared.lock().calls.len() > 1;
-        if is_busy {
+        if is_busy && priority != Priority::Urgent {
             // The callers that are ready share the write. tokio would run this task again after each of them.
             tokio::task::yield_now().await;
         }

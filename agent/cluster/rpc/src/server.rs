@@ -410,7 +410,7 @@ async fn write_frames(mut write: WriteHalf, mut frames: mpsc::Receiver<Frame>, c
     let mut bytes = BytesMut::new();
     while let Some(first) = frames.recv().await {
         let is_busy = !connection.lock().is_empty();
-        if is_busy {
+        if is_busy && connection.priority != Priority::Urgent {
             // The handlers that are ready share the write, as the callers of `connection` do.
             tokio::task::yield_now().await;
         }
