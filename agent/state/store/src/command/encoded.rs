@@ -17,7 +17,7 @@ pub struct EncodedCommand(Arc<Inner>);
 
 struct Inner {
     command: Command,
-    bytes: OnceLock<Vec<u8>>,
+    bytes: OnceLock<Box<[u8]>>,
 }
 
 impl EncodedCommand {
@@ -32,12 +32,12 @@ impl EncodedCommand {
 
     #[inline(never)]
     fn bytes(&self) -> &[u8] {
-        self.0.bytes.get_or_init(|| agent_codec::encode(&self.0.command))
+        self.0.bytes.get_or_init(|| agent_codec::encode(&self.0.command).into())
     }
 
     #[inline(never)]
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        Ok(Self(Arc::new(Inner { command: agent_codec::decode(bytes)?, bytes: bytes.to_vec().into() })))
+        Ok(Self(Arc::new(Inner { command: agent_codec::decode(bytes)?, bytes: OnceLock::from(Box::from(bytes)) })))
     }
 }
 
