@@ -388,7 +388,7 @@ async fn call_endpoint(at: usize, request: ApiRequest, log: &RequestLog<'_>) -> 
     } else if method_index.is_some() && endpoint.has(Flag::AccessControl) && !request.backend.has_access_control() {
         Err(Error::AclsDisabled.into())
     } else if let Some(index) = method_index {
-        let _timer = LatencyTimer { histogram: latency_histogram(at, index), started: log.started };
+        let _timer = LatencyTimer { histogram: latency_histogram(at, index), started: clock::now() };
         match endpoint.needs {
             Needs::Nothing | Needs::ByRequest => (endpoint.handler)(request).await,
             needs => match request.require_needed(needs).boxed().await {
