@@ -443,7 +443,7 @@ pub enum Motion {
     End,
 }
 
-/// Identifies a screen. `model::screens` has everything else about it, and says how to add one.
+/// Identifies a screen. `model::screens` has everything else about it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Screen {
     #[default]
