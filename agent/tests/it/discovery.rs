@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::dns::questions;
 use crate::login::ask;
+use crate::streaming::gauge;
 use crate::support::{Agent, eventually, http_request_with, own_address, scratch};
 use crate::tls::{STRICT, make_certificates, settings, start_servers};
 use crate::today::{ACL, ROOT, client, run, server, server_with_acls};
@@ -101,10 +102,13 @@ fn caches_and_blocking_queries_follow_a_server_with_an_older_state() {
     let cached = || client.get(&format!("{WEB}?cached"));
     let root = || client.get("/v1/agent/connect/ca/roots").json()["ActiveRootID"].clone();
     let old_root = root();
-    let index: u64 = cached().header("x-consul-index").unwrap().parse().unwrap();
-    assert_eq!(dig(&client, "ext.node.consul A"), ["10.0.0.50"]);
+    let index: u64 = server.get(WEB).header("x-consul-index").unwrap().parse().unwrap();
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| client.get(&format!("{WEB}?index={index}")));
+        // A query that arrives later cannot tell the older state from a server that lags.
+        eventually("the view of the query", || gauge(&client, "views.open"), |open| *open == 1.0);
+        assert!(cached().body.contains("\"10.0.0.50\""));
+        assert_eq!(dig(&client, "ext.node.consul A"), ["10.0.0.50"]);
         server.stop(Signal::KILL);
         let has_failed = |log: &String| log.contains("RPC failed to server");
         eventually("the client notices", || client.log(), has_failed);

@@ -37,7 +37,7 @@ fn index(answer: &Answer) -> u64 {
     answer.header("x-consul-index").unwrap().parse().unwrap()
 }
 
-fn gauge(agent: &Agent, name: &str) -> f64 {
+pub(crate) fn gauge(agent: &Agent, name: &str) -> f64 {
     let metrics = agent.get(&format!("/v1/agent/metrics?token={ROOT}")).json();
     let gauges = metrics["Gauges"].as_array().unwrap().iter();
     gauges.filter(|it| it["Name"].as_str().unwrap().ends_with(name)).filter_map(|it| it["Value"].as_f64()).sum()
