@@ -17,9 +17,10 @@ use super::response;
 
 /// Bodies up to this size are copied behind the head, so that one write suffices.
 const INLINE_BODY_MAX: usize = 16 << 10;
+/// Room for the status line and headers of a read, so that their buffer does not grow.
 const HEAD_BYTES_EXPECTED: usize = 400;
 
-/// The headers of most responses, with their names in title case.
+/// The headers of most responses, with their names in title case. The lookup is cheaper than [`write_title_case`].
 const USUAL_HEADERS: [(&str, &str); 8] = [
     ("content-type", "Content-Type"),
     ("vary", "Vary"),

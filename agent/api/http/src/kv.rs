@@ -39,9 +39,8 @@ pub(super) fn validate_key(key: &str) -> Result<(), Error> {
         return Err(Error::InvalidKey("leading or trailing spaces"));
     }
     // A proxy on the way may decode the key once more.
-    let may_have_parent = key.bytes().any(|byte| matches!(byte, b'.' | b'%'));
-    let has_parent = || unescape_path(key).and_then(Result::ok).is_some_and(|key| parent_segments(&key) > 0);
-    if may_have_parent && has_parent() {
+    let decoded = unescape_path(key).and_then(Result::ok);
+    if decoded.is_some_and(|key| parent_segments(&key) > 0) {
         return Err(Error::InvalidKey("an escaped \"..\" segment"));
     }
     Ok(())

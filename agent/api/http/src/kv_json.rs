@@ -1,7 +1,7 @@
 //! The JSON of a key, straight from the store's entry.
 //!
-//! It has the bytes of `KvPair`, whose base64 is a string that `serde_json` searches for characters to escape. That
-//! search takes longer than the encoding.
+//! The output equals that of `KvPair`. `KvPair` passes its base64 to `serde_json` as a string, which is then searched for
+//! characters to escape; that search takes longer than the encoding.
 
 use std::sync::Arc;
 

@@ -34,8 +34,8 @@ impl ProposalQueue {
         Self { core, queue }
     }
 
-    /// Returns once the proposal is applied or refused. `is_concurrent`: other writes are in progress; a lone one is not
-    /// queued.
+    /// Returns once the proposal is applied or refused. It is queued only if `is_concurrent`, which says that other
+    /// writes are in progress.
     pub(crate) async fn write(
         &self,
         proposal: Proposal,

@@ -170,7 +170,7 @@ async fn concurrent_writes_are_all_applied() {
     end(raft, tasks).await;
 }
 
-/// All but the first pass the queue of proposals.
+/// Writes eight keys at once. All but the first go through the queue of proposals.
 async fn write_together(raft: &Raft) -> Vec<Result<(u64, agent_store::command::Outcome), WriteError>> {
     let writes = futures_util::future::join_all((0..8).map(|key| raft.write(set(&key.to_string(), "x"))));
     tokio::time::timeout(Duration::from_secs(30), writes).await.expect("every write is answered")

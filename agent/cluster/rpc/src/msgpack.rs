@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 
 /// Lists and maps within each other. Consul's messages have fewer than ten levels.
 const DEPTH_MAX: usize = 64;
+/// Room for the levels of a usual message, so that a scan allocates once.
 const DEPTH_EXPECTED: usize = 16;
 
 /// The empty map, which answers a request that asks for nothing, and follows an error.

@@ -162,7 +162,7 @@ impl Import<'_> {
             Record::Key(entry) => self.add_key(entry, value)?,
             Record::History(encoded) => {
                 let record = agent_codec::decode(&encoded)?;
-                // Kept for later, it would lack the writes until then.
+                // Otherwise the history is dropped: kept for later, it would lack the writes in between.
                 if self.use_format(HISTORY_FORMAT) {
                     self.pieces.history(record);
                 }

@@ -1,4 +1,5 @@
-//! PURE: the file `state.bin` of an archive: a map with the last index, then records of one byte for the kind and one MessagePack value.
+//! PURE: the file `state.bin` of an archive: a map with the last index, then records of one byte for the kind and one
+//! MessagePack value.
 //!
 //! [`StateReader`] first finds the end of each value, whatever its type, and decodes only the records that this version
 //! uses. The others stay bytes, which [`StateWriter`] writes back. Nothing here knows the store, so the console reads
