@@ -7,7 +7,6 @@ import platform
 import resource
 import signal
 import statistics
-import subprocess
 import sys
 import time
 from functools import partial
@@ -29,11 +28,10 @@ from bench import (
     watchers,
     workloads,
 )
-from bench.cluster import BenchError, Run, Samples, Table
+from bench.cluster import FAILURES, Run, Samples, Table
 from bench.tables import markdown
 from lab import programs
 from lab.isolation import isolate
-from lab.launcher import ExitedError
 
 
 def headline(run: Run) -> Samples:
@@ -71,7 +69,6 @@ BENCHES = {
 }
 # `cost` takes all programs at once.
 DESCRIPTIONS = {name: bench.__doc__ for name, bench in BENCHES.items()} | {"cost": cost.cost.__doc__}
-FAILURES = (BenchError, ExitedError, OSError, subprocess.SubprocessError)
 TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["setsid"]}
 TOOLS["single"] = TOOLS["headline"]
 TOOLS["zones"] = ["wrk", "cc"]

@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from lab.launcher import Launcher, Process, merged, wait_for
+from lab.launcher import ExitedError, Launcher, Process, merged, wait_for
 
 now = time.perf_counter
 
@@ -27,6 +27,9 @@ Table = dict[tuple[str, str], dict[str, list[float]]]
 
 class BenchError(Exception):
     """An agent gave a wrong answer or none, so its figures would mean nothing."""
+
+
+FAILURES = (BenchError, ExitedError, OSError, subprocess.SubprocessError)
 
 
 class Http:

@@ -1,10 +1,10 @@
-"""A round trip of 2 ms between servers on loopback: policy routing sends their ports through delay.c."""
+"""A delay between servers on loopback: policy routing sends their ports through delay.c."""
 
 import contextlib
 import socket
 import statistics
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from bench.cluster import compile_c, now, temporary_launcher
@@ -21,14 +21,14 @@ def ip(command: str) -> None:
 
 
 @contextlib.contextmanager
-def between_servers() -> Iterator[None]:
+def between_servers(one_way_us: int = ONE_WAY_US, ports: Sequence[int] = PORTS) -> Iterator[None]:
     with temporary_launcher() as launcher, contextlib.ExitStack() as undo:
 
         def device_index() -> int:
             launcher.check_running()
             return socket.if_nametoindex(DEVICE)
 
-        launcher.launch("delay", [compile_c("delay", launcher.directory), DEVICE, str(ONE_WAY_US)])
+        launcher.launch("delay", [compile_c("delay", launcher.directory), DEVICE, str(one_way_us)])
         wait_for("the TUN device", device_index, 10, retry_on=(OSError,))
         settings = {"route_localnet": "1", "accept_local": "1", "rp_filter": "0"}
         for name, value in settings.items():
@@ -39,7 +39,7 @@ def between_servers() -> Iterator[None]:
         ip(f"link set {DEVICE} mtu 65535 up")
         ip(f"route add 127.0.0.0/8 dev {DEVICE} src 127.0.0.1 table 1")
         # `iif lo` matches a packet as it is sent, and not when it returns.
-        rules = [f"pref 1 iif lo ipproto tcp {end} {port} lookup 1" for port in PORTS for end in ("sport", "dport")]
+        rules = [f"pref 1 iif lo {end} {port} lookup 1" for port in ports for end in ("sport", "dport")]
         for rule in *rules, "pref 2 lookup local":
             ip(f"rule add {rule}")
             undo.callback(ip, f"rule del {rule}")

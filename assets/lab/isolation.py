@@ -1,11 +1,13 @@
 """A private loopback for programs that start agents on Consul's default ports."""
 
+import ctypes
 import os
 import re
 import subprocess
 import sys
 
 MARK = "QUORATE_ISOLATED"
+CLONE_NEWNET = 0x40000000
 
 
 def isolate() -> None:
@@ -17,4 +19,15 @@ def isolate() -> None:
         env |= {MARK: "1", "CHECKPOINT_DISABLE": "1"}
         flags = ["--net"] if os.geteuid() == 0 else ["--net", "--map-root-user"]
         os.execvpe("unshare", ["unshare", *flags, sys.executable, *sys.orig_argv[1:]], env)
+    bring_up_loopback()
+
+
+def isolate_thread() -> None:
+    """Gives this thread, and the threads and processes that it starts, a new loopback. Call `isolate` first."""
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET):
+        raise OSError(ctypes.get_errno(), "cannot create a network namespace")
+    bring_up_loopback()
+
+
+def bring_up_loopback() -> None:
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
