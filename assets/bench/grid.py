@@ -32,6 +32,8 @@ LOSSES = {"killed": signal.SIGKILL, "silent": signal.SIGSTOP}
 # Raft, forwarded requests and gossip.
 PORTS = (8300, 8301, 8302)
 BETWEEN_WRITES_S = 0.02
+# Writes renew the lease of a leader, and so can hide that its heartbeats fail.
+IDLE_S = 2
 # Clusters that start at the same moment would take the cores from those under measurement.
 BETWEEN_STARTS_S = 1
 
@@ -68,6 +70,7 @@ class Writer:
         self.server = server
         self.patience_s = patience_s
         self.acknowledged: list[float] = []
+        self.is_idle = False
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -75,6 +78,8 @@ class Writer:
 
         def write_until_stopped() -> None:
             while not stopped.wait(BETWEEN_WRITES_S):
+                if self.is_idle:
+                    continue
                 attempt = threading.Thread(target=self.write, daemon=True)
                 attempt.start()
                 attempt.join(self.patience_s)
@@ -85,6 +90,12 @@ class Writer:
             yield
         finally:
             stopped.set()
+
+    def idle(self) -> None:
+        """Lets the last write end, and sends none for some time."""
+        self.is_idle = True
+        interrupted.wait(self.patience_s + IDLE_S)
+        self.is_idle = False
 
     def write(self) -> None:
         if Http(self.server.address).writes(f"grid/{len(self.acknowledged)}"):
@@ -125,7 +136,10 @@ def measure(cell: Cell, loss: str, options: argparse.Namespace, slow_sync: str, 
         if cell.round_trip_ms:
             stack.enter_context(delay.between_servers(cell.round_trip_ms * 1000 // 2, PORTS))
         sync_file.write_text(str(cell.sync_ms * 1000))
-        trial.pauses_s[ONSET] = writer.pauses_s(options.watch, options.limit)
+        trial.pauses_s[ONSET] = writer.pauses_s(options.watch / 2, options.limit)
+        if max(trial.pauses_s[ONSET]) < options.limit:
+            writer.idle()
+            trial.pauses_s[ONSET] += writer.pauses_s(options.watch / 2, options.limit)
         for server in servers:
             server.check_alive()
         trial.new_terms = max(map(term, servers)) - first_term
