@@ -59,6 +59,9 @@ LOGIN_REQUESTS = [
     ("one", "/v1/connect/ca/roots"),
     ("one", "/v1/catalog/service/ported"),
 ]
+# From 0.3.0 on they also hold a history of keys.
+BEFORE_HISTORY = BEFORE_LOGIN | {"dec76bf"}
+HISTORY_REQUESTS = [("one", "/v1/kv-history/kept/?recurse"), ("one", "/v1/kv-history/kept/?recurse&view=deleted")]
 # Fields that a start changes.
 VOLATILE = {"ModifyIndex", "Output", "NumNodes", "RaftIndex"}
 
@@ -72,6 +75,7 @@ class Cluster(Launcher):
         self.programs = dict.fromkeys(HOSTS, program)
         self.is_first_release = release == FIRST_RELEASE
         self.has_login = release not in BEFORE_LOGIN
+        self.has_history = release not in BEFORE_HISTORY
 
     def __enter__(self) -> Self:
         try:
@@ -122,6 +126,8 @@ class Cluster(Launcher):
         requests = REQUESTS if self.is_first_release else REQUESTS + LATER_REQUESTS
         if self.has_login:
             requests = requests + LOGIN_REQUESTS
+        if self.has_history:
+            requests = requests + HISTORY_REQUESTS
         return {f"{name} {path}": strip(json.loads(self.ask(name, path))) for name, path in requests}
 
 
@@ -270,6 +276,18 @@ def fill_login(ask: Callable[..., bytes], part: str) -> None:
     ask("one", "/v1/catalog/register", "PUT", {"Node": "ports", "Address": "192.0.2.2", "Service": service})
 
 
+def fill_history(ask: Callable[..., bytes], part: str) -> None:
+    """Runs before and after the Raft snapshot, like `fill_later_kinds`."""
+    if part == "snapshot":
+        ask("one", "/v1/kv/kept/earlier", "PUT", b"before the history")
+        ask("one", "/v1/kv-history/kept/?max-age=876000h", "PUT")
+    for key in ("earlier", f"{part}/a", f"{part}/b", "secret"):
+        for value in (b"one", "zwölf".encode(), bytes(range(256))):
+            ask("two", f"/v1/kv/kept/{key}?flags=3", "PUT", value)
+    ask("edge", f"/v1/kv/kept/{part}/?recurse", "DELETE")
+    ask("one", "/v1/kv-purge/kept/secret", "PUT")
+
+
 def fill(cluster: Cluster) -> None:
     """Writes every kind of state that the release can hold. TTLs must outlast the years until the data is opened."""
     ask = cluster.ask
@@ -277,6 +295,8 @@ def fill(cluster: Cluster) -> None:
         fill_later_kinds(ask, "snapshot")
     if cluster.has_login:
         fill_login(ask, "snapshot")
+    if cluster.has_history:
+        fill_history(ask, "snapshot")
     for n in range(600):  # Above the threshold of a snapshot.
         ask("one", f"/v1/kv/many/{n:04d}?flags={n}", "PUT", f"value {n}".encode())
     for n in range(0, 600, 7):
@@ -339,3 +359,5 @@ def fill(cluster: Cluster) -> None:
         fill_later_kinds(ask, "log")
     if cluster.has_login:
         fill_login(ask, "log")
+    if cluster.has_history:
+        fill_history(ask, "log")
