@@ -36,7 +36,7 @@ pub(crate) type Entry = openraft::alias::EntryOf<Config>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<Config>;
 pub(crate) type Membership = openraft::Membership<ServerId, Peer>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<Config>;
-pub(crate) type Payload = openraft::EntryPayload<Proposal, ServerId, Peer>;
+pub(crate) type Payload = openraft::EntryPayload<Proposal, Membership>;
 pub(crate) type Metrics = openraft::RaftMetrics<Config>;
 
 /// A server's ID in Raft: the node ID in its data directory. A wiped server gets a new one.

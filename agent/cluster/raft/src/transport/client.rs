@@ -16,14 +16,14 @@ use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, OptionalSend};
 
 use super::message::{
-    AppendRequestRecord, Message, Response, SnapshotChunk, SnapshotChunkResponse, TransferRequestRecord,
-    TransferResponseRecord, id_bytes,
+    AppendRequestRecord, AppendResponseRecord, Message, Response, SnapshotChunk, SnapshotChunkResponse,
+    TransferRequestRecord, TransferResponseRecord, id_bytes,
 };
 use super::pipeline::{self, Acknowledgement};
 use super::request::{self, RequestError};
@@ -133,7 +133,7 @@ impl PeerClient {
         mut rpc: AppendEntriesRequest<Config>,
         follows_batch: bool,
         empty_timeout: Duration,
-    ) -> Result<AppendEntriesResponse<Config>, RpcError> {
+    ) -> Acknowledgement {
         let total = rpc.entries.len();
         if total == 0 && !self.is_for_heartbeats {
             let checked = self.check_not_purged(rpc.prev_log_id.as_ref());
@@ -145,7 +145,8 @@ impl PeerClient {
             0 => (Priority::Urgent, empty_timeout),
             _ => (Priority::Bulk, APPEND_TIMEOUT + APPEND_TIMEOUT_PER_MIB * (bytes >> 20)),
         };
-        let last_sent = rpc.entries.last().map(|entry| entry.log_id);
+        let prev = rpc.prev_log_id;
+        let last_sent = rpc.last_log_id();
         let vote = rpc.vote;
         self.admit_learner(&vote).await;
         let message = if follows_batch { Message::PipelinedAppend } else { Message::Append };
@@ -163,14 +164,18 @@ impl PeerClient {
             _ => return Err(error(Failure::wrong_response())),
         };
         self.context.observed.lost_voters.remove(self.target);
-        match response.into() {
-            // openraft would take this for a partly written batch, and the entry that it had sent last before the
-            // snapshot for the end of that part.
-            AppendEntriesResponse::PartialSuccess(None) if !self.is_for_heartbeats => {
+        match response {
+            AppendResponseRecord::Success => Ok(Ok(last_sent)),
+            // openraft takes nothing but the contact from the answer to a heartbeat.
+            AppendResponseRecord::Partial(_) if self.is_for_heartbeats => Ok(Ok(prev)),
+            AppendResponseRecord::Partial(_) => {
                 Err(error(Failure::Invalid("it is still installing a snapshot".to_owned())))
             }
-            AppendEntriesResponse::Success if count < total => Ok(AppendEntriesResponse::PartialSuccess(last_sent)),
-            response => Ok(response),
+            AppendResponseRecord::Conflict => {
+                let log_id = prev.ok_or_else(|| error(Failure::wrong_response()))?;
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
+            }
+            AppendResponseRecord::HigherVote(vote) => Ok(Err(AppendError::HigherVote(vote.into()))),
         }
     }
 
@@ -425,11 +430,7 @@ pub(super) fn split_batch(entries: &[Entry]) -> (usize, u32) {
 impl RaftNetworkV2<Config> for PeerClient {
     type SnapshotData = SnapshotFile;
 
-    async fn append_entries(
-        &mut self,
-        rpc: AppendEntriesRequest<Config>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Config>, RpcError> {
+    async fn append_entries(&mut self, rpc: AppendEntriesRequest<Config>, option: RPCOption) -> Acknowledgement {
         self.append(rpc, false, option.hard_ttl()).await
     }
 

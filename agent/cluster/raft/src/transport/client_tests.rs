@@ -11,12 +11,12 @@ use agent_tls::Certificates;
 use futures_util::{StreamExt, stream};
 use openraft::errors::RPCError;
 use openraft::network::{RPCOption, RaftNetworkFactory as _, RaftNetworkV2 as _};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendResult, VoteRequest, VoteResponse};
 use openraft::storage::RaftLogStorageExt as _;
 use tokio::sync::mpsc;
 
 use super::client::{CHUNK_BYTES, ClientFactory};
-use super::message::{Message, Request, Response, VoteResponseRecord};
+use super::message::{AppendResponseRecord, Message, Request, Response, VoteResponseRecord};
 use super::snapshot_transfer_tests::{LIMITS, LONG, port};
 use crate::election::observations::Observations;
 use crate::election::vote_reason::{Objection, VoteReason};
@@ -26,7 +26,7 @@ use crate::types::{Config, Entry, LogId, Payload, Peer, ServerId, Vote};
 
 const PURGED: u64 = 9;
 
-type Answer = AppendEntriesResponse<Config>;
+type Answer = AppendResponseRecord;
 
 /// Runs `test` with clients whose log begins after entry 9, and with a peer that answers with `respond`; none refuses a
 /// message as malformed.
@@ -69,8 +69,12 @@ async fn with_peer<T, F: Future<Output = T>>(
 }
 
 /// Sends a message without entries after `prev` to a peer that answers `answer`.
-async fn append(is_for_heartbeats: bool, prev: Option<u64>, answer: Answer) -> Result<Answer, RPCError<Config>> {
-    let respond = move |_| Some(Response::Append(answer.clone().into()));
+async fn append(
+    is_for_heartbeats: bool,
+    prev: Option<u64>,
+    answer: Answer,
+) -> Result<AppendResult<Config>, RPCError<Config>> {
+    let respond = move |_| Some(Response::Append(answer.clone()));
     with_peer(respond, async |mut clients, peer| {
         let mut client = if is_for_heartbeats {
             clients.new_heartbeat_client(ServerId(2), &peer).await
@@ -88,10 +92,11 @@ async fn append(is_for_heartbeats: bool, prev: Option<u64>, answer: Answer) -> R
     .await
 }
 
+/// `expected` is the acknowledged index, or a part of the error.
 #[track_caller]
-fn check(found: Result<Answer, RPCError<Config>>, expected: Result<Answer, &str>) {
+fn check(found: Result<AppendResult<Config>, RPCError<Config>>, expected: Result<Option<u64>, &str>) {
     match (found, expected) {
-        (Ok(found), Ok(expected)) => assert_eq!(found, expected),
+        (Ok(Ok(found)), Ok(expected)) => assert_eq!(found.map(|id| id.index), expected),
         (Err(RPCError::Network(error)), Err(text)) => assert!(error.to_string().contains(text), "{error}"),
         (found, expected) => panic!("{found:?}, expected {expected:?}"),
     }
@@ -100,19 +105,19 @@ fn check(found: Result<Answer, RPCError<Config>>, expected: Result<Answer, &str>
 #[tokio::test]
 async fn a_stream_whose_next_entries_are_purged_ends_with_an_error() {
     let purged = "entries up to 9 are purged: a snapshot is needed";
-    check(append(false, Some(10), Answer::Success).await, Ok(Answer::Success));
-    check(append(false, Some(9), Answer::Success).await, Ok(Answer::Success));
+    check(append(false, Some(10), Answer::Success).await, Ok(Some(10)));
+    check(append(false, Some(9), Answer::Success).await, Ok(Some(9)));
     check(append(false, Some(8), Answer::Success).await, Err(purged));
     check(append(false, None, Answer::Success).await, Err(purged));
-    check(append(true, Some(8), Answer::Success).await, Ok(Answer::Success));
-    check(append(true, None, Answer::Success).await, Ok(Answer::Success));
+    check(append(true, Some(8), Answer::Success).await, Ok(Some(8)));
+    check(append(true, None, Answer::Success).await, Ok(None));
 }
 
 #[tokio::test]
 async fn a_peer_that_installs_a_snapshot_answers_heartbeats_and_takes_no_entries() {
-    let installing = Answer::PartialSuccess(None);
+    let installing = Answer::Partial(None);
     check(append(false, Some(9), installing.clone()).await, Err("it is still installing a snapshot"));
-    check(append(true, Some(9), installing.clone()).await, Ok(installing));
+    check(append(true, Some(9), installing).await, Ok(Some(9)));
 }
 
 /// Whether this server considers itself excluded after a voter's refusal.
@@ -170,7 +175,7 @@ async fn replicate(sessions: &[&[(u64, u64)]], is_earlier_version: bool) -> (Vec
         };
         let request = record.into_request().unwrap();
         received.send(format!("{}+{} {kind}", request.prev_log_id.unwrap().index, request.entries.len())).unwrap();
-        Some(Response::Append(Answer::Success.into()))
+        Some(Response::Append(Answer::Success))
     };
     let request = |&(prev, last): &(u64, u64)| AppendEntriesRequest::<Config> {
         vote: Vote::new_committed(1, ServerId(1)),

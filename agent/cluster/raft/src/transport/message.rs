@@ -3,7 +3,7 @@
 //! bytes in the tests hold them.
 
 use agent_store::command::EncodedCommand;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
 
@@ -154,32 +154,21 @@ impl AppendRequestRecord {
     }
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum AppendResponseRecord {
     Success,
+    /// Answers a request without entries while a snapshot is installed. It proves contact, and no match.
     Partial(Option<LogIdRecord>),
     Conflict,
     HigherVote(VoteRecord),
 }
 
-impl From<AppendEntriesResponse<Config>> for AppendResponseRecord {
-    fn from(response: AppendEntriesResponse<Config>) -> Self {
-        match response {
-            AppendEntriesResponse::Success => Self::Success,
-            AppendEntriesResponse::PartialSuccess(upto) => Self::Partial(upto.map(Into::into)),
-            AppendEntriesResponse::Conflict => Self::Conflict,
-            AppendEntriesResponse::HigherVote(vote) => Self::HigherVote((&vote).into()),
-        }
-    }
-}
-
-impl From<AppendResponseRecord> for AppendEntriesResponse<Config> {
-    fn from(response: AppendResponseRecord) -> Self {
-        match response {
-            AppendResponseRecord::Success => Self::Success,
-            AppendResponseRecord::Partial(upto) => Self::PartialSuccess(upto.map(Into::into)),
-            AppendResponseRecord::Conflict => Self::Conflict,
-            AppendResponseRecord::HigherVote(vote) => Self::HigherVote(vote.into()),
+impl From<AppendResult<Config>> for AppendResponseRecord {
+    fn from(result: AppendResult<Config>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote((&vote).into()),
         }
     }
 }
@@ -197,7 +186,7 @@ impl From<&VoteRequest<Config>> for VoteRequestRecord {
         Self {
             vote: (&request.vote).into(),
             last: request.last_log_id.map(Into::into),
-            transfer: request.leadership_transfer,
+            transfer: request.leadership_transfer_from.is_some(),
         }
     }
 }
@@ -205,7 +194,8 @@ impl From<&VoteRequest<Config>> for VoteRequestRecord {
 impl From<VoteRequestRecord> for VoteRequest<Config> {
     fn from(asked: VoteRequestRecord) -> Self {
         let mut request = Self::new(asked.vote.into(), asked.last.map(Into::into));
-        request.leadership_transfer = asked.transfer;
+        // The record does not name the leader: the voter puts in the one that it follows.
+        request.leadership_transfer_from = asked.transfer.then_some(request.vote);
         request
     }
 }
@@ -427,13 +417,13 @@ mod tests {
 
     #[test]
     fn responses_survive_encoding() {
-        let higher = AppendEntriesResponse::<Config>::HigherVote(Vote::new(7, ServerId(2)));
-        let partial = AppendEntriesResponse::<Config>::PartialSuccess(Some(at(1, 2)));
-        for response in [AppendEntriesResponse::Success, AppendEntriesResponse::Conflict, partial, higher] {
-            let bytes = positional_response(&Response::Append(response.clone().into()));
+        let higher = AppendResponseRecord::HigherVote((&Vote::new(7, ServerId(2))).into());
+        let partial = AppendResponseRecord::Partial(Some(at(1, 2).into()));
+        for response in [AppendResponseRecord::Success, AppendResponseRecord::Conflict, partial, higher] {
+            let bytes = positional_response(&Response::Append(response.clone()));
             let bytes = upgrade_response(RAFT, &bytes).expect("translated");
             let Response::Append(record) = payload::decode(&bytes).expect("decoded") else { panic!("another") };
-            assert_eq!(AppendEntriesResponse::<Config>::from(record), response);
+            assert_eq!(record, response);
         }
         let response = VoteResponse::<Config>::new(Vote::new(7, ServerId(2)), Some(at(1, 2)), false);
         let record = VoteResponseRecord::new(&response, "no".to_owned());

@@ -9,7 +9,7 @@ use agent_runtime::clock;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, FuturesOrdered};
 use futures_util::{FutureExt, StreamExt};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use shared_time::Moment;
 
 use super::client::{PeerClient, RpcError, split_batch};
@@ -24,11 +24,10 @@ const BYTES_IN_FLIGHT_MAX: u32 = 64 << 10;
 const NOTICE_LINGER: Duration = Duration::from_micros(500);
 
 type Request = AppendEntriesRequest<Config>;
-pub(super) type Acknowledgement = Result<StreamAppendResult<Config>, RpcError>;
+pub(super) type Acknowledgement = Result<AppendResult<Config>, RpcError>;
 
 /// A request whose answer is outstanding.
 struct InFlight {
-    prev: Option<LogId>,
     last: Option<LogId>,
     entries: usize,
     bytes: u32,
@@ -47,7 +46,7 @@ struct Pipeline<'c> {
     notice: Option<(Request, Moment)>,
     in_flight: VecDeque<InFlight>,
     /// In the order of `in_flight`.
-    answers: FuturesOrdered<BoxFuture<'c, Result<AppendEntriesResponse<Config>, RpcError>>>,
+    answers: FuturesOrdered<BoxFuture<'c, Acknowledgement>>,
 }
 
 /// Ends after the first answer that is no full success; openraft then starts another.
@@ -140,20 +139,19 @@ impl Pipeline<'_> {
             self.takes_requests = false;
         }
         let follows_batch = self.entries_in_flight() > 0;
-        let prev = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-        self.in_flight.push_back(InFlight { prev, last, entries, bytes, is_success_withheld: false });
+        let last = request.last_log_id();
+        self.in_flight.push_back(InFlight { last, entries, bytes, is_success_withheld: false });
         self.answers.push_back(self.client.append(request, follows_batch, self.notice_timeout).boxed());
     }
 
-    fn acknowledge(&mut self, answer: Result<AppendEntriesResponse<Config>, RpcError>) -> Option<Acknowledgement> {
-        let InFlight { prev, last, is_success_withheld, .. } = self.in_flight.pop_front()?;
-        if matches!(answer, Ok(AppendEntriesResponse::Success)) {
-            return (!is_success_withheld).then_some(Ok(Ok(last)));
+    fn acknowledge(&mut self, answer: Acknowledgement) -> Option<Acknowledgement> {
+        let InFlight { last, is_success_withheld, .. } = self.in_flight.pop_front()?;
+        if matches!(answer, Ok(Ok(matched)) if matched == last) {
+            return (!is_success_withheld).then_some(answer);
         }
         self.takes_requests = false;
         self.notice = None;
         self.answers = FuturesOrdered::new();
-        Some(answer.map(|response| response.into_stream_result(prev, last)))
+        Some(answer)
     }
 }

@@ -12,16 +12,14 @@ use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::{AnyError, Snapshot};
 use tokio::sync::Mutex;
 
 use super::incoming_snapshot::{IncomingSnapshot, TransferProgress};
 use super::message::{
-    AppendRequestRecord, Message, Request, Response, SnapshotChunk, SnapshotChunkResponse, TransferRequestRecord,
-    TransferResponseRecord, VoteResponseRecord, id_bytes,
+    AppendRequestRecord, AppendResponseRecord, Message, Request, Response, SnapshotChunk, SnapshotChunkResponse,
+    TransferRequestRecord, TransferResponseRecord, VoteResponseRecord, id_bytes,
 };
 use crate::bootstrap::Takeover;
 use crate::bootstrap::agreement::Agreement;
@@ -162,7 +160,7 @@ impl Server {
             && self.log.has_space(bytes as u64, Duration::ZERO).await.is_err()
             && let Some(response) = self.wait_for_space(&request, bytes as u64).await?
         {
-            return Ok(Response::Append(response.into()));
+            return Ok(Response::Append(response));
         }
         // Recorded before openraft's metrics show the leader. An earlier leader is answered with a later term.
         let term = request.vote.leader_id.term;
@@ -173,7 +171,7 @@ impl Server {
         let acknowledged = request.prev_log_id.filter(|_| request.entries.is_empty());
         let committed = request.leader_commit;
         let response = self.pass_to_openraft(request).await?;
-        if matches!(response, AppendEntriesResponse::Conflict) {
+        if matches!(response, AppendResponseRecord::Conflict) {
             if let Some(entry) = committed {
                 self.observed.required_entry.raise_to(entry);
             }
@@ -181,7 +179,7 @@ impl Server {
                 self.record_loss(entry);
             }
         }
-        Ok(Response::Append(response.into()))
+        Ok(Response::Append(response))
     }
 
     /// Takes what the message says of earlier entries, and waits until there is space for its own. A leader that lost its
@@ -190,14 +188,14 @@ impl Server {
         &self,
         request: &AppendEntriesRequest<Config>,
         bytes: u64,
-    ) -> Result<Option<AppendEntriesResponse<Config>>, Refusal> {
+    ) -> Result<Option<AppendResponseRecord>, Refusal> {
         let vote = request.vote;
         let prev_log_id = request.prev_log_id;
         let leader_commit = request.leader_commit;
         let response = self
             .pass_to_openraft(AppendEntriesRequest { vote, prev_log_id, leader_commit, entries: Vec::new() })
             .await?;
-        if matches!(response, AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_)) {
+        if matches!(response, AppendResponseRecord::Conflict | AppendResponseRecord::HigherVote(_)) {
             return Ok(Some(response));
         }
         let is_in_flight = {
@@ -212,10 +210,7 @@ impl Server {
 
     /// openraft answers entries and heartbeats only once an earlier snapshot is installed, however long that takes. A
     /// heartbeat that it has received is answered here meanwhile: nothing more than before is known to match.
-    async fn pass_to_openraft(
-        &self,
-        request: AppendEntriesRequest<Config>,
-    ) -> Result<AppendEntriesResponse<Config>, Refusal> {
+    async fn pass_to_openraft(&self, request: AppendEntriesRequest<Config>) -> Result<AppendResponseRecord, Refusal> {
         let core = &self.reconfiguration.core;
         let vote = request.vote;
         let is_heartbeat = request.entries.is_empty();
@@ -225,13 +220,13 @@ impl Server {
             let current_vote = core.with_raft_state(|state| *state.vote_ref());
             tokio::select! {
                 biased;
-                response = &mut response => return response.map_err(failed),
+                response = &mut response => return response.map(Into::into).map_err(failed),
                 current = current_vote => if current.map_err(failed)? == vote {
-                    return Ok(AppendEntriesResponse::PartialSuccess(None));
+                    return Ok(AppendResponseRecord::Partial(None));
                 }
             }
         }
-        response.await.map_err(failed)
+        response.await.map(Into::into).map_err(failed)
     }
 
     async fn vote(
@@ -249,7 +244,8 @@ impl Server {
             }
             Ok(()) => {
                 self.take_over().await?;
-                let asked = request.clone();
+                let mut asked = request.clone();
+                asked.leadership_transfer_from = asked.leadership_transfer_from.and(self.log.vote());
                 let response = if is_pre_vote { core.pre_vote(asked).await } else { core.vote(asked).await };
                 let response = response.map_err(failed)?;
                 let is_unknown = peers.is_unknown(request.vote.leader_id.voted_for);
