@@ -9,6 +9,7 @@ pub mod consul_server;
 mod member;
 mod service;
 mod session;
+mod timing;
 mod user;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ pub use crate::member::{
 };
 pub use crate::service::{CheckEvent, CheckState, CheckStatus, Registrar, ServiceEvent, ServiceState};
 pub use crate::session::{LockEvent, SessionEnd, SessionEvent, SessionIdentity};
+pub use crate::timing::{SlowestServer, WidenedTiming};
 pub use crate::user::UserEvent;
 
 /// Names of the framing events; their data is a [`Framing`].
@@ -255,6 +257,8 @@ pub struct RaftState {
     /// A write of the Raft log took over a second within the last minute, or still does.
     #[serde(rename = "SlowDisk", skip_serializing_if = "std::ops::Not::not", default)]
     pub is_disk_slow: bool,
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub widened_timing: Option<Box<WidenedTiming>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

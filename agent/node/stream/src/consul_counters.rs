@@ -178,6 +178,7 @@ mod tests {
             peers: Vec::new(),
             is_excluded: false,
             is_disk_slow: false,
+            widened_timing: None,
         };
         let roles = |roles: &[Role]| -> Vec<_> {
             roles.iter().map(|role| (0, Body::Raft(RaftEvent::State(state(role))))).collect()

@@ -108,6 +108,7 @@ async fn snapshot_has_the_raft_state_of_each_present_server() {
         peers: Vec::new(),
         is_excluded: false,
         is_disk_slow: false,
+        widened_timing: None,
     };
     for bus in [&a, &b] {
         bus.publish(WallTime::from_micros(1), Body::Raft(RaftEvent::State(state.clone())));

@@ -122,6 +122,7 @@ mod tests {
             peers,
             is_excluded: false,
             is_disk_slow: false,
+            widened_timing: None,
         }
     }
 

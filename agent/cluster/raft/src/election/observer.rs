@@ -225,6 +225,7 @@ fn state_of(own: &ObservedServer, metrics: &Metrics) -> RaftState {
         peers,
         is_excluded: false,
         is_disk_slow: false,
+        widened_timing: None,
     }
 }
 

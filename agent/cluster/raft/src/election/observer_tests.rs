@@ -31,6 +31,7 @@ fn state(role: Role, term: u64, leader: u128, voters: u128) -> RaftState {
         peers: (1..=voters).map(peer).collect(),
         is_excluded: false,
         is_disk_slow: false,
+        widened_timing: None,
     }
 }
 
