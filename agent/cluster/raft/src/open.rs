@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use agent_runtime::tasks::Tasks;
+use openraft::storage::RaftLogStorage as _;
 
 use super::bootstrap::Seed;
 use super::bootstrap::agreement::Agreement;
@@ -15,6 +16,7 @@ use super::storage::server_id;
 use super::storage::snapshot::{self, Snapshots};
 use super::transport::client::CHUNK_BYTES;
 use super::transport::incoming_snapshot::IncomingSnapshot;
+use super::types::{ServerId, Vote};
 use super::{OpenError, Options};
 
 /// A server's Raft data, opened.
@@ -45,7 +47,21 @@ pub(super) async fn open(options: &Options, tasks: &Tasks) -> Result<Storage, Op
     if let Some(recovery) = recovery {
         recovery.perform(options.node_id.into(), &options.node_name, &storage.log, &storage.snapshots).await?;
     }
+    let dir = options.dir.clone().unwrap_or_default();
+    adopt_snapshot_term(&storage).await.map_err(|source| OpenError::Io { dir, source })?;
     Ok(storage)
+}
+
+/// A copy of a running server can have a snapshot of a later term than its log. That term must not get a second leader.
+async fn adopt_snapshot_term(storage: &Storage) -> std::io::Result<()> {
+    let Some(last) = storage.snapshots.newest().and_then(|body| body.openraft_meta().last_log_id) else {
+        return Ok(());
+    };
+    let term = last.leader_id.term;
+    if storage.log.vote().map_or(0, |vote| vote.leader_id.term) < term {
+        storage.log.clone().save_vote(&Vote::new(term, ServerId::default())).await?;
+    }
+    Ok(())
 }
 
 fn open_dir(
