@@ -18,7 +18,7 @@ const SHORT_HOLD: &str = r#"-hcl=performance { rpc_hold_timeout = "1s" }"#;
 const WEB: &str = "/v1/health/service/web";
 
 /// Returns the data of the answers to a question such as `web.service.consul A`.
-fn dig(agent: &Agent, question: &str) -> Vec<String> {
+pub(crate) fn dig(agent: &Agent, question: &str) -> Vec<String> {
     let response = questions(question)[0].of(format!("{}:8600", agent.address).parse().unwrap());
     Message::from_vec(&response).unwrap().answers.iter().map(|record| record.data.to_string()).collect()
 }
@@ -105,7 +105,6 @@ fn caches_and_blocking_queries_follow_a_server_with_an_older_state() {
     let index: u64 = server.get(WEB).header("x-consul-index").unwrap().parse().unwrap();
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| client.get(&format!("{WEB}?index={index}")));
-        // A query that arrives later cannot tell the older state from a server that lags.
         eventually("the view of the query", || gauge(&client, "views.open"), |open| *open == 1.0);
         assert!(cached().body.contains("\"10.0.0.50\""));
         assert_eq!(dig(&client, "ext.node.consul A"), ["10.0.0.50"]);
@@ -123,6 +122,10 @@ fn caches_and_blocking_queries_follow_a_server_with_an_older_state() {
         let lower: u64 = waiting.join().unwrap().header("x-consul-index").unwrap().parse().unwrap();
         assert!(lower < index, "{lower} after {index}");
     });
+    for mode in ["", "cached", "stale&near=_agent", "consistent"] {
+        let late = client.get(&format!("{WEB}?index={index}&{mode}"));
+        assert!(crate::streaming::index(&late) < index, "a query that arrives after the loss, {mode}: {late:?}");
+    }
     eventually("the old address", || cached().body, |body| body.contains("\"10.0.0.1\""));
     eventually("the same in DNS", || dig(&client, "ext.node.consul A"), |found| *found == ["10.0.0.1"]);
     eventually("another root", root, |root| *root != old_root);

@@ -56,6 +56,7 @@ mod services;
 mod settings;
 mod snapshots;
 mod sockets;
+mod staleness;
 mod streaming;
 mod support;
 mod systemd;

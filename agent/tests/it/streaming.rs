@@ -29,16 +29,20 @@ fn permit(server: &Agent, policy: &str, rules: &str) {
     put(server, &format!("acl/token/{DEPLOYER_ACCESSOR}"), &json!({"Policies": [{"Name": policy}]}));
 }
 
-fn is_streamed(answer: &Answer) -> bool {
+pub(crate) fn is_streamed(answer: &Answer) -> bool {
     answer.header("x-consul-query-backend") == Some("streaming")
 }
 
-fn index(answer: &Answer) -> u64 {
+pub(crate) fn index(answer: &Answer) -> u64 {
     answer.header("x-consul-index").unwrap().parse().unwrap()
 }
 
 pub(crate) fn gauge(agent: &Agent, name: &str) -> f64 {
-    let metrics = agent.get(&format!("/v1/agent/metrics?token={ROOT}")).json();
+    gauge_with_token(agent, ROOT, name)
+}
+
+pub(crate) fn gauge_with_token(agent: &Agent, token: &str, name: &str) -> f64 {
+    let metrics = agent.get(&format!("/v1/agent/metrics?token={token}")).json();
     let gauges = metrics["Gauges"].as_array().unwrap().iter();
     gauges.filter(|it| it["Name"].as_str().unwrap().ends_with(name)).filter_map(|it| it["Value"].as_f64()).sum()
 }

@@ -84,8 +84,8 @@ pub(super) enum Status {
     #[error("subscription reset by server")]
     Aborted,
     /// The client turns to another server.
-    #[error("this server has lost contact with the leader")]
-    CutOff,
+    #[error("this server's state is not current")]
+    Outdated,
     #[error("encode an instance: {0}")]
     Encode(#[from] serde_json::Error),
 }
@@ -103,7 +103,7 @@ impl Status {
             Self::Aborted => 10,
             Self::Unimplemented(_) => 12,
             Self::Encode(_) => 13,
-            Self::Throttled(_) | Self::CutOff => 14,
+            Self::Throttled(_) | Self::Outdated => 14,
             Self::Unauthenticated(_) | Self::Anonymous => 16,
         };
         let text: String = self.to_string().chars().filter(|c| matches!(c, ' '..='~') && *c != '%').collect();

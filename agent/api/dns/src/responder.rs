@@ -101,7 +101,7 @@ impl LiveSettings {
         }
     }
 
-    /// Whether a stale answer is allowed from a server that has had no leader for this long. Counts an old one.
+    /// Whether a stale answer is allowed from a state of this age. Counts an old one.
     fn allows_age(&self, last_contact_ms: u64) -> bool {
         let age = Duration::from_millis(last_contact_ms);
         let is_allowed = age <= self.max_stale;

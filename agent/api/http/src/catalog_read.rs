@@ -8,7 +8,7 @@ use std::fmt::{Debug, Write};
 use agent_backend::calls::catalog::ServiceNodes;
 use agent_backend::calls::health::ServiceHealth;
 use agent_backend::calls::{Call, Read};
-use agent_backend::views::{FromView, Viewed};
+use agent_backend::views::{FromView, VIEW_AGE_MAX, Viewed};
 use agent_cache::{Cached, Encoded, SharedRow};
 use agent_filter::{Filter, Schema};
 use agent_gossip::Distances;
@@ -178,10 +178,11 @@ impl ApiRequest {
         self.read_rows(params, read).await
     }
 
-    /// Consul has the same conditions, but ignores `?consistent`.
+    /// Consul has the same conditions, but ignores `?consistent` and `?max_stale`.
     fn may_stream(&self, params: ReadParams) -> bool {
         params.index > 0
             && !self.backend.is_server()
+            && (params.max_stale.is_zero() || params.max_stale >= VIEW_AGE_MAX)
             && params.consistency != ConsistencyMode::Consistent
             && self.params.non_empty("near").is_none()
             && !self.params.has("merge-central-config")

@@ -44,7 +44,8 @@ async fn entries(request: &ApiRequest, params: ReadParams) -> Result<(QueryMeta,
         }
     }
     let (index, entries) = topology::node_coordinates(lan, &request.backend).await;
-    let peers = tokio::time::timeout(LEADER_TIME_MAX, request.backend.raft_peers(Consistency::Stale)).await;
+    let within = request.backend.widen(LEADER_TIME_MAX);
+    let peers = tokio::time::timeout(within, request.backend.raft_peers(Consistency::Stale)).await;
     let has_leader = matches!(peers, Ok(Ok(raft)) if !raft.leader.is_empty());
     Ok((QueryMeta::of_gossip(index, has_leader), entries, false))
 }

@@ -158,7 +158,7 @@ impl ConsistencyMode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ReadParams {
     pub(super) consistency: ConsistencyMode,
-    /// A stale reply of a server that has had no leader for longer is read again from the leader. 0: no limit.
+    /// A stale reply from an older state is read again from the leader. 0: no limit.
     pub(super) max_stale: Duration,
     /// A blocking query waits for a higher index. 0: respond immediately.
     pub(super) index: u64,
@@ -322,7 +322,8 @@ impl ApiRequest {
 
     async fn read_once<C: Call>(&self, call: &C, params: ReadParams) -> Result<Reply<LazyAnswer<C>>, Error> {
         let options = params.to_options();
-        let mut reply = self.backend.call_lazy(call, options, self.shared_watch.as_ref());
+        let read = if params.max_stale.is_zero() { Backend::call_own_replica } else { Backend::call_lazy };
+        let mut reply = read(&self.backend, call, options, self.shared_watch.as_ref());
         if options.min_index == 0 {
             return Ok(reply.await?);
         }
@@ -330,7 +331,7 @@ impl ApiRequest {
             reply = &mut reply => return Ok(reply?),
             () = self.stop.cancelled() => {}
         }
-        let now = self.backend.call_lazy(call, ReadOptions { min_index: 0, ..options }, None);
+        let now = read(&self.backend, call, ReadOptions { min_index: 0, ..options }, None);
         match timeout(SHUTDOWN_READ_TIMEOUT, now).await {
             Ok(reply) => Ok(reply?),
             Err(_) => Err(Error::ShuttingDown),

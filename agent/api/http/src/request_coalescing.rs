@@ -186,6 +186,10 @@ impl SharedWatch for Waiter {
         Poll::Pending
     }
 
+    fn leave(&self) {
+        self.leave_group();
+    }
+
     fn on_change(&self) {
         let mut groups = self.coalescer.lock_groups();
         let mut state = lock(&self.state);

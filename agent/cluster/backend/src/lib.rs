@@ -49,6 +49,7 @@ pub use self::routing::rate_limit::{RateLimit, TokenBucket};
 pub use self::routing::route::{AttemptError, RequestKind};
 pub use self::routing::secondary::{PRIMARY_TAG, Primary};
 pub use self::routing::server_pool::ServerPool;
+pub use self::server::freshness::STATE_AGE_MAX;
 pub use self::server::request_limits::RequestLimits;
 pub use self::server::watches::{WAITING_MAX, WatchCounts, Watches};
 pub use self::wire::expected::Expected;
@@ -56,6 +57,8 @@ pub use self::wire::sent_change::SentChange;
 
 /// Consul adds a random part of a wait, up to this fraction of it, so that equal queries do not return together.
 const JITTER_FRACTION: u32 = 16;
+/// Enough for a healthy follower to apply what the caller has seen at another server.
+const OLDER_STATE_WAIT: Duration = Duration::from_secs(1);
 
 /// Reads and writes the replicated state. Clones are cheap. Acts as the agent unless [`Self::with_token`] sets a caller.
 #[derive(Clone)]
@@ -77,8 +80,9 @@ pub struct Backend {
 impl Backend {
     /// Raft must have been opened with [`Watches::on_applied`] of these `watches`.
     pub fn server(raft: Raft, watches: Watches, servers: ServerPool, options: Options, access: AccessControl) -> Self {
-        let local = Some(Arc::new(LocalServer::new(raft, watches, servers.clone(), options)));
-        Self { local, ..Self::client(servers, options, access) }
+        let server = Arc::new(LocalServer::new(raft, watches, servers.clone(), options));
+        Arc::clone(&server).start_read_gate(access.tasks());
+        Self { local: Some(server), ..Self::client(servers, options, access) }
     }
 
     pub fn client(servers: ServerPool, options: Options, access: AccessControl) -> Self {
@@ -131,6 +135,11 @@ impl Backend {
         }
     }
 
+    /// Adapts the time limit of a call, as it suits a quick network, to the latency of this agent's calls.
+    pub fn widen(&self, limit: Duration) -> Duration {
+        self.servers.widen(limit)
+    }
+
     pub fn call_limits(&self) -> CallLimits {
         *self.servers.call_limits()
     }
@@ -167,6 +176,12 @@ impl Backend {
 
     pub fn is_server(&self) -> bool {
         self.local.is_some()
+    }
+
+    /// Limits the wait of a blocking query whose index is above that of the state, if this client has just lost a server.
+    /// The index may then be from a state that no longer exists.
+    pub fn older_state_wait(&self) -> Option<Duration> {
+        (!self.is_server() && self.servers.has_recent_loss()).then_some(OLDER_STATE_WAIT)
     }
 
     /// Whether there is a server to ask, this one or another.

@@ -10,6 +10,7 @@ use agent_runtime::clock;
 use agent_store::Store;
 use serde::{Deserialize, Serialize};
 
+use crate::STATE_AGE_MAX;
 use crate::calls::Read;
 
 /// Consul's consistency modes.
@@ -43,13 +44,18 @@ pub struct Reply<T> {
     pub index: u64,
     pub answer: T,
     pub known_leader: bool,
-    /// Time since the last contact with a leader; 0 while one is known.
+    /// The time since the answering server's state was known to have all of the leader's commits.
     pub last_contact_ms: u64,
     /// Rows that the token may not read were left out.
     pub is_filtered: bool,
 }
 
 impl<T> Reply<T> {
+    /// Whether the other servers may have gone on without the one that answered.
+    pub fn is_outdated(&self) -> bool {
+        Duration::from_millis(self.last_contact_ms) > STATE_AGE_MAX
+    }
+
     pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Reply<U> {
         let Self { index, answer, known_leader, last_contact_ms, is_filtered } = self;
         Reply { index, answer: convert(answer), known_leader, last_contact_ms, is_filtered }
@@ -99,4 +105,7 @@ pub trait SharedWatch: Send + Sync {
 
     /// This request saw a change and reads the state now. Requests that join later need a newer answer.
     fn on_change(&self);
+
+    /// This request stops watching without an answer. Another one takes its place.
+    fn leave(&self);
 }

@@ -4,6 +4,7 @@ pub mod bootstrap;
 mod disk_faults;
 mod election;
 mod follower_progress;
+mod lag;
 mod membership;
 mod node;
 pub mod offline;
@@ -28,6 +29,7 @@ use agent_store::{Changes, Store};
 use shared_events::{ElectionEvent, RaftEvent, ReplicationEvent};
 use tokio::sync::mpsc;
 
+pub use self::lag::Lag;
 pub use self::membership::changes::{ChangeError, Follower, Reconfiguration};
 pub use self::membership::operator::Operation;
 pub use self::node::Raft;

@@ -27,6 +27,7 @@ use super::election::heartbeat::Heartbeat;
 use super::election::observations::Observations;
 use super::election::observer::{self, ObservedServer};
 use super::election::peer_liveness::PeerMonitor;
+use super::lag::Lag;
 use super::membership::changes::{ChangeError, Reconfiguration};
 use super::membership::data_loss::Admission;
 use super::membership::maintenance::Maintenance;
@@ -144,7 +145,8 @@ impl Raft {
         let Storage { log, snapshots, incoming, agreement, chunk_bytes, seed } = storage;
         let takeover = seed.as_ref().map(|seed| seed.takeover.clone());
         let published = Arc::new(seed.map(|seed| PublishedStore::with_seed(seed.store)).unwrap_or_default());
-        let observed = Observations::new(id, own.clone(), notices.clone());
+        let observed =
+            Observations { lag: published.lag.clone(), ..Observations::new(id, own.clone(), notices.clone()) };
         let clients =
             ClientFactory { id, pool: pool.clone(), observed: observed.clone(), log: log.clone(), chunk_bytes };
         let machine = StateMachine::new(Arc::clone(&published), on_applied, Arc::clone(&snapshots));
@@ -323,6 +325,11 @@ impl Raft {
     /// The last message of a leader, or the last answer of a quorum to this server. None: there was none since the start.
     pub fn last_contact(&self) -> Option<Moment> {
         self.inner.observed.contact.latest()
+    }
+
+    /// How far [`Raft::store`] trails the leader's commits.
+    pub fn lag(&self) -> Lag {
+        self.inner.published.lag.read()
     }
 
     /// The state after the last applied batch.

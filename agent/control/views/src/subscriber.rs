@@ -37,7 +37,7 @@ pub(crate) enum Error {
     Closed,
     #[error("no response within {0:?}")]
     Silent(Duration),
-    /// The server has no leader.
+    /// The server's state is not current.
     #[error("{0}")]
     Unavailable(String),
     /// Another server may take it, or this one again.

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 
 use super::state::State;
 
-/// The loss of the leader wakes no blocking query, so a feed looks for it this often.
+/// A feed looks at the age of the state this often.
 const WAIT: Duration = Duration::from_secs(1);
 /// After a change, so that a burst of them becomes few messages.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -52,7 +52,10 @@ impl Feeds {
         })?;
         let start = || {
             let states = watch::Sender::new(None);
-            backend.tasks().spawn("health feed", self.clone().run(backend.as_agent(), query.clone(), states.clone()));
+            backend.tasks().spawn(
+                "health feed",
+                self.clone().run(backend.as_agent().without_retries(), query.clone(), states.clone()),
+            );
             states
         };
         let mut states = self.by_query.lock().entry(query.clone()).or_insert_with(start).subscribe();
@@ -95,7 +98,9 @@ async fn publish(backend: &Backend, query: &HealthQuery, states: &watch::Sender<
     loop {
         let min_index = last.as_deref().map_or(0, State::index);
         let options = ReadOptions { min_index, wait: WAIT, ..ReadOptions::STALE };
-        let Some(result) = read_changed(backend, query, options, last.as_deref()).await.transpose() else { continue };
+        // Subscribers notice only at a publication that they have to leave this server's state.
+        let known = last.as_deref().filter(|_| !backend.defers_to_leader());
+        let Some(result) = read_changed(backend, query, options, known).await.transpose() else { continue };
         states.send_replace(Some(result.clone()));
         let Ok(state) = result else { return };
         last = Some(state);
@@ -124,6 +129,6 @@ async fn read(
     last: Option<&State>,
 ) -> Result<Option<Arc<State>>, Error> {
     let reply = backend.call_lazy(call, options, None).await?;
-    let has_changed = last.is_none_or(|last| last.is_outdated_by(&reply));
+    let has_changed = last.is_none_or(|last| last.differs_from(&reply));
     Ok(has_changed.then(|| Arc::new(State::new(service, reply.map(LazyAnswer::evaluate)))))
 }

@@ -34,6 +34,8 @@ pub(super) struct Subscription {
     query: HealthQuery,
     encoding: Encoding,
     /// None for another datacenter.
+    feeds: Option<Feeds>,
+    /// None while the subscriber has a blocking query of its own at another server.
     feed: Option<Feed>,
     /// The client has instances from an earlier subscription.
     resumes: bool,
@@ -59,7 +61,15 @@ impl Subscription {
         }
         let backend = context.backend.with_sent_token(&request.token);
         let backend = if request.datacenter.is_empty() { backend } else { backend.in_datacenter(&request.datacenter) };
-        Ok(Self { backend, query, encoding: Encoding::Consul, feed: None, resumes: request.index != 0, sent: None })
+        Ok(Self {
+            backend,
+            query,
+            encoding: Encoding::Consul,
+            feeds: None,
+            feed: None,
+            resumes: request.index != 0,
+            sent: None,
+        })
     }
 
     /// For one of our clients.
@@ -72,26 +82,46 @@ impl Subscription {
             return Err(Status::InvalidArgument("a view has the instances of any status"));
         }
         let backend = context.backend.with_sent_token(&request.token);
-        Ok(Self { backend, query: request.query, encoding: Encoding::View, feed: None, resumes: false, sent: None })
+        Ok(Self {
+            backend,
+            query: request.query,
+            encoding: Encoding::View,
+            feeds: None,
+            feed: None,
+            resumes: false,
+            sent: None,
+        })
     }
 
     /// Admits the subscriber. Its stream must end when its permissions change.
     pub(super) async fn start(&mut self, feeds: &Feeds) -> Result<PermissionWatch, Status> {
+        self.check_standing()?;
         let permissions = PermissionWatch::new(&self.backend).await;
         if !self.backend.is_remote() {
             // The feed reads as the agent. This read of no service applies the rate limit, and refuses a bad token.
             let admitted = self.backend.call(ServiceHealth::default(), ReadOptions::STALE).await;
             admitted.map_err(|error| self.status_of(error))?;
-            self.feed = Some(feeds.join(&self.backend, &self.query)?);
+            self.feeds = Some(feeds.clone());
         }
         Ok(permissions)
     }
 
     /// Waits for the frames of the next events, which may be none.
     pub(super) async fn next(&mut self) -> Result<Bytes, Status> {
-        let Some(now) = self.read().await.map_err(|error| self.status_of(error))? else { return Ok(Bytes::new()) };
-        if self.encoding == Encoding::View && now.is_cut_off() {
-            return Err(Status::CutOff);
+        self.check_standing()?;
+        let read = self.read().await;
+        self.check_standing()?;
+        if self.feed.is_some() && self.backend.defers_to_leader() {
+            // The next read goes to the leader.
+            return Ok(Bytes::new());
+        }
+        let Some(now) = read.map_err(|error| self.status_of(error))? else { return Ok(Bytes::new()) };
+        let was_current = self.feed.is_some() && self.sent.as_ref().is_some_and(|sent| !sent.is_outdated());
+        match self.encoding {
+            Encoding::View if now.is_outdated() => return Err(Status::Outdated),
+            // The client tries its next server. It has no other source, so a new subscription gets any state.
+            Encoding::Consul if now.is_outdated() && was_current => return Err(Status::Aborted),
+            _ => {}
         }
         let before = self.sent.replace(Arc::clone(&now));
         let frames = now.frames_after(before.as_ref(), self.encoding)?;
@@ -101,8 +131,18 @@ impl Subscription {
         Ok(frames)
     }
 
+    /// Sends one of our clients to another server. HashiCorp's may have no choice, and get the leader's state instead.
+    fn check_standing(&self) -> Result<(), Status> {
+        if self.encoding == Encoding::View && self.backend.defers_to_leader() { Err(Status::Outdated) } else { Ok(()) }
+    }
+
     /// None: nothing has changed.
     async fn read(&mut self) -> Result<Option<Arc<State>>, Error> {
+        if self.backend.defers_to_leader() {
+            self.feed = None;
+        } else if let (Some(feeds), None) = (&self.feeds, &self.feed) {
+            self.feed = Some(feeds.join(&self.backend, &self.query)?);
+        }
         let sent = self.sent.as_deref();
         let min_index = sent.map_or(0, State::index);
         let Some(feed) = &mut self.feed else {

@@ -20,8 +20,6 @@ use crate::protobuf::{Batch, Event, Instance, Payload, Update};
 const BATCH_BYTES_MAX: usize = 3 << 20;
 /// During a burst of changes, subscribers come from several earlier states.
 const TRANSITIONS_MAX: usize = 32;
-/// Longer than an election, which must not make all clients subscribe again.
-const LEADERLESS_MS_MAX: u64 = 3_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Encoding {
@@ -62,13 +60,12 @@ impl State {
         self.reply.index.max(1)
     }
 
-    /// Whether the other servers may have gone on without this one.
-    pub(super) fn is_cut_off(&self) -> bool {
-        is_cut_off(&self.reply)
+    pub(super) fn is_outdated(&self) -> bool {
+        self.reply.is_outdated()
     }
 
-    pub(super) fn is_outdated_by<T>(&self, reply: &Reply<T>) -> bool {
-        let has_same_contact = self.reply.known_leader == reply.known_leader && self.is_cut_off() == is_cut_off(reply);
+    pub(super) fn differs_from<T>(&self, reply: &Reply<T>) -> bool {
+        let has_same_contact = contact(&self.reply) == contact(reply);
         self.reply.index != reply.index || !has_same_contact
     }
 
@@ -139,8 +136,9 @@ impl State {
     }
 }
 
-fn is_cut_off<T>(reply: &Reply<T>) -> bool {
-    !reply.known_leader && reply.last_contact_ms > LEADERLESS_MS_MAX
+/// The part of a reply's headers whose change is sent to subscribers. The age counts in whole seconds.
+fn contact<T>(reply: &Reply<T>) -> (bool, Option<u64>) {
+    (reply.known_leader, (!reply.is_outdated()).then_some(reply.last_contact_ms / 1_000))
 }
 
 struct Diff<'a> {

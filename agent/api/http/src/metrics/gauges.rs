@@ -55,6 +55,10 @@ pub(super) async fn read_gauges(context: &Context) -> Vec<(Series, f64)> {
         let sessions = context.session_timers.count();
         gauges.push((Series::named("consul.session_ttl.active"), sessions as f64));
     }
+    if let Some(server) = context.backend.local_server() {
+        let (_, age_ms) = server.contact();
+        gauges.push((Series::named("quorate.raft.state_age"), age_ms as f64));
+    }
     for (name, status) in [
         ("alive", MemberStatus::Alive),
         ("suspect", MemberStatus::Suspect),

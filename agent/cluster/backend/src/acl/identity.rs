@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use agent_store::Store;
 use agent_store::command::{PreparedQueryFields, Secret};
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_acl::{Authorizer, DefaultPolicy};
 use shared_api::prepared_query::ServiceQuery;
@@ -15,6 +14,7 @@ use crate::acl::agent_tokens::AgentTokens;
 use crate::acl::credentials::{Credentials, Execution};
 use crate::acl::permission::{Extent, Permission};
 use crate::routing::secondary::Resolved;
+use crate::server::LocalServer;
 use crate::{ACL_DISABLED, AccessControl, AccessSettings, Backend, Error, ReadOptions};
 
 #[derive(Clone)]
@@ -203,9 +203,9 @@ impl Backend {
             return Ok(of_agent);
         }
         match &self.local {
-            Some(_)
-                if self.is_secondary()
-                    && let Some(token) = self.permissions_at_primary(&secret).boxed().await? =>
+            Some(server)
+                if (self.is_secondary() || !server.resolves_tokens())
+                    && let Some(token) = self.permissions_elsewhere(server).await? =>
             {
                 Ok(token)
             }
@@ -215,6 +215,21 @@ impl Backend {
             }
             None => self.access.resolve_by_servers(self, &secret).await,
         }
+    }
+
+    /// Has the primary or the leader resolve the token. None: the state of this server decides.
+    pub(crate) fn permissions_elsewhere<'a>(
+        &'a self,
+        server: &'a LocalServer,
+    ) -> BoxFuture<'a, Result<Option<Arc<Authorizer>>, Error>> {
+        Box::pin(async move {
+            let Some(settings) = self.access.settings().filter(|_| !self.is_agent()) else { return Ok(None) };
+            let secret = self.secret();
+            if self.lacks_tokens() || server.resolves_tokens() {
+                return self.permissions_at_primary(&secret).await;
+            }
+            self.access.resolve_by_leader(self, *settings, &secret).await.map(Some)
+        })
     }
 
     /// Resolves the permissions of the token in the datacenter that has the data.

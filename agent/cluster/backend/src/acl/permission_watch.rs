@@ -33,8 +33,8 @@ impl PermissionWatch {
         let mut changes = server.acl_changes();
         while self.backend.authorizer().boxed().await.ok() == self.initial {
             sleep(PAUSE).await;
-            // A token of the primary changes here when its cache entry expires, which nothing signals.
-            if !self.backend.lacks_tokens() {
+            // A token of the primary or the leader changes here when its cache entry expires, which nothing signals.
+            if !self.backend.lacks_tokens() && server.resolves_tokens() {
                 let _ = changes.changed().await;
             }
         }

@@ -1,7 +1,7 @@
 //! Resolves tokens to what they may do.
 //!
-//! A server looks into its own state, and remembers the result until access control changes. A client asks a server,
-//! remembers the answer for a time, and goes by `acl.down_policy` when no server answers.
+//! A server looks into its own state, and remembers the result until access control changes; while it is behind, it asks
+//! the leader. A client asks a server, remembers the answer for a time, and goes by `acl.down_policy` when none answers.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -29,6 +29,7 @@ use crate::acl::token_offers::TokenOffer;
 use crate::calls::Read;
 use crate::calls::acl::ResolveToken;
 use crate::calls::reading::Reading;
+use crate::routing::server_pool::NETWORK_TIME_MAX;
 use crate::{AttemptError, Backend, Error, Primary, ReadOptions};
 
 /// The secret of the token for requests without one.
@@ -39,8 +40,12 @@ const NO_CERTIFICATE: &str = "this client has no valid certificate (auto_encrypt
 const TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(4096).expect("not 0");
 /// Each recorded write and each line of the audit log repeats the description of its token.
 const DESCRIPTION_CHARS_MAX: usize = 256;
-/// How long a request on a client waits for the servers to say what its token may do.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+/// How long a request on a client waits for the servers to resolve its token. A server may have to ask the leader.
+const ANSWER_TIME_MAX: Duration = NETWORK_TIME_MAX.saturating_mul(2);
+/// The same where `extend-cache` has an earlier answer, so that a late one refuses nobody and lets nobody new in.
+const RENEWAL_TIME_MAX: Duration = Duration::from_secs(2);
+/// How long a server that is behind remembers the leader's answer.
+const LEADER_ANSWER_TTL: Duration = Duration::from_secs(1);
 /// How many servers are asked for a token before a client goes by `acl.down_policy`.
 const ATTEMPTS_MAX: usize = 3;
 /// While no server answers, one request in this time asks again. The others do not wait.
@@ -121,7 +126,7 @@ impl Drop for Timer<'_> {
 enum Valid {
     /// On a server: as long as access control has this index.
     At(u64),
-    /// On a client.
+    /// For the answer of another server.
     Until(Moment),
 }
 
@@ -143,6 +148,10 @@ impl Known {
             _ => named_authorizer(&identity, default),
         };
         Self { identity, authorizer, valid }
+    }
+
+    fn is_fresh(&self) -> bool {
+        matches!(self.valid, Valid::Until(until) if clock::now() < until)
     }
 
     fn authorizer(&self, now: WallTime) -> Result<Arc<Authorizer>, Error> {
@@ -332,6 +341,23 @@ impl AccessControl {
         authorizer.map(Some)
     }
 
+    /// Resolves a token on a server that may not use its own state. `acl.down_policy` does not apply.
+    pub(crate) async fn resolve_by_leader(
+        &self,
+        backend: &Backend,
+        settings: AccessSettings,
+        secret: &str,
+    ) -> Result<Arc<Authorizer>, Error> {
+        let _timer = Timer::start(&self.0.latency);
+        let known = self.0.remembered.lock().tokens.get(&digest(secret)).cloned();
+        if let Some(known) = known.filter(Known::is_fresh) {
+            return known.authorizer(clock::wall());
+        }
+        let reply = backend.call(self.call(secret, &self.0.datacenter), ReadOptions::STALE).await?;
+        let identity = reply.answer.or_else(|| anonymous_without_policies(secret));
+        self.remember(secret, identity, AccessSettings { ttl: LEADER_ANSWER_TTL, ..settings })
+    }
+
     /// Resolves a token on a client, or on a server that has to ask its primary.
     pub(crate) fn resolve_by_servers<'a>(
         &'a self,
@@ -344,7 +370,7 @@ impl AccessControl {
             let key = digest(secret);
             let known = self.0.remembered.lock().tokens.get(&key).cloned();
             if let Some(known) = &known {
-                let is_fresh = matches!(known.valid, Valid::Until(until) if clock::now() < until);
+                let is_fresh = known.is_fresh();
                 if !is_fresh && settings.down_policy == DownPolicy::AsyncCache {
                     self.refresh(backend, settings, secret);
                 }
@@ -352,7 +378,9 @@ impl AccessControl {
                     return known.authorizer(clock::wall());
                 }
             }
-            match (self.ask(backend, settings, secret).await, settings.down_policy, known) {
+            let is_renewal = known.is_some() && settings.down_policy == DownPolicy::ExtendCache;
+            let within = if is_renewal { RENEWAL_TIME_MAX } else { ANSWER_TIME_MAX };
+            match (self.ask(backend, settings, secret, within).await, settings.down_policy, known) {
                 (Lookup::Decided(answer), ..) => answer,
                 (Lookup::Down, DownPolicy::Allow, _) => Ok(self.unrestricted()),
                 (Lookup::Down | Lookup::Failed(_), DownPolicy::Deny, _) => {
@@ -378,12 +406,12 @@ impl AccessControl {
         let backend = backend.clone();
         let secret = secret.to_owned();
         self.0.tasks.spawn("refresh a token", async move {
-            access.ask(&backend, settings, &secret).await;
+            access.ask(&backend, settings, &secret, ANSWER_TIME_MAX).await;
         });
     }
 
     /// Asks the servers, and remembers their answer.
-    async fn ask(&self, backend: &Backend, settings: AccessSettings, secret: &str) -> Lookup {
+    async fn ask(&self, backend: &Backend, settings: AccessSettings, secret: &str, within: Duration) -> Lookup {
         {
             let mut remembered = self.0.remembered.lock();
             if remembered.retry_at.is_some_and(|at| clock::now() < at) {
@@ -393,7 +421,7 @@ impl AccessControl {
                 remembered.retry_at = Some(clock::now() + RETRY_AFTER);
             }
         }
-        let answer = timeout(ANSWER_TIME_MAX, ask_each(backend, &self.call(secret, &self.0.datacenter))).await;
+        let answer = timeout(within, ask_each(backend, &self.call(secret, &self.0.datacenter))).await;
         let identity = match answer.unwrap_or(Err(Error::NoServers)) {
             Ok(identity) => identity.or_else(|| anonymous_without_policies(secret)),
             Err(error) if matches!(error.origin(), Error::AclNotFound(_)) => None,
@@ -408,6 +436,16 @@ impl AccessControl {
                 return Lookup::Failed(error);
             }
         };
+        Lookup::Decided(self.remember(secret, identity, settings))
+    }
+
+    /// Keeps the answer of another server for the TTL of `settings`.
+    fn remember(
+        &self,
+        secret: &str,
+        identity: Option<Arc<AclIdentity>>,
+        settings: AccessSettings,
+    ) -> Result<Arc<Authorizer>, Error> {
         let until = Valid::Until(clock::now() + settings.ttl);
         let before = self.0.remembered.lock().tokens.peek(&digest(secret)).cloned();
         let known = identity.map(|identity| Known::new(identity, before, settings.default_policy, until));
@@ -418,7 +456,7 @@ impl AccessControl {
             Some(known) => remembered.tokens.put(digest(secret), known),
             None => remembered.tokens.pop(&digest(secret)),
         };
-        Lookup::Decided(authorizer)
+        authorizer
     }
 }
 

@@ -13,7 +13,7 @@ use crate::acl::permission::Permission;
 use crate::calls::{Call, Read};
 use crate::consul::Server;
 use crate::routing::exchange::{Attempting, Exchange};
-use crate::routing::route::Origin;
+use crate::routing::route::{Origin, Replica};
 use crate::routing::secondary::AnsweredBy;
 use crate::server::LocalServer;
 use crate::wire::{CALL_FORMAT, Request, Response, expected, released};
@@ -34,6 +34,16 @@ impl Backend {
         shared: Option<&'a Arc<dyn SharedWatch>>,
     ) -> BoxFuture<'a, Result<Reply<LazyAnswer<C>>, Error>> {
         C::execute(self, Origin::Client, Reading::new(call, options, shared))
+    }
+
+    /// Like [`Self::call_lazy`], but a server answers a stale read from its own state, however far that trails.
+    pub fn call_own_replica<'a, C: Call>(
+        &'a self,
+        call: &'a C,
+        options: ReadOptions,
+        shared: Option<&'a Arc<dyn SharedWatch>>,
+    ) -> BoxFuture<'a, Result<Reply<LazyAnswer<C>>, Error>> {
+        C::execute(self, Origin::Client, Reading { replica: Replica::Own, ..Reading::new(call, options, shared) })
     }
 
     /// Revalidates an answer that was read with `index`. When a stale read would return the same one, returns
@@ -79,12 +89,13 @@ pub struct Reading<'a, C: Read> {
     call: &'a C,
     options: ReadOptions,
     shared: Option<&'a Arc<dyn SharedWatch>>,
+    replica: Replica,
     reply: Option<Reply<LazyAnswer<C>>>,
 }
 
 impl<'a, C: Call> Reading<'a, C> {
     pub(crate) fn new(call: &'a C, options: ReadOptions, shared: Option<&'a Arc<dyn SharedWatch>>) -> Self {
-        Self { call, options, shared, reply: None }
+        Self { call, options, shared, replica: Replica::Recent, reply: None }
     }
 
     pub(super) async fn run(mut self, backend: &Backend, origin: Origin) -> Result<Reply<LazyAnswer<C>>, Error> {
@@ -119,6 +130,14 @@ impl<C: Call> Exchange for Reading<'_, C> {
 
     fn answered_by(&self) -> AnsweredBy<'_> {
         self.call.answered_by()
+    }
+
+    fn replica(&self) -> Replica {
+        self.replica
+    }
+
+    fn state_age(&self) -> Duration {
+        Duration::from_millis(self.reply.as_ref().map_or(0, |reply| reply.last_contact_ms))
     }
 
     fn wait(&mut self) -> Option<&mut Duration> {

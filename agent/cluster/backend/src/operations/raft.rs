@@ -79,7 +79,7 @@ impl Backend {
         let health = if raft.leader.is_empty() {
             None
         } else {
-            timeout(HEALTH_TIME_MAX, self.health()).await.ok().and_then(Result::ok)
+            timeout(self.widen(HEALTH_TIME_MAX), self.health()).await.ok().and_then(Result::ok)
         };
         let reports = health.map(|health| health.servers).unwrap_or_default();
         let server = |peer: Peer| RaftServer {

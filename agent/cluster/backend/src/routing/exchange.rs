@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use crate::acl::identity::Permissions;
 use crate::consul::Server;
+use crate::routing::route::Replica;
 use crate::routing::secondary::AnsweredBy;
 use crate::server::LocalServer;
 use crate::wire::{Request, Response};
@@ -38,6 +39,16 @@ pub(crate) trait Exchange: Send {
     /// The ID of the only server that can answer.
     fn server(&self) -> Option<Uuid> {
         None
+    }
+
+    /// The state that answers it on a server, if it is a stale read.
+    fn replica(&self) -> Replica {
+        Replica::OnlyOwn
+    }
+
+    /// The age of the state that the reply is from.
+    fn state_age(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// The wait of a blocking query, which a retry shortens.

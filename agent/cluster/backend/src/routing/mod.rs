@@ -7,6 +7,7 @@ pub(crate) mod federation;
 pub(crate) mod rate_limit;
 pub(crate) mod route;
 pub(crate) mod secondary;
+mod server_choice;
 pub(crate) mod server_pool;
 pub(crate) mod server_rotation;
 pub(crate) mod translation;

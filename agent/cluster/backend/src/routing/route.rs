@@ -6,6 +6,7 @@ use std::fmt::{Debug, Display};
 
 use uuid::Uuid;
 
+use crate::server::freshness::Standing;
 use crate::{Consistency, Error};
 
 /// Consul's text.
@@ -32,6 +33,8 @@ pub(crate) enum LocalRole {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Destination {
     ThisDatacenter(LocalRole),
+    /// The leader, for a stale read that this server may not answer from its own state.
+    InPlaceOfOwnState(LocalRole),
     /// One server of this datacenter. `is_local`: it is this agent.
     Server {
         id: Uuid,
@@ -44,6 +47,27 @@ pub(crate) enum Destination {
         is_relayed: bool,
         is_blocking: bool,
     },
+}
+
+/// The state from which a stale read on a server is answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Replica {
+    /// The server's own, or the leader's while that is behind.
+    Recent,
+    /// The server's own, unless it is unusable. So the reads of a caller who has chosen this server never go back.
+    Own,
+    /// The request cannot be passed on.
+    OnlyOwn,
+}
+
+impl Replica {
+    pub(crate) fn is_leaders(self, standing: Standing) -> bool {
+        match self {
+            Self::Recent => standing.defers_to_leader(),
+            Self::Own => standing == Standing::Unusable,
+            Self::OnlyOwn => false,
+        }
+    }
 }
 
 /// The attempts of a request so far.
@@ -120,6 +144,8 @@ pub(crate) enum Route {
     ToAnyServer,
     /// Wait until the role of this agent changes.
     Wait(LocalRole),
+    /// The same, or until this server may answer from its own state.
+    WaitForState(LocalRole),
     Fail(Error),
 }
 
@@ -138,6 +164,12 @@ pub(crate) fn route(destination: &Destination, kind: RequestKind, origin: Origin
     }
     match *destination {
         Destination::ThisDatacenter(ref role) => in_this_datacenter(role, kind, origin, attempts),
+        Destination::InPlaceOfOwnState(ref role) => match role {
+            _ if attempts.is_time_up => Route::Fail(Error::NoLeader),
+            LocalRole::Follower { .. } if origin == Origin::Server => Route::Fail(Error::NotLeader),
+            LocalRole::Follower { leader: Some(id) } => Route::ToLeader(id.clone()),
+            _ => Route::WaitForState(role.clone()),
+        },
         Destination::Server { .. } if attempts.failures >= ONE_SERVER_ATTEMPTS_MAX => {
             attempts.give_up(Error::NoServers)
         }
@@ -194,7 +226,7 @@ mod tests {
             Route::ToLeader(id) => format!("to {id}"),
             Route::ToAnyServer => "to any".to_owned(),
             Route::ToServer(_) => "to one".to_owned(),
-            Route::Wait(_) => "wait".to_owned(),
+            Route::Wait(_) | Route::WaitForState(_) => "wait".to_owned(),
             Route::Fail(error) => format!("fail: {error}"),
         }
     }
@@ -274,6 +306,20 @@ mod tests {
         }
         for role in [confirmed, unconfirmed, follower(Some("b")), follower(None)] {
             check(&role, STALE, None, "local", "local");
+        }
+    }
+
+    #[test]
+    fn a_server_that_is_behind_passes_a_stale_read_on_once() {
+        for (role, origin, is_time_up, expected) in [
+            (follower(Some("b")), Origin::Client, false, "to b"),
+            (follower(Some("b")), Origin::Client, true, NO_LEADER),
+            (follower(Some("b")), Origin::Server, false, "fail: not the leader"),
+            (follower(None), Origin::Client, false, "wait"),
+            (LocalRole::Leader { confirmed: true }, Origin::Server, false, "wait"),
+        ] {
+            let attempts = Attempts { is_time_up, ..Attempts::default() };
+            assert_eq!(text(&route(&Destination::InPlaceOfOwnState(role), STALE, origin, &attempts)), expected);
         }
     }
 

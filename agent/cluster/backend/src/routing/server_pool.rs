@@ -1,11 +1,12 @@
 //! The servers of the datacenter, as gossip reports them, and requests to them.
 //!
-//! Agents spread over the servers: each sends its requests to one server until that fails, then to the next.
+//! Agents spread over the servers: each sends its requests to one server until that fails or is outdated.
 //! `consul` translates the requests to HashiCorp's servers.
 //! The root starts the pool with its RPC connections.
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use shared_events::MemberState;
-use shared_time::Moment;
+use shared_time::{Moment, millis};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::timeout;
 
@@ -26,22 +27,27 @@ use crate::consul::{self, Caller};
 use crate::routing::exchange::Exchange;
 use crate::routing::failure::{classify_remote_error, classify_rpc_error};
 use crate::routing::route::Origin;
+use crate::routing::server_choice::Surveys;
 use crate::routing::server_rotation::{Rotation, ServerEntry};
 use crate::views::ViewSource;
 use crate::wire::{Envelope, Request, Response, TOKEN_FORMAT, compatibility};
-use crate::{AttemptError, CallLimits, Error, Options, RateLimit, RequestKind, TokenBucket};
+use crate::{AttemptError, CallLimits, Error, Options, RateLimit, RequestKind, STATE_AGE_MAX, TokenBucket};
 
 /// Time for the network, added to the time for which a server may hold a request.
-const NETWORK_TIME_MAX: Duration = Duration::from_secs(3);
+/// A call on a new connection with TLS takes four round trips, each of up to 600 ms.
+pub(crate) const NETWORK_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The time that a server gives an append to the log.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// How long to wait for the answer to a write from a server that lost its leadership and still responds.
-const LATE_ANSWER_MAX: Duration = Duration::from_secs(1);
+pub(crate) const LATE_ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// A server that sends nothing for this long counts as partitioned or paused.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// For this long after a server was lost or replaced, callers may still have its indexes.
+const LOSS_WINDOW: Duration = Duration::from_secs(30);
 
 /// Consul: a client changes its server this often, plus up to [`REBALANCE_STAGGER`].
 const REBALANCE_EVERY: Duration = Duration::from_secs(120);
@@ -57,6 +63,11 @@ struct Inner {
     rotation: Mutex<Rotation>,
     /// A copy of [`Rotation::order`] for tasks that wait for it to change.
     published: watch::Sender<Vec<ServerEntry>>,
+    surveys: Surveys,
+    /// The duration of the last successful call that was no blocking query.
+    latency_ms: AtomicU64,
+    /// The last time that a server failed or left, or that one joined after that.
+    lost_at: Mutex<Option<Moment>>,
     /// Permits of blocking queries that other servers hold for this agent.
     blocking_queries: Semaphore,
     /// Limits the requests of a client agent.
@@ -87,6 +98,9 @@ impl ServerPool {
             datacenter,
             rotation,
             published,
+            surveys: Surveys::new(tasks),
+            latency_ms: AtomicU64::new(0),
+            lost_at: Mutex::default(),
             blocking_queries,
             rate,
             call_limits: Mutex::default(),
@@ -139,6 +153,12 @@ impl ServerPool {
         // Operations such as a restore keep their time.
         let configured = self.call_limits().timeout.filter(|_| exchange.is_limited());
         configured.unwrap_or(if exchange.is_slow() { hold + WRITE_TIME_MAX } else { hold })
+    }
+
+    /// Adapts a time limit that suits a quick network and disk to the latency of calls.
+    pub(crate) fn widen(&self, limit: Duration) -> Duration {
+        let latency = Duration::from_millis(self.0.latency_ms.load(Ordering::Relaxed));
+        limit + (2 * latency).min(NETWORK_TIME_MAX)
     }
 
     /// Has requests wait up to `limit` from now for the first server. For an agent that is about to join.
@@ -202,7 +222,20 @@ impl ServerPool {
         self.lock().order.iter().filter(|it| it.is_quorate && it.format >= format).map(|it| it.address).collect()
     }
 
+    pub(crate) fn has_recent_loss(&self) -> bool {
+        self.0.lost_at.lock().is_some_and(|at| clock::now().since(at) < LOSS_WINDOW)
+    }
+
+    fn record_loss(&self) {
+        *self.0.lost_at.lock() = Some(clock::now());
+    }
+
+    pub(super) fn prefer(&self, address: SocketAddr) {
+        self.lock().prefer(address);
+    }
+
     pub(crate) fn demote(&self, address: SocketAddr) {
+        self.record_loss();
         let mut rotation = self.lock();
         if let Some(id) = rotation.at(address, true).map(|server| server.id.clone()) {
             rotation.demote(&id);
@@ -242,17 +275,28 @@ impl ServerPool {
             if server.is_quorate {
                 self.responds(server.address).boxed()
             } else {
-                consul::responds(&self.0.connections, server.address, PROBE_TIMEOUT).boxed()
+                consul::responds(&self.0.connections, server.address, self.widen(PROBE_TIMEOUT)).boxed()
             }
         };
-        let response = response_unless_lost(sending, self.removed(&server), responds, kind).await;
+        let response =
+            response_unless_lost(sending, self.removed(&server), responds, self.widen(LATE_ANSWER_MAX), kind).await;
         if let Err(failure @ (AttemptError::NotApplied(_) | AttemptError::MaybeApplied(_))) = &response {
             tracing::error!(
                 target: "agent.client", server = %server.address, error = %failure.error(), "RPC failed to server"
             );
+            self.record_loss();
             self.lock().demote(&server.id);
         } else if response.as_ref().is_err_and(|failure| failure.error().is_throttled_by_one()) {
             self.lock().demote(&server.id);
+        } else if response.is_ok() && exchange.state_age() > STATE_AGE_MAX {
+            self.0.surveys.find_better(self, exchange.state_age()).boxed().await;
+            let has_moved = self.lock().first_for(format_min).is_some_and(|first| *first != server);
+            // A blocking query may have no time left. Its caller asks again.
+            if has_moved && exchange.wait().is_none() {
+                metrics::counter!("quorate.backend.outdated_replies").increment(1);
+                exchange.discard_reply();
+                return Err(AttemptError::NotApplied(Error::NoLeader));
+            }
         }
         response
     }
@@ -271,12 +315,19 @@ impl ServerPool {
         let connections = &self.0.connections;
         let within = self.response_time_max(exchange, options);
         let blocking_permit = exchange.wait().map(|_| self.blocking_permit()).transpose()?;
+        let sent_at = blocking_permit.is_none().then(clock::now);
+        let record_latency = |_: &()| {
+            if let Some(at) = sent_at {
+                self.0.latency_ms.store(millis(clock::now().since(at)), Ordering::Relaxed);
+            }
+        };
         let Some(request) = request else {
             let token = credentials.as_ref().map_or("", |credentials| &credentials.secret);
             let caller = Caller { datacenter: &self.0.datacenter, token };
             return exchange
                 .execute_by_consul_rpc(&consul::Server { connections, address, caller, within }, options)
-                .await;
+                .await
+                .inspect(record_latency);
         };
         let needs_token = credentials.as_ref().is_some_and(|credentials| credentials.is_required);
         let format = self.check_format(address, &request, needs_token)?;
@@ -300,7 +351,7 @@ impl ServerPool {
             |error| AttemptError::MaybeApplied(Error::Unreachable(format!("answer of {address}: {error}")));
         let response = Response::decode(&response.map_err(classify_rpc_error)?).map_err(undecodable)?;
         let response = response.into_result(format).map_err(classify_remote_error)?;
-        exchange.accept(response).map_err(AttemptError::Permanent)
+        exchange.accept(response).inspect(record_latency).map_err(AttemptError::Permanent)
     }
 
     fn blocking_permit(&self) -> Result<SemaphorePermit<'_>, AttemptError> {
@@ -331,15 +382,25 @@ impl ServerPool {
     /// Whether the server at `address` sends any response, be it an error. A request that waits for its answer
     /// fails by itself only when its connection ends.
     pub(crate) async fn responds(&self, address: SocketAddr) -> bool {
+        timeout(self.widen(PROBE_TIMEOUT), self.knows_leader(address)).await.is_ok()
+    }
+
+    /// Whether the server at `address` knows a leader. It counts itself only with a quorum. None: it did not tell.
+    pub(crate) async fn knows_leader(&self, address: SocketAddr) -> Option<bool> {
         let payload = Envelope { from_server: true, request: Request::RaftPeers { stale: true } }.encode();
         let calling = self.0.connections.call(address, Priority::Bulk, Service::Backend, payload, NETWORK_TIME_MAX);
-        timeout(PROBE_TIMEOUT, calling).await.is_ok()
+        let Response::RaftPeers(raft) = Response::decode(&calling.await.ok()?).ok()? else { return None };
+        Some(!raft.leader.is_empty())
     }
 
     fn update(&self, members: &[MemberState]) {
         let mut rotation = self.lock();
         if rotation.follow(members, &self.0.datacenter) {
-            self.0.published.send_replace(rotation.order.clone());
+            let before = self.0.published.send_replace(rotation.order.clone());
+            let follows_loss = self.0.lost_at.lock().is_some();
+            if follows_loss || before.iter().any(|server| !rotation.order.contains(server)) {
+                self.record_loss();
+            }
         }
     }
 
@@ -382,6 +443,7 @@ pub(crate) async fn response_unless_lost<T, R: Future<Output = bool>>(
     response: impl Future<Output = Result<T, AttemptError>>,
     lost: impl Future<Output = ()>,
     responds: impl FnOnce() -> R,
+    late_answer_max: Duration,
     kind: RequestKind,
 ) -> Result<T, AttemptError> {
     let mut response = std::pin::pin!(response);
@@ -396,7 +458,7 @@ pub(crate) async fn response_unless_lost<T, R: Future<Output = bool>>(
     }
     let given_up = async {
         if responds().await {
-            tokio::time::sleep(LATE_ANSWER_MAX).await;
+            tokio::time::sleep(late_answer_max).await;
         }
     };
     tokio::select! {
@@ -437,7 +499,7 @@ mod tests {
             responds
         };
         let lost = std::future::ready(());
-        let response = runtime.unwrap().block_on(response_unless_lost(answer, lost, probe, kind));
+        let response = runtime.unwrap().block_on(response_unless_lost(answer, lost, probe, LATE_ANSWER_MAX, kind));
         let outcome = match response {
             Ok(_) => "answered",
             Err(AttemptError::NotApplied(_)) => "not applied",

@@ -93,6 +93,12 @@ impl Rotation {
         }
     }
 
+    /// Makes the server at this address the first.
+    pub(crate) fn prefer(&mut self, address: SocketAddr) {
+        let position = self.order.iter().position(|server| server.address == address);
+        self.order.rotate_left(position.unwrap_or(0));
+    }
+
     /// A pseudo-random rank that differs by agent and round.
     fn rank(&self, server: &ServerEntry) -> u64 {
         let mut hasher = DefaultHasher::new();

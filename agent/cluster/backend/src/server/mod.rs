@@ -3,11 +3,13 @@
 //! Only the leader executes writes and reads that are not stale; `route` makes sure of that.
 
 mod bootstrap;
+pub(crate) mod freshness;
 mod handlers;
 mod kv_history;
 pub(crate) mod latencies;
 mod raft;
 mod read;
+mod read_gate;
 pub(crate) mod request_limits;
 pub(crate) mod session_ttl;
 pub(crate) mod token_expiry;
@@ -38,6 +40,7 @@ use crate::routing::federation::Federation;
 use crate::routing::route::LocalRole;
 use crate::server::handlers::Handlers;
 use crate::server::latencies::Latencies;
+use crate::server::read_gate::ReadGate;
 use crate::server::request_limits::Limiter;
 use crate::{AttemptError, Consistency, Error, Options, Status, Watches};
 
@@ -50,6 +53,7 @@ pub struct LocalServer {
     raft: Raft,
     state: watch::Receiver<RaftState>,
     watches: Watches,
+    gate: ReadGate,
     servers: crate::ServerPool,
     options: Options,
     /// The last term that this server led in and in which it applied everything acknowledged before.
@@ -74,7 +78,10 @@ impl LocalServer {
     pub(crate) fn new(raft: Raft, watches: Watches, servers: crate::ServerPool, options: Options) -> Self {
         let state = raft.state();
         let (health, _) = watch::channel(None);
+        let store = raft.store();
+        let is_restored = !store.is_new() && !raft.has_only_seed();
         let server = Self {
+            gate: ReadGate::new(is_restored.then_some(&store)),
             raft,
             state,
             watches,
@@ -111,14 +118,11 @@ impl LocalServer {
 
     /// Returns once this server may answer with this consistency.
     async fn until_consistent(&self, consistency: Consistency, hold_until: Moment) -> Result<(), AttemptError> {
-        match consistency {
-            Consistency::Stale if !self.has_state() => {
-                self.until_state(hold_until).boxed().await.map_err(AttemptError::Permanent)?;
-            }
-            Consistency::Default | Consistency::Consistent if !self.is_caught_up(consistency) => {
-                self.barrier(hold_until).boxed().await?;
-            }
-            _ => {}
+        if self.is_unusable() {
+            self.hold(hold_until, &|server| !server.is_unusable()).boxed().await.map_err(AttemptError::Permanent)?;
+        }
+        if consistency != Consistency::Stale && !self.is_caught_up(consistency) {
+            self.barrier(hold_until).boxed().await?;
         }
         Ok(())
     }
@@ -139,10 +143,10 @@ impl LocalServer {
         role(&self.state.borrow())
     }
 
-    /// The address of a server in the Raft configuration.
-    pub(crate) fn address_of(&self, id: &str) -> Option<SocketAddr> {
-        let state = self.state.borrow();
-        state.peers.iter().find(|peer| peer.id == id).and_then(|peer| peer.address.parse().ok())
+    /// Gossip learns of a server's new address before the Raft configuration does.
+    pub(crate) fn leader_address(&self, id: &str) -> Option<SocketAddr> {
+        let configured = || self.state.borrow().peers.iter().find(|peer| peer.id == id)?.address.parse().ok();
+        self.servers.address_of(id).or_else(configured)
     }
 
     /// Returns once this server's role is no longer `before`.
@@ -179,15 +183,6 @@ impl LocalServer {
         self.raft.store()
     }
 
-    /// Whether a leader is known, and otherwise the milliseconds since the last contact with one.
-    pub fn contact(&self) -> (bool, u64) {
-        if knows_leader(&self.state.borrow()) {
-            return (true, 0);
-        }
-        let silence = clock::now().since(self.raft.last_contact().unwrap_or_default());
-        (false, u64::try_from(silence.as_millis()).unwrap_or(u64::MAX))
-    }
-
     /// Whether this leader may answer a read of that consistency without a [`Self::barrier`].
     fn is_caught_up(&self, consistency: Consistency) -> bool {
         // A new leader may not have applied yet what an earlier one acknowledged.
@@ -208,22 +203,6 @@ impl LocalServer {
             Ok(Err(_)) => Err(AttemptError::NotApplied(Error::NotLeader)),
             Err(_) => Err(AttemptError::NotApplied(Error::NoLeader)),
         }
-    }
-
-    // Consul: a server that never was part of a cluster answers no stale reads either.
-    fn has_state(&self) -> bool {
-        self.has_joined_cluster(&self.state.borrow())
-    }
-
-    fn has_joined_cluster(&self, state: &RaftState) -> bool {
-        (state.applied > 0 || knows_leader(state)) && !self.raft.has_only_seed()
-    }
-
-    async fn until_state(&self, hold_until: Moment) -> Result<(), Error> {
-        let mut states = self.state.clone();
-        let ready =
-            timeout(hold_until.since(clock::now()), states.wait_for(|state| self.has_joined_cluster(state))).await;
-        ready.map_err(|_| Error::NoLeader)?.map(|_| ()).map_err(|_| Error::NoLeader)
     }
 }
 

@@ -9,7 +9,7 @@ use agent_store::{Store, Topic};
 use futures_util::FutureExt;
 use rand::Rng;
 use shared_acl::ReadFilter;
-use shared_time::Moment;
+use shared_time::{Moment, millis};
 use tokio::time::timeout;
 
 use super::too_large;
@@ -17,7 +17,13 @@ use crate::acl::identity::{Grant, Permissions};
 use crate::acl::permission::Permission;
 use crate::calls::Read;
 use crate::server::LocalServer;
-use crate::{AttemptError, Error, JITTER_FRACTION, LazyAnswer, ReadOptions, Reply, SharedWatch, WAITING_MAX};
+use crate::server::freshness::{Freshness, Standing};
+use crate::{
+    AttemptError, Consistency, Error, JITTER_FRACTION, LazyAnswer, ReadOptions, Reply, SharedWatch, WAITING_MAX,
+};
+
+/// The longest wait of a stale query on a state that is not current. The reply tells its caller to look elsewhere.
+const OUTDATED_WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl LocalServer {
     /// Executes a read, for as much of its reply as the sender may read.
@@ -50,7 +56,7 @@ impl LocalServer {
                 let store = self.store();
                 call.has_changed(&store, options.min_index) && !(was_absent && call.is_absent(&store))
             };
-            self.until_changed(call.topic(), &has_changed, options.wait, shared).boxed().await?;
+            self.until_changed(call.topic(), &has_changed, options, shared).boxed().await?;
         }
         let view = self.store();
         let (known_leader, last_contact_ms) = self.contact();
@@ -71,24 +77,36 @@ impl LocalServer {
         Ok(Reply { index, answer, known_leader, last_contact_ms, is_filtered })
     }
 
-    /// Returns once the reply of a blocking query has changed, or its wait is over.
+    /// Returns once the reply of a blocking query has changed, or its wait is over. Fails when the standing of this
+    /// server changes, so that the query is routed again.
     async fn until_changed(
         &self,
         topic: Topic,
         has_changed: &(dyn Fn() -> bool + Sync),
-        wait: Duration,
+        options: ReadOptions,
         shared: Option<&Arc<dyn SharedWatch>>,
     ) -> Result<(), AttemptError> {
         let watch = self.watches.watch(topic);
         let watch = watch.ok_or(AttemptError::Permanent(Error::TooManyWaiting(WAITING_MAX)))?;
+        let is_stale = options.consistency == Consistency::Stale;
+        let admitted = self.freshness().standing;
+        let check_standing = || {
+            let standing = self.freshness().standing;
+            if standing == admitted || (standing == Standing::Current && !is_stale) {
+                return Ok(());
+            }
+            shared.into_iter().for_each(|shared| shared.leave());
+            Err(AttemptError::NotApplied(Error::NoLeader))
+        };
         let change = async {
             loop {
                 // Subscribed before the state is read, so that no change between the two is missed.
                 let changed = watch.changed();
+                check_standing()?;
                 let followed = shared.filter(|shared| Arc::clone(shared).follows_another());
                 if has_changed() {
                     shared.into_iter().for_each(|shared| shared.on_change());
-                    return;
+                    return Ok(());
                 }
                 match followed {
                     Some(shared) => poll_fn(|cx| shared.poll_released(cx)).await,
@@ -96,14 +114,16 @@ impl LocalServer {
                 }
             }
         };
+        let limit = if is_stale && admitted != Standing::Current { OUTDATED_WAIT_MAX } else { Duration::MAX };
+        let wait = self.with_jitter(self.options.wait(options.wait).min(limit));
         // A blocking query whose wait is over returns the current answer.
-        let _ = timeout(self.wait(wait), change).await;
-        Ok(())
+        timeout(wait, change).await.unwrap_or_else(|_| check_standing())
     }
 
     pub(crate) fn revalidate(&self, call: &impl Read, index: u64, permissions: Permissions<'_>) -> Option<u64> {
-        let is_same = self.has_state() && call.index(&self.store()) == index;
-        (is_same && self.reads_whole(call.permission(), permissions)).then(|| self.contact().1)
+        let Freshness { standing, age, .. } = self.freshness();
+        let is_same = !standing.defers_to_leader() && call.index(&self.store()) == index;
+        (is_same && self.reads_whole(call.permission(), permissions)).then(|| millis(age))
     }
 
     /// Whether the token may read the whole answer, as the agent itself does.
@@ -111,9 +131,7 @@ impl LocalServer {
         matches!(permissions.grant(&self.store(), permission), Ok(Grant::Whole))
     }
 
-    /// The wait of a blocking query with its jitter.
-    fn wait(&self, requested: Duration) -> Duration {
-        let wait = self.options.wait(requested);
+    fn with_jitter(&self, wait: Duration) -> Duration {
         let share: f64 = self.rng.lock().random();
         wait + (wait / JITTER_FRACTION).mul_f64(share)
     }

@@ -99,6 +99,12 @@ impl Watches {
         self.0.acl_changes.subscribe()
     }
 
+    /// Has all blocking queries and watchers of ACLs look again.
+    pub(crate) fn wake_all(&self) {
+        self.0.acl_changes.send_replace(());
+        self.0.wake(&Changes::everything());
+    }
+
     pub fn counts(&self) -> WatchCounts {
         WatchCounts {
             waiting: self.0.waiting.load(Ordering::Relaxed),

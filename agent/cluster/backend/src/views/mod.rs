@@ -18,12 +18,15 @@ use tokio::time::timeout;
 
 use crate::calls::Read;
 use crate::routing::execute::PROBE_WAIT;
-use crate::{Backend, JITTER_FRACTION, ReadOptions, Reply};
+use crate::{Backend, JITTER_FRACTION, ReadOptions, Reply, STATE_AGE_MAX};
 
 pub use self::message::{Edit, HealthQuery, MessageError, SUBSCRIBE_VIEW, ViewRequest, ViewUpdate};
 
 /// Servers that read this format of the state serve [`SUBSCRIBE_VIEW`].
 const VIEW_FORMAT: u32 = 5;
+
+/// A view leaves its server before it is this old. Until then it does not learn the age of that server's state.
+pub const VIEW_AGE_MAX: Duration = STATE_AGE_MAX.saturating_add(Duration::from_secs(2));
 
 /// The views of an agent.
 pub trait ViewSource: Send + Sync {
@@ -73,7 +76,7 @@ impl View {
         let wait = backend.options().wait(options.wait);
         let until = clock::now() + wait;
         let jitter = (wait / JITTER_FRACTION).mul_f64(SmallRng::from_os_rng().random());
-        if timeout(wait + jitter, self.until_changed(options.min_index)).await == Ok(None) {
+        if timeout(wait + jitter, self.until_changed(backend, options.min_index)).await == Ok(None) {
             return Viewed::AskServers { wait: until.since(clock::now()).max(PROBE_WAIT) };
         }
         match self.0.borrow().clone() {
@@ -83,10 +86,14 @@ impl View {
         }
     }
 
-    /// None: the view has ended.
-    async fn until_changed(&mut self, min_index: u64) -> Option<()> {
+    /// None: the view has ended, or may never reach the index.
+    async fn until_changed(&mut self, backend: &Backend, min_index: u64) -> Option<()> {
+        let first = self.current().await?.reply.index;
+        if first < min_index && backend.older_state_wait().is_some() {
+            return None;
+        }
         // The index goes back when servers with an older state take over.
-        let unchanged = self.current().await?.reply.index..=min_index;
+        let unchanged = first..=min_index;
         while unchanged.contains(&self.current().await?.reply.index) {
             self.0.changed().await.ok()?;
         }

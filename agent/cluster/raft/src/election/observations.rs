@@ -6,6 +6,7 @@ use tokio::sync::mpsc;
 use super::leader_contact::LeaderContact;
 use super::tracker::ElectionTracker;
 use crate::Notice;
+use crate::lag::LagMeter;
 use crate::membership::data_loss::{LostVoters, RequiredEntry};
 use crate::membership::divergence::DivergedServers;
 use crate::membership::peer_directory::PeerDirectory;
@@ -17,6 +18,7 @@ pub(crate) struct Observations {
     pub(crate) elections: ElectionTracker,
     pub(crate) peers: PeerDirectory,
     pub(crate) contact: LeaderContact,
+    pub(crate) lag: LagMeter,
     pub(crate) lost_voters: LostVoters,
     pub(crate) diverged: DivergedServers,
     pub(crate) required_entry: RequiredEntry,
@@ -30,6 +32,7 @@ impl Observations {
             elections: ElectionTracker::new(id, own, peers.clone(), notices),
             peers,
             contact: LeaderContact::default(),
+            lag: LagMeter::default(),
             lost_voters: LostVoters::default(),
             diverged: DivergedServers::default(),
             required_entry: RequiredEntry::default(),

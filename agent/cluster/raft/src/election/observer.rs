@@ -433,6 +433,8 @@ impl ObserverTask {
             let elapsed = u64::try_from(at.elapsed().as_micros()).unwrap_or(u64::MAX);
             contact.record_quorum(Moment::from_micros(now.micros().saturating_sub(elapsed)));
         }
+        let confirmed_at = contact.latest().filter(|_| !self.observer.state().confirmed).unwrap_or(now);
+        self.context.observed.lag.record_commit(term, metrics.local_committed.as_ref(), confirmed_at);
     }
 
     fn perform(&self, effects: Vec<Effect>) {

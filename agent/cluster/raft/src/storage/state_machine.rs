@@ -22,6 +22,7 @@ use super::file::{blocking, is_no_space};
 use super::record::SnapshotMetadata;
 use super::snapshot::{SnapshotFile, Snapshots};
 use crate::OnApplied;
+use crate::lag::LagMeter;
 use crate::types::{Config, LogId, SnapshotMeta, StoredMembership, consul_index, consul_index_of};
 
 /// Between attempts to write to a full disk.
@@ -38,6 +39,7 @@ pub(crate) struct PublishedStore {
     is_seed: AtomicBool,
     /// The seed stays until this entry is applied, as Consul counts.
     seed_until: AtomicU64,
+    pub(crate) lag: LagMeter,
 }
 
 impl PublishedStore {
@@ -105,6 +107,7 @@ impl StateMachine {
         self.published.store.store(Arc::clone(&store));
         self.published.applied_micros.store(clock::now().micros(), Ordering::Relaxed);
         self.published.at_micros.store(self.at.micros(), Ordering::Release);
+        self.published.lag.record_applied(self.last_applied.as_ref());
         if replaces_seed {
             self.published.is_seed.store(false, Ordering::Release);
             (self.on_applied)(&store, &Changes::everything());

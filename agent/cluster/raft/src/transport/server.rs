@@ -156,6 +156,7 @@ impl Server {
             ids: request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)),
             stamps: stamps.iter().map(Stamp::from).chain(request.entries.iter().map(Stamp::of)),
         })?;
+        self.observed.lag.record_commit(request.vote.leader_id.term, request.leader_commit.as_ref(), clock::now());
         if !request.entries.is_empty()
             && self.log.has_space(bytes as u64, Duration::ZERO).await.is_err()
             && let Some(response) = self.wait_for_space(&request, bytes as u64).await?

@@ -64,7 +64,9 @@ impl AgentCache {
             is_hit = false;
             // The index goes back when servers with an older state take over.
             let changed = states.wait_for(|state| !(index..=options.min_index).contains(&state.reply.index));
-            let has_ended = timeout(backend.options().wait(options.wait), changed).await.is_ok_and(|it| it.is_err());
+            let limit = backend.older_state_wait().filter(|_| index < options.min_index);
+            let wait = backend.options().wait(options.wait).min(limit.unwrap_or(Duration::MAX));
+            let has_ended = timeout(wait, changed).await.is_ok_and(|it| it.is_err());
             if has_ended {
                 return Ok(Cached::new(backend.call(call.clone(), ReadOptions::STALE).await?, None));
             }
