@@ -32,6 +32,7 @@ FAULTS = {
     "DiskFull": {"quorate_raft_refused_no_space": "0x29 1"},
     "DiskHangs": {"quorate_raft_disk_hangs": "0x29 1"},
     "SnapshotsFail": {"quorate_raft_snapshots_failed": "0x29 1"},
+    "StateDiffers": {"quorate_raft_digest_differs": "1x30"},
     "Overloaded": {"quorate_rpc_writes_refused": "0+1x30"},
     "MembersFailed": {"quorate_members_lan": "1x30"},
     "FileDescriptors": {"process_open_fds": "900x30", "process_max_fds": "1024x30"},
@@ -48,6 +49,8 @@ DASHBOARD_SERIES = {"consul_acl_ResolveToken_count", "consul_acl_apply_count"}
 
 # Name, labels and value.
 Sample = tuple[str, str, str]
+# Agents have these series only after a fault, which their labels name.
+AFTER_A_FAULT: list[Sample] = [("quorate_raft_digest_differs", '{job="fra",server="server",table="kv"}', "0")]
 
 
 def settings(launcher: Launcher, name: str) -> Settings:
@@ -75,7 +78,7 @@ def settings(launcher: Launcher, name: str) -> Settings:
 
 def scrape(names: set[str]) -> list[Sample]:
     """Raises `LookupError` unless the agents have all these series."""
-    samples: list[Sample] = []
+    samples = list(AFTER_A_FAULT)
     for instance, (address, job) in AGENTS.items():
         url = f"http://{address}:8500/v1/agent/metrics?format=prometheus"
         with urllib.request.urlopen(urllib.request.Request(url, headers={"X-Consul-Token": TOKEN}), timeout=10) as body:

@@ -52,6 +52,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot write a Raft snapshot. Make room in its data directory."
+      - alert: QuorateStateDiffers
+        expr: max by (job, server, table) (quorate_raft_digest_differs) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The table {{ $labels.table }} of {{ $labels.server }} differs from other servers'. Run console doctor."
       - alert: QuorateOverloaded
         expr: rate(quorate_rpc_reads_refused[2m]) + rate(quorate_rpc_writes_refused[2m]) > 0
         for: 5m

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from upgrade.cluster import FIRST_RELEASE, HOSTS, ROOT, SERVERS, Cluster, fill
+from upgrade.replicas import mismatches
 
 # Checks and anti-entropy need a moment after a start.
 SETTLE_S = 20
@@ -101,12 +102,14 @@ def check(agent: str, release: Path) -> Iterator[str | None]:
                 if time.monotonic() > deadline:
                     break
                 time.sleep(0.5)
+            yield mismatches(cluster)
     yield from found
     if release.name != FIRST_RELEASE:
         replicated = {request: was for request, was in before.items() if request.split()[1].startswith(REPLICATED)}
         with tempfile.TemporaryDirectory() as root, Cluster(root, agent, release.name) as cluster:
             cluster.ask("one", "/v1/snapshot", "PUT", (release / "backup.snap").read_bytes())
             after = cluster.until("answers", cluster.answers)
+            yield mismatches(cluster)
         yield from (text and f"backup.snap: {text}" for text in differences(replicated, after))
 
 
@@ -183,6 +186,7 @@ def rolling(old: str, new: str, release: str | None) -> Iterator[str | None]:
                 yield "the history of keys was enabled beside an old server" if enables_history(cluster) else None
         cluster.until("the history of keys", lambda: enables_history(cluster))
         writer.wait_for_more()
+        yield mismatches(cluster)
         writer.stop.set()
         writer.join(30)
         kept = {int(key.rsplit("/", 1)[1]) for key in json.loads(cluster.ask("one", "/v1/kv/roll/?keys"))}

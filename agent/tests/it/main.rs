@@ -50,6 +50,7 @@ mod pool_mixed;
 mod real_cli;
 mod recovery;
 mod rejoin;
+mod replica_check;
 mod request_forwarding;
 mod server;
 mod services;

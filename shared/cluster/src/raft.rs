@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use shared_events::{MemberState, MemberStatus, Progress, RaftPeer, RaftState, Role};
+use shared_events::{MemberState, MemberStatus, Progress, RaftPeer, RaftState, Role, StateDifference};
 use shared_time::WallTime;
 
 use super::election::{ElectionLog, Outcome};
@@ -130,6 +130,8 @@ pub struct Report {
     pub contact_ms: Option<u64>,
     /// Its own Raft configuration; empty if it has none, or if that is unknown.
     pub peers: Vec<Peer>,
+    #[serde(default)]
+    pub differences: Vec<StateDifference>,
     /// Other servers refuse its vote requests because it is not in their configuration.
     pub is_excluded: bool,
     #[serde(default)]
@@ -156,6 +158,7 @@ impl Report {
         (self.role, self.term, self.is_excluded) = (Some(state.role), Some(state.term), state.is_excluded);
         self.is_disk_slow = state.is_disk_slow;
         self.peers = state.peers.iter().cloned().map(Peer::from).collect();
+        self.differences.clone_from(&state.differences);
     }
 
     /// For one of Quorate's clients, which hears of no change while it is cut off from the server that it follows:

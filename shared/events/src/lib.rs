@@ -231,6 +231,19 @@ pub struct RaftPeer {
     pub voter: bool,
 }
 
+/// A server whose replicated state has another digest at the same index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct StateDifference {
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub node: String,
+    pub tables: Vec<String>,
+    /// It differs from a majority of the voters. Otherwise it differs from the reporting server, and either may be right.
+    #[serde(rename = "Outvoted")]
+    pub is_outvoted: bool,
+}
+
 /// Raft state of one server. Indexes are those of Consul's API: openraft's plus 1.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -250,6 +263,9 @@ pub struct RaftState {
     pub applied: u64,
     pub snapshot: u64,
     pub peers: Vec<RaftPeer>,
+    /// The servers whose state differs, as far as this one knows.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub differences: Vec<StateDifference>,
     /// This server has no contact with a leader, and others refuse to vote for it because their configuration
     /// does not contain it. It was removed, which its own log never shows, or has not been added yet.
     #[serde(rename = "NoSeat", skip_serializing_if = "std::ops::Not::not", default)]
@@ -259,6 +275,13 @@ pub struct RaftState {
     pub is_disk_slow: bool,
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub widened_timing: Option<Box<WidenedTiming>>,
+}
+
+impl RaftState {
+    /// Whether the state of the server with this ID differs from that of the majority.
+    pub fn is_outvoted(&self, id: &str) -> bool {
+        self.differences.iter().any(|difference| difference.is_outvoted && difference.id == id)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

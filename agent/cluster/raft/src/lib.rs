@@ -12,6 +12,7 @@ mod open;
 mod proposal_queue;
 mod read_index;
 mod recovery;
+mod replica_check;
 #[cfg(test)]
 pub(crate) mod sim;
 pub(crate) mod storage;

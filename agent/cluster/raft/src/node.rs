@@ -172,6 +172,7 @@ impl Raft {
         let peers = observed.peers.clone();
         let lost_voters = observed.lost_voters.clone();
         let reconfiguration = Reconfiguration { core: core.clone(), pool, state: state.clone(), peers, lost_voters };
+        observed.replicas.start(id, options.dir.clone(), reconfiguration.clone(), tasks).await;
         let inner = Inner {
             stall: disk_faults::start(reconfiguration.clone(), log.clone(), tasks),
             id,
@@ -242,6 +243,10 @@ impl Raft {
             }
             let permit = inner.in_flight.acquire_many(command_size(&command).min(IN_FLIGHT_BYTES_MAX)).await;
             let permit = permit.map_err(|_| WriteError::NotLeader)?;
+            // The permission for a write and its outcome come from the leader's state.
+            if self.is_quarantined() {
+                return Err(WriteError::NotLeader);
+            }
             let mut stall = inner.stall.clone();
             if let Some(cause) = stall.borrow_and_update().as_ref() {
                 metrics::counter!("quorate.raft.refused_no_space").increment(1);
@@ -340,6 +345,11 @@ impl Raft {
     /// Whether [`Raft::store`] is still the seed, which a cluster that this server joins may have outdated.
     pub fn has_only_seed(&self) -> bool {
         self.inner.published.is_seed()
+    }
+
+    /// Whether [`Raft::store`] differs from the state of a majority, so that nothing may be answered from it.
+    pub fn is_quarantined(&self) -> bool {
+        self.inner.observed.replicas.is_quarantined()
     }
 
     /// Role, term, leader and indexes. Never hold the borrow across an `.await`.

@@ -9,6 +9,7 @@ use agent_store::Store;
 
 use crate::bootstrap::agreement;
 use crate::recovery::{BATCH, CURRENT_PEERS, next_index};
+use crate::replica_check::quarantine;
 use crate::storage::file::RealDisk;
 use crate::storage::log::{self, OfflineLog};
 use crate::storage::snapshot::{self, Snapshots};
@@ -16,7 +17,7 @@ use crate::types::{Payload, consul_index};
 
 /// Our files and folders, relative to `dir`.
 pub fn files(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let fixed = ["log", agreement::NAME, CURRENT_PEERS].map(PathBuf::from);
+    let fixed = ["log", agreement::NAME, CURRENT_PEERS, quarantine::NAME].map(PathBuf::from);
     let snapshots = snapshot_names(dir)?.into_iter().map(|name| Path::new("snapshots").join(name));
     Ok(fixed.into_iter().chain(snapshots).filter(|name| dir.join(name).exists()).collect())
 }

@@ -176,6 +176,7 @@ mod tests {
             applied: 0,
             snapshot: 0,
             peers: Vec::new(),
+            differences: Vec::new(),
             is_excluded: false,
             is_disk_slow: false,
             widened_timing: None,

@@ -106,6 +106,7 @@ async fn snapshot_has_the_raft_state_of_each_present_server() {
         applied: 1,
         snapshot: 0,
         peers: Vec::new(),
+        differences: Vec::new(),
         is_excluded: false,
         is_disk_slow: false,
         widened_timing: None,

@@ -36,7 +36,9 @@ pub const INTERVAL: Duration = Duration::from_secs(10);
 const SERIES_MAX: usize = 4096;
 
 /// Counters of servers that the alert rules watch. They start at 0, or Prometheus would miss their first increase.
-const ALERT_COUNTERS: [&str; 5] = [
+const ALERT_COUNTERS: [&str; 7] = [
+    "quorate.raft.digest.comparisons",
+    "quorate.raft.digest.mismatches",
     "quorate.raft.disk_hangs",
     "quorate.raft.refused_no_space",
     "quorate.raft.snapshots_failed",

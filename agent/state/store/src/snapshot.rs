@@ -149,70 +149,89 @@ pub(super) fn dump(store: &Store, out: &mut dyn Write) -> io::Result<()> {
     let format = u16::try_from(store.format.0).map_err(io::Error::other)?;
     out.write_all(&format.to_le_bytes())?;
     let mut records = Records { out, count: 0, buffer: Vec::new() };
-    dump_tables(store, &mut records)?;
-    if let Some(staged) = &store.staged {
-        records.write(&Record::Staged(staged.progress))?;
-        dump_tables(&staged.store, &mut records)?;
-    }
+    for_each_record(store, &mut |record| records.write(record))?;
     let count = records.count;
     records.write(&Record::End { records: count })?;
     records.out.flush()
 }
 
-fn dump_tables(store: &Store, records: &mut Records<impl Write>) -> io::Result<()> {
-    let Store { time, catalog, kv, autopilot, .. } = store;
-    records.write(&Record::Time(*time))?;
-    records.write(&Record::Tables(Borrowed(&catalog.indexes)))?;
+type Sink<'a, E> = dyn FnMut(&Record<'_>) -> Result<(), E> + 'a;
+
+/// Passes on all records of a snapshot but its end.
+pub(super) fn for_each_record<E>(store: &Store, write: &mut Sink<'_, E>) -> Result<(), E> {
+    dump_tables(store, write)?;
+    let Some(staged) = &store.staged else { return Ok(()) };
+    write(&Record::Staged(staged.progress))?;
+    dump_tables(&staged.store, write)
+}
+
+fn dump_tables<E>(store: &Store, write: &mut Sink<'_, E>) -> Result<(), E> {
+    // Without `..`, so that a new table does not compile until it is in snapshots and digests.
+    let Store {
+        time,
+        catalog,
+        kv,
+        autopilot,
+        sessions,
+        prepared_queries,
+        acl,
+        ca,
+        restored,
+        unused,
+        staged: _,
+        format,
+    } = store;
+    write(&Record::Time(*time))?;
+    write(&Record::Tables(Borrowed(&catalog.indexes)))?;
     for row in catalog.nodes.values() {
-        records.write(&Record::Node(Borrowed(&row.node), row.indexes))?;
+        write(&Record::Node(Borrowed(&row.node), row.indexes))?;
         for service in row.services.values() {
-            records.write(&Record::Service(Borrowed(service)))?;
+            write(&Record::Service(Borrowed(service)))?;
         }
         for check in row.checks.values() {
-            records.write(&Record::Check(Borrowed(check)))?;
+            write(&Record::Check(Borrowed(check)))?;
         }
     }
     for (name, row) in &catalog.services {
-        records.write(&Record::ServiceIndexes(Borrowed(name), row.indexes))?;
+        write(&Record::ServiceIndexes(Borrowed(name), row.indexes))?;
     }
     let (index, dropped_index) = kv.indexes();
-    records.write(&Record::KvIndexes { index, dropped_index })?;
+    write(&Record::KvIndexes { index, dropped_index })?;
     for entry in kv.entries() {
-        records.write(&Record::Kv(Borrowed(entry)))?;
+        write(&Record::Kv(Borrowed(entry)))?;
     }
     for Tombstone { key, index, at } in kv.tombstones() {
-        records.write(&Record::Tombstone { key: Borrowed(key), index: *index, at: *at })?;
+        write(&Record::Tombstone { key: Borrowed(key), index: *index, at: *at })?;
     }
     if let Some(entry) = autopilot.entry() {
-        records.write(&Record::Autopilot(Borrowed(entry)))?;
+        write(&Record::Autopilot(Borrowed(entry)))?;
     }
-    if store.format >= Format(2) {
-        let Store { sessions, prepared_queries, .. } = store;
-        records.write(&Record::SessionIndex(sessions.index()))?;
+    if *format >= Format(2) {
+        write(&Record::SessionIndex(sessions.index()))?;
         for session in sessions.all() {
-            records.write(&Record::Session(Borrowed(session)))?;
+            write(&Record::Session(Borrowed(session)))?;
         }
         for (key, until) in kv.delays.iter() {
-            records.write(&Record::LockDelay { key: Borrowed(key), until })?;
+            write(&Record::LockDelay { key: Borrowed(key), until })?;
         }
-        records.write(&Record::PreparedQueryIndex(prepared_queries.index()))?;
+        write(&Record::PreparedQueryIndex(prepared_queries.index()))?;
         for query in prepared_queries.all() {
-            records.write(&Record::PreparedQuery(Borrowed(query)))?;
+            write(&Record::PreparedQuery(Borrowed(query)))?;
         }
     }
-    if store.restored != Restored::default() {
-        records.write(&Record::Restored(store.restored))?;
+    if *restored != Restored::default() {
+        write(&Record::Restored(*restored))?;
     }
-    for (kind, value) in &store.unused {
-        records.write(&Record::Unused(*kind, value.clone()))?;
+    for (kind, value) in unused {
+        write(&Record::Unused(*kind, value.clone()))?;
     }
-    if store.format >= Format(3) {
-        store.acl.records().try_for_each(|record| records.write(&record))?;
+    if *format >= Format(3) {
+        acl.records().try_for_each(|record| write(&record))?;
     }
-    if let Some((index, authority)) = &store.ca {
-        records.write(&Record::Ca(*index, Borrowed(authority)))?;
+    if let Some((index, authority)) = ca {
+        write(&Record::Ca(*index, Borrowed(authority)))?;
     }
-    store.history_records().try_for_each(|record| records.write(&Record::History(record)))
+    store.history_records().try_for_each(|record| write(&Record::History(record)))
 }
 
 /// Whether the records are positional, and the format of the state.

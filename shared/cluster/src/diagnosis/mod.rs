@@ -11,6 +11,7 @@ mod federation;
 mod gossip;
 mod hosts;
 mod quorum;
+mod replicas;
 mod security;
 mod servers;
 mod symptoms;
@@ -139,6 +140,7 @@ pub const RULES: &[Rule] = &[
     lasting("bootstrap-waiting", quorum::bootstrap_waiting),
     transient("no-leader", quorum::no_leader),
     transient("two-leaders", quorum::two_leaders),
+    lasting("state-differs", replicas::state_differs),
     lasting("gossip-key-mismatch", |facts| troubles::find(facts, Trouble::GossipKey)),
     lasting("wrong-datacenter", |facts| troubles::find(facts, Trouble::WrongDatacenter)),
     lasting("join-failed", |facts| troubles::find(facts, Trouble::JoinFailed)),

@@ -21,7 +21,10 @@ pub fn well(facts: &Facts<'_>, findings: &[Finding]) -> Vec<String> {
     let logs = at(|it| it.is_log_read && it.symptoms.is_empty());
     let checks = facts.survey.checks.filter(|count| *count > 0 && facts.checks.is_empty() && facts.is_view_current());
     let lines = [
-        unless(&["two-leaders", "server-unreachable", "follower-lagging", "frequent-elections"], raft(facts)),
+        unless(
+            &["two-leaders", "state-differs", "server-unreachable", "follower-lagging", "frequent-elections"],
+            raft(facts),
+        ),
         unless(&["gossip-udp-blocked", "wrong-suspicions", "membership-mismatch"], gossip(facts)),
         unless(&["service-down"], checks.map(|count| t!("checks: {count} of {count} pass", count))),
         dns.map(|agents| t!("DNS: the default token reads the catalog at {agents}", agents)),

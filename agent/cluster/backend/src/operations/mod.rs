@@ -40,6 +40,8 @@ pub trait Operation: Send + Sync + Sized + 'static {
     const IS_PUBLIC: bool = false;
     /// A read for which a server may take as long as for a write.
     const IS_SLOW: bool = false;
+    /// Even as a stale read, it goes to the leader while the state of this server is unusable.
+    const NEEDS_STATE: bool = false;
     const ANSWERED_BY: AnsweredBy<'static> = AnsweredBy::ThisDatacenter;
 
     /// States whether it may be repeated.

@@ -11,7 +11,7 @@ use crate::acl::identity::Permissions;
 use crate::consul::Server;
 use crate::operations::Operation;
 use crate::routing::exchange::{Attempting, Exchange};
-use crate::routing::route::Origin;
+use crate::routing::route::{Origin, Replica};
 use crate::routing::secondary::AnsweredBy;
 use crate::server::LocalServer;
 use crate::wire::{Request, Response, expected};
@@ -64,6 +64,10 @@ impl<O: Operation> Exchange for Performing<O> {
 
     fn server(&self) -> Option<Uuid> {
         self.operation.server()
+    }
+
+    fn replica(&self) -> Replica {
+        if O::NEEDS_STATE { Replica::Own } else { Replica::OnlyOwn }
     }
 
     fn wait(&mut self) -> Option<&mut Duration> {

@@ -32,6 +32,7 @@ impl Operation for OpenSnapshot {
     type Reply = Reply<OpenedSnapshot>;
     const ENCODING: Option<Encoding<Self>> = sent_as(|it| Request::OpenSnapshot { stale: it.stale });
     const IS_SLOW: bool = true;
+    const NEEDS_STATE: bool = true;
 
     fn kind(&self) -> RequestKind {
         read_kind(self.stale)

@@ -140,7 +140,16 @@ impl LocalServer {
     }
 
     pub(crate) fn role(&self) -> LocalRole {
-        role(&self.state.borrow())
+        self.role_in(&self.state.borrow())
+    }
+
+    fn role_in(&self, state: &RaftState) -> LocalRole {
+        match (state.role, &state.leader_id) {
+            // Requests wait for its successor.
+            (Role::Leader, _) if self.raft.is_quarantined() => LocalRole::Follower { leader: None },
+            (Role::Leader, _) => LocalRole::Leader { confirmed: state.confirmed },
+            (_, leader) => LocalRole::Follower { leader: leader.clone() },
+        }
     }
 
     /// Gossip learns of a server's new address before the Raft configuration does.
@@ -152,7 +161,7 @@ impl LocalServer {
     /// Returns once this server's role is no longer `before`.
     pub(crate) async fn role_changed(&self, before: &LocalRole) {
         let mut states = self.state.clone();
-        if states.wait_for(|state| role(state) != *before).await.is_err() {
+        if states.wait_for(|state| self.role_in(state) != *before).await.is_err() {
             // Raft has stopped: the role never changes again.
             std::future::pending::<()>().await;
         }
@@ -209,13 +218,6 @@ impl LocalServer {
 fn too_large(error: TooLarge) -> AttemptError {
     metrics::counter!("quorate.backend.too_large").increment(1);
     AttemptError::refused(error)
-}
-
-fn role(state: &RaftState) -> LocalRole {
-    match (state.role, &state.leader_id) {
-        (Role::Leader, _) => LocalRole::Leader { confirmed: state.confirmed },
-        (_, leader) => LocalRole::Follower { leader: leader.clone() },
-    }
 }
 
 /// A leader that lost its quorum still has the role of one, so its own claim counts only when confirmed.

@@ -76,7 +76,7 @@ impl LocalServer {
 
     /// Whether no read of any consistency may be answered from the state. Every reason for that belongs here.
     pub(super) fn is_unusable(&self) -> bool {
-        self.awaits_first_state()
+        self.awaits_first_state() || self.raft.is_quarantined()
     }
 
     /// Whether tokens are resolved by this server's state. Before it is part of a cluster, there is no other.

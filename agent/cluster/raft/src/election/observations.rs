@@ -10,6 +10,7 @@ use crate::lag::LagMeter;
 use crate::membership::data_loss::{LostVoters, RequiredEntry};
 use crate::membership::divergence::DivergedServers;
 use crate::membership::peer_directory::PeerDirectory;
+use crate::replica_check::ReplicaCheck;
 use crate::types::{Peer, ServerId};
 
 /// Clones share all of it.
@@ -20,6 +21,7 @@ pub(crate) struct Observations {
     pub(crate) contact: LeaderContact,
     pub(crate) lag: LagMeter,
     pub(crate) lost_voters: LostVoters,
+    pub(crate) replicas: ReplicaCheck,
     pub(crate) diverged: DivergedServers,
     pub(crate) required_entry: RequiredEntry,
 }
@@ -34,6 +36,7 @@ impl Observations {
             contact: LeaderContact::default(),
             lag: LagMeter::default(),
             lost_voters: LostVoters::default(),
+            replicas: ReplicaCheck::default(),
             diverged: DivergedServers::default(),
             required_entry: RequiredEntry::default(),
         }

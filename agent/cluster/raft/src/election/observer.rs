@@ -112,7 +112,7 @@ impl Observer {
         let reported = |s: &RaftState| {
             (s.role, s.term, s.leader_id.clone(), s.confirmed, s.peers.clone(), s.is_excluded, s.is_disk_slow)
         };
-        if reported(&old) != reported(&new) {
+        if reported(&old) != reported(&new) || old.differences != new.differences {
             notify(&mut out, RaftEvent::State(new.clone()));
         }
         self.state = new;
@@ -223,6 +223,7 @@ fn state_of(own: &ObservedServer, metrics: &Metrics) -> RaftState {
         applied: consul_index_of(metrics.last_applied.as_ref()),
         snapshot: consul_index_of(metrics.snapshot.as_ref()),
         peers,
+        differences: Vec::new(),
         is_excluded: false,
         is_disk_slow: false,
         widened_timing: None,
@@ -309,6 +310,7 @@ impl ObserverTask {
         let end = self.tasks.token();
         let mut roles = self.context.maintenance.core.server_metrics();
         let mut indexes = self.context.maintenance.core.metrics();
+        let mut differences = self.context.observed.replicas.differences();
         // Indexes grow with every write; observing each step would cost more than the write.
         let mut pause: Option<Moment> = None;
         loop {
@@ -330,6 +332,7 @@ impl ObserverTask {
                 }
                 () = tokio::time::sleep(deadline_in.unwrap_or_default()), if deadline_in.is_some() => {}
                 Ok(()) = self.context.is_disk_slow.changed() => {}
+                Ok(()) = differences.changed() => {}
                 () = end.cancelled() => break,
             }
             if !self.observe().await {
@@ -386,6 +389,7 @@ impl ObserverTask {
         let leader = leader.filter(|_| new.leader_id.is_some());
         elections.observe_leader(new.term, leader);
         let now = clock::now();
+        new.differences.clone_from(&self.context.observed.replicas.differences().borrow());
         new.is_excluded = new.leader_id.is_none() && elections.is_excluded(now);
         new.is_disk_slow = *self.context.is_disk_slow.borrow();
         if (old.role, old.term) != (new.role, new.term) {

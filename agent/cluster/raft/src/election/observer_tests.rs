@@ -29,6 +29,7 @@ fn state(role: Role, term: u64, leader: u128, voters: u128) -> RaftState {
         applied: 0,
         snapshot: 0,
         peers: (1..=voters).map(peer).collect(),
+        differences: Vec::new(),
         is_excluded: false,
         is_disk_slow: false,
         widened_timing: None,

@@ -202,7 +202,7 @@ impl Reconfiguration {
         let is_candidate = |f: &Follower| voters.contains(&f.id.into()) && to.is_none_or(|id| id == f.id.into());
         let mut followers = self.followers();
         followers.retain(|f| is_candidate(f) && f.last_contact.is_some_and(|contact| contact < SILENCE_MAX));
-        followers.sort_by_key(|f| std::cmp::Reverse(f.matched));
+        followers.sort_by_key(|f| (self.state.borrow().is_outvoted(&f.id.to_string()), std::cmp::Reverse(f.matched)));
         for follower in followers {
             let id = ServerId::from(follower.id);
             let Some(address) = self.peers.address_of(id) else { continue };

@@ -79,6 +79,7 @@ fn whatever_fails_nothing_is_lost_and_all_agree_in_the_end() {
         sum.add(&run_result.counts);
     }
     println!("{sum:?}");
+    assert!(sum.comparisons > 0, "{sum:?}");
     assert!(sum.writes > 0 && sum.reads > 0 && sum.locks > 0 && sum.applies > 2 * sum.writes as u64, "{sum:?}");
 }
 

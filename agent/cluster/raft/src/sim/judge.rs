@@ -46,6 +46,8 @@ pub(crate) struct Judge {
     now: u64,
     pub(crate) installed: u64,
     pub(crate) applies: u64,
+    /// Pairs of digests that servers have compared.
+    pub(crate) comparisons: u64,
 }
 
 impl Judge {

@@ -140,3 +140,13 @@ pub(crate) fn installed(place: &str, last: Option<LogId>, store: &Store) {
         held(&judge).installed(place, last.map_or(0, |id| consul_index(id.index)), store);
     }
 }
+
+/// No fault of a simulation changes a state, so each difference is a violation.
+pub(crate) fn compared(server: &str, other: &str, differing_tables: &[String]) {
+    let Some(judge) = judge() else { return };
+    let mut judge = held(&judge);
+    judge.comparisons += 1;
+    if !differing_tables.is_empty() {
+        judge.violation(format!("the digests of {server} and {other} differ in {differing_tables:?}"));
+    }
+}

@@ -75,6 +75,7 @@ pub(crate) struct Counts {
     pub(crate) unknown: usize,
     pub(crate) terms: usize,
     pub(crate) starts: u32,
+    pub(crate) comparisons: u64,
     pub(crate) streamed: u64,
     pub(crate) applies: u64,
 }
@@ -173,6 +174,7 @@ impl World {
             unknown: judge.count(|result| matches!(result, super::history::OpResult::Unknown)),
             terms: judge.terms_led(),
             starts: self.machines.iter().map(|machine| machine.starts).sum(),
+            comparisons: judge.comparisons,
             streamed: judge.installed,
             applies: judge.applies,
         };
@@ -522,6 +524,7 @@ impl Counts {
         self.unknown += other.unknown;
         self.terms += other.terms;
         self.starts += other.starts;
+        self.comparisons += other.comparisons;
         self.streamed += other.streamed;
         self.applies += other.applies;
     }

@@ -23,7 +23,8 @@ use super::record::SnapshotMetadata;
 use super::snapshot::{SnapshotFile, Snapshots};
 use crate::OnApplied;
 use crate::lag::LagMeter;
-use crate::types::{Config, LogId, SnapshotMeta, StoredMembership, consul_index, consul_index_of};
+use crate::replica_check::checkpoints::ViewRequest;
+use crate::types::{Config, LogId, SnapshotMeta, Stamp, StoredMembership, consul_index, consul_index_of};
 
 /// Between attempts to write to a full disk.
 const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -80,6 +81,7 @@ pub(crate) struct StateMachine {
     snapshots: Arc<Snapshots>,
     apply_time: Histogram,
     batch_entries: Gauge,
+    view_request: Option<ViewRequest>,
 }
 
 impl StateMachine {
@@ -94,6 +96,7 @@ impl StateMachine {
             snapshots,
             apply_time: histogram!("consul.raft.fsm.apply"),
             batch_entries: gauge!("consul.raft.commitNumLogs"),
+            view_request: None,
         }
     }
 
@@ -146,6 +149,20 @@ impl StateMachine {
         }
     }
 
+    /// Replaces an earlier request. The published states would not do: batches end at other indexes on each server.
+    pub(crate) fn request_view(&mut self, request: ViewRequest) {
+        self.view_request = Some(request);
+        self.answer_view_request();
+    }
+
+    fn answer_view_request(&mut self) {
+        if let Some(id) = self.last_applied
+            && let Some(request) = self.view_request.take_if(|request| request.index <= consul_index(id.index))
+        {
+            request.answer(Stamp { id, at: self.at }, self.store.clone());
+        }
+    }
+
     fn builder(&self) -> Builder {
         let meta = SnapshotMetadata { last: self.last_applied, membership: self.membership.clone(), at: self.at };
         Builder { store: self.store.clone(), meta, snapshots: Arc::clone(&self.snapshots) }
@@ -191,6 +208,7 @@ impl RaftStateMachine<Config> for StateMachine {
                 }
             };
             self.last_applied = Some(entry.log_id);
+            self.answer_view_request();
             count += 1;
             #[cfg(test)]
             crate::sim::seams::applied(&self.snapshots.place(), entry.log_id, command.as_ref(), &outcome, &self.store);
@@ -230,6 +248,7 @@ impl RaftStateMachine<Config> for StateMachine {
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.at = body.meta.at;
+        self.answer_view_request();
         #[cfg(test)]
         crate::sim::seams::installed(&self.snapshots.place(), meta.last_log_id, &self.store);
         self.publish(Some(&Changes::everything()));

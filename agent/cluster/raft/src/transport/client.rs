@@ -337,6 +337,10 @@ impl PeerClient {
         let mut offset = 0;
         let mut bytes = Vec::new();
         loop {
+            if self.context.observed.replicas.is_quarantined() {
+                let text = "this server is in quarantine, and sends no snapshot".to_owned();
+                return Err(self.streaming_error(Failure::Unreachable(text)));
+            }
             let is_last = !bytes.is_empty() && offset + bytes.len() as u64 == file.size;
             let timeout = if is_last { INSTALL_TIMEOUT } else { CHUNK_TIMEOUT };
             let chunk = SnapshotChunk { vote: vote.into(), file, offset, bytes };

@@ -9,6 +9,7 @@ use shared_time::WallTime;
 
 use crate::election::vote_reason::Objection;
 use crate::membership::operator::{Operation, OperationResult};
+use crate::replica_check::checkpoints::Checkpoint;
 use crate::storage::record::{DecodeError, IdBytes, LogIdRecord, MembershipRecord, VoteRecord};
 use crate::storage::snapshot::SnapshotFileId;
 use crate::types::{Config, Entry, LogId, Payload, Proposal, ServerId, Stamp, Vote};
@@ -39,6 +40,8 @@ pub(crate) enum Message {
     },
     /// Asks for the address that the server advertises. Earlier versions refuse it as malformed.
     Address,
+    /// Asks for the recent digests of the state. Earlier versions refuse it as malformed.
+    Checkpoints,
     /// Like `Append`, after entries that may still be on their way. Earlier versions refuse it as malformed.
     PipelinedAppend(AppendRequestRecord),
     /// Asks for the term of the server's last vote. Earlier versions refuse it as malformed.
@@ -55,6 +58,7 @@ pub(crate) enum Response {
     /// The response to entries or a snapshot: this server has no log, and accepted nothing.
     NoLog,
     Admitted,
+    Checkpoints(Vec<Checkpoint>),
     HasSpace(bool),
     VoteWithObjection {
         response: VoteResponseRecord,

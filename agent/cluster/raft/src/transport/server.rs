@@ -121,6 +121,7 @@ impl Server {
             Message::Snapshot(chunk) if self.needs_admission(&Vote::from(chunk.vote)) => Response::NoLog,
             Message::Snapshot(chunk) => Response::Snapshot(self.receive_snapshot(chunk).await?),
             Message::Operate(operation) => Response::Operation(self.reconfiguration.execute(operation).await.into()),
+            Message::Checkpoints => Response::Checkpoints(self.observed.replicas.checkpoints()),
             Message::AdmitLearner(leader) => {
                 self.admission.grant(&leader.into());
                 Response::Admitted

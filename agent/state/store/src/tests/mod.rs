@@ -2,6 +2,7 @@
 
 mod acl;
 mod acl_formats;
+mod digest;
 mod expansion;
 mod formats;
 mod history;

@@ -4,7 +4,7 @@ mod troubles;
 
 use std::collections::BTreeMap;
 
-use shared_events::{CertificateExpiry, MemberState, MemberStatus, Pool, Protection};
+use shared_events::{CertificateExpiry, MemberState, MemberStatus, Pool, Protection, StateDifference};
 
 use super::Severity::{Advice, Critical, Warning};
 use super::*;
@@ -447,6 +447,23 @@ fn frequent_elections_have_a_likely_cause() {
     check(id, |it| it.elect(3, "leader srv-2 died"), &[(Warning, "the leader's process ends")]);
     check(id, |it| it.elect(5, TRANSFER), &[]);
     check(id, |it| it.elect(6, "srv-2 handed its leadership over"), &[(Warning, "transfers of the leadership")]);
+}
+
+#[test]
+fn a_state_that_differs_is_blamed_on_a_server_only_by_a_majority() {
+    let reports = |found: &'static [(&str, bool)]| {
+        move |it: &mut Cluster| {
+            for &(node, is_outvoted) in found {
+                let difference =
+                    StateDifference { id: node.into(), node: node.into(), tables: vec!["kv".into()], is_outvoted };
+                it.raft.reports.push(Report { differences: vec![difference], ..Report::default() });
+            }
+        }
+    };
+    let outvoted = [(Critical, "srv-3: state differs from the majority's in kv")];
+    check("state-differs", reports(&[("srv-3", true), ("srv-3", true), ("srv-1", false)]), &outvoted);
+    let undecided = [(Critical, "srv-1, srv-3: state differs from another server's in kv; no majority")];
+    check("state-differs", reports(&[("srv-3", false), ("srv-1", false)]), &undecided);
 }
 
 #[test]

@@ -1,0 +1,95 @@
+//! A hash of each table, by which servers compare their states.
+//!
+//! It covers the records of a snapshot in today's encoding, so it does not depend on how the state was loaded. Empty
+//! tables have no hash and new fields no bytes while they are unset, so releases that store the same agree.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use super::Store;
+use super::snapshot::{Record, for_each_record};
+
+/// Raised when the digest of an existing state changes. Digests of different versions are not compared.
+const VERSION: u32 = 1;
+
+/// Has all records of an unfinished restore.
+const RESTORE: &str = "restore";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Digest {
+    version: u32,
+    /// The first 64 bits of the SHA-256 of each table's records.
+    tables: BTreeMap<String, u64>,
+    /// The length of all records.
+    pub bytes: u64,
+}
+
+impl Digest {
+    /// Whether this release would have computed the same for that state.
+    pub fn is_comparable(&self) -> bool {
+        self.version == VERSION
+    }
+
+    /// The names of the tables that differ, sorted.
+    pub fn differing_tables(&self, other: &Self) -> Vec<String> {
+        let names: BTreeSet<&String> = self.tables.keys().chain(other.tables.keys()).collect();
+        names.into_iter().filter(|name| self.tables.get(*name) != other.tables.get(*name)).cloned().collect()
+    }
+}
+
+impl Store {
+    /// Reads the whole state, which takes about as long as a snapshot.
+    pub fn digest(&self) -> Digest {
+        let mut hashes = BTreeMap::<&str, Sha256>::new();
+        let mut buffer = Vec::new();
+        let mut bytes = 0;
+        let mut is_staged = false;
+        let Ok(()) = for_each_record::<Infallible>(self, &mut |record| {
+            is_staged |= matches!(record, Record::Staged(_));
+            buffer.clear();
+            agent_codec::append(record, &mut buffer);
+            bytes += buffer.len() as u64;
+            hashes.entry(if is_staged { RESTORE } else { table(record) }).or_default().update(&buffer);
+            Ok(())
+        });
+        let tables = hashes.into_iter().map(|(name, hash)| (name.to_owned(), truncated(hash))).collect();
+        Digest { version: VERSION, tables, bytes }
+    }
+}
+
+fn truncated(hash: Sha256) -> u64 {
+    hash.finalize().iter().take(8).fold(0, |bits, byte| bits << 8 | u64::from(*byte))
+}
+
+/// The name that operators see. Without `_`, so that a new record does not compile until it has its table.
+fn table(record: &Record<'_>) -> &'static str {
+    match record {
+        Record::Time(_) | Record::End { .. } => "metadata",
+        Record::Tables(_)
+        | Record::ServiceIndexes(..)
+        | Record::KvIndexes { .. }
+        | Record::SessionIndex(_)
+        | Record::PreparedQueryIndex(_)
+        | Record::AclIndexes { .. } => "indexes",
+        Record::Node(..) => "nodes",
+        Record::Service(_) => "services",
+        Record::Check(_) => "checks",
+        Record::Kv(_) => "kv",
+        Record::Tombstone { .. } => "tombstones",
+        Record::History(_) => "kv-history",
+        Record::Session(_) => "sessions",
+        Record::LockDelay { .. } => "lock-delays",
+        Record::PreparedQuery(_) => "prepared-queries",
+        Record::Autopilot(_) => "autopilot",
+        Record::AclPolicy(_) => "acl-policies",
+        Record::AclRole(_) => "acl-roles",
+        Record::AclToken(_) => "acl-tokens",
+        Record::AuthMethod(_) => "acl-auth-methods",
+        Record::BindingRule(_) => "acl-binding-rules",
+        Record::Ca(..) => "ca",
+        Record::Restored(_) | Record::Staged(_) | Record::Unused(..) => RESTORE,
+    }
+}
