@@ -239,7 +239,7 @@ pub struct StateDifference {
     pub id: String,
     pub node: String,
     pub tables: Vec<String>,
-    /// It differs from a majority of the voters. Otherwise it differs from the reporting server, and either may be right.
+    /// It differs from a majority of the voters. Otherwise it is one of several that disagree, and may be right.
     #[serde(rename = "Outvoted")]
     pub is_outvoted: bool,
 }

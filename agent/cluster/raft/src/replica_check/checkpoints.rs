@@ -20,7 +20,8 @@ use crate::types::{Stamp, consul_index, consul_index_of};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_MIN: Duration = Duration::from_secs(2);
-/// Sets the pause for a large state: about 1 % of what a core hashes. Unlike a measured time, it is equal on all servers.
+/// Sets the pause for a large state: a small share of what a core hashes. Unlike a measured time, it is
+/// equal on all servers.
 const BYTES_PER_SECOND: u64 = 2 << 20;
 /// Pauses in a row that are cut short for a server that has just started. Each full pause earns one back.
 const BURST_MAX: u32 = 4;
@@ -102,8 +103,8 @@ async fn view_after(core: &OpenRaft, pause: Duration) -> Option<(Position, Store
     let applied = || consul_index_of(core.metrics().borrow_watched().last_applied.as_ref());
     let before = applied();
     sleep(pause).await;
-    // At a steady rate of writes, the index is less than two pauses ahead.
-    match timeout(2 * pause, view_at(core, round_index(before, applied()))).await {
+    // At a steady rate of writes, the index is less than three pauses ahead.
+    match timeout(3 * pause, view_at(core, round_index(before, applied()))).await {
         Ok(view) => view,
         Err(_) => view_at(core, 0).await,
     }
@@ -118,7 +119,9 @@ async fn view_at(core: &OpenRaft, index: u64) -> Option<(Position, Store)> {
 }
 
 fn round_index(before: u64, applied: u64) -> u64 {
-    applied.next_multiple_of(applied.saturating_sub(before).next_power_of_two())
+    let entries = applied.saturating_sub(before);
+    // Without the margin, a slightly busier pause would pass the index at which the others meet.
+    applied.next_multiple_of((entries + entries / 2).next_power_of_two())
 }
 
 #[cfg(test)]
@@ -149,7 +152,7 @@ mod tests {
                 (0..200).map(|_| next()).collect::<BTreeSet<u64>>()
             };
             let common = (0..5).map(|_| indexes_of_a_server()).reduce(|a, b| &a & &b).expect("five");
-            assert!(common.len() >= 20, "{entries_per_pause} entries: {} of 200", common.len());
+            assert!(common.len() >= 60, "{entries_per_pause} entries: {} of 200", common.len());
         }
     }
 }

@@ -147,6 +147,8 @@ impl Comparison {
 
     fn log(&self, index: u64, difference: &StateDifference) {
         let text = match difference {
+            // The line about the other side covers it.
+            StateDifference { id, is_outvoted: false, .. } if *id == self.id => return,
             StateDifference { is_outvoted: false, .. } => {
                 "a server's state differs from this one's, and no majority says yet which is right: delete nothing, \
                  and run `console doctor`"

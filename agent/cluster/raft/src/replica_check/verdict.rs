@@ -44,6 +44,7 @@ fn majority_digest(all: &[Replica], position: Position) -> Option<&Digest> {
     digests().find(|digest| digests().filter(|other| other == digest).count() >= needed)
 }
 
+#[derive(Clone)]
 pub(super) struct Verdict {
     pub(super) index: u64,
     /// Empty if the server agrees with the majority.
@@ -63,7 +64,7 @@ impl Verdicts {
                 self.0.insert(replica.peer.id.clone(), verdict);
             }
         }
-        all.iter().filter_map(|replica| self.difference(own, replica)).collect()
+        all.iter().filter_map(|replica| self.difference(own, replica, all)).collect()
     }
 
     /// The verdict against a server.
@@ -75,18 +76,26 @@ impl Verdicts {
         self.0.get(&replica.peer.id).map_or(0, |verdict| verdict.index)
     }
 
-    fn difference(&self, own: &Replica, replica: &Replica) -> Option<(u64, StateDifference)> {
+    fn difference(&self, own: &Replica, replica: &Replica, all: &[Replica]) -> Option<(u64, StateDifference)> {
         let RaftPeer { id, node, .. } = replica.peer.clone();
-        if let Some(Verdict { index, tables }) = self.against(&id) {
-            return Some((*index, StateDifference { id, node, tables: tables.clone(), is_outvoted: true }));
-        }
-        let (ours, theirs) = own.latest_pair(replica)?;
+        let against = self.against(&id);
+        let Verdict { index, tables } = match against {
+            Some(verdict) => verdict.clone(),
+            // Both sides are named, since either may be wrong.
+            None if id == own.peer.id => all.iter().find_map(|other| self.undecided(own, other))?,
+            None => self.undecided(own, replica)?,
+        };
+        Some((index, StateDifference { id, node, tables, is_outvoted: against.is_some() }))
+    }
+
+    /// A difference between two servers that no majority has decided.
+    fn undecided(&self, own: &Replica, other: &Replica) -> Option<Verdict> {
+        let (ours, theirs) = own.latest_pair(other)?;
         let index = ours.position.index;
         let tables = ours.digest.differing_tables(&theirs.digest);
-        let is_explained = self.against(&own.peer.id).is_some();
-        let is_outdated = index < self.index(own).max(self.index(replica));
-        let is_open = !(tables.is_empty() || is_explained || is_outdated);
-        is_open.then_some((index, StateDifference { id, node, tables, is_outvoted: false }))
+        let is_decided = |replica: &Replica| self.against(&replica.peer.id).is_some() || index < self.index(replica);
+        let is_open = !(tables.is_empty() || is_decided(own) || is_decided(other));
+        is_open.then_some(Verdict { index, tables })
     }
 }
 
@@ -144,14 +153,14 @@ mod tests {
 
     #[test]
     fn without_a_majority_nobody_is_outvoted() {
-        check(&["a x"], "1?");
-        check(&["a x ."], "1?");
-        check(&["a x y"], "1?2?");
-        check(&["a a x x"], "2?3?");
-        check(&["x a a . ."], "1?2?");
-        check(&["a x a-"], "1?");
-        check(&["a x-"], "1?");
-        check(&["a a a", "ab ax ."], "1?");
+        check(&["a x"], "0?1?");
+        check(&["a x ."], "0?1?");
+        check(&["a x y"], "0?1?2?");
+        check(&["a a x x"], "0?2?3?");
+        check(&["x a a . ."], "0?1?2?");
+        check(&["a x a-"], "0?1?");
+        check(&["a x-"], "0?1?");
+        check(&["a a a", "ab ax ."], "0?1?");
     }
 
     #[test]
