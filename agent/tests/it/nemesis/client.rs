@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
@@ -12,16 +13,15 @@ use rand::{Rng, SeedableRng};
 
 use super::history::{Action, Content, History, Operation, Outcome};
 use super::now;
+use super::progress::{Progress, Request, Slowness};
 use super::request::{Answer, RequestError, ask};
 
 pub(super) const CLIENTS: usize = 8;
 /// Keys that all clients use at the same time. They change after [`EPOCH`], which keeps histories short.
 const KEYS: u64 = 4;
 const EPOCH: Duration = Duration::from_secs(2);
-/// Longer than any response, except from a server that waits for a leader.
-const ANSWER_WITHIN: Duration = Duration::from_millis(1_200);
-/// Time without requests to an agent that did not answer.
-const AVOIDED_FOR: Duration = Duration::from_millis(600);
+/// Pause of a client between its requests under a light load.
+const REST: Duration = Duration::from_millis(300);
 
 /// The consistency mode of reads. All are recorded as consistent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,18 +39,73 @@ pub(super) struct Workload {
     pub(super) stop: AtomicBool,
     /// Number of acknowledged writes.
     pub(super) acknowledged: AtomicU64,
+    pub(super) progress: Progress,
+    /// The clients of keys and locks send without a pause.
+    pub(super) is_heavy: AtomicBool,
+    answer_limit: Mutex<Duration>,
+    /// Locked while the clients are idle.
+    gate: Mutex<()>,
     values: AtomicU64,
 }
 
 impl Workload {
     pub(super) fn new(agents: Vec<SocketAddr>, reads: Reads, began: Instant) -> Self {
-        let stop = AtomicBool::new(false);
-        let acknowledged = AtomicU64::new(0);
-        let values = AtomicU64::new(0);
-        Self { agents, reads, began, stop, acknowledged, values }
+        Self {
+            agents,
+            reads,
+            began,
+            stop: AtomicBool::new(false),
+            acknowledged: AtomicU64::new(0),
+            progress: Progress::default(),
+            is_heavy: AtomicBool::new(false),
+            answer_limit: Mutex::new(Slowness::default().answer_limit()),
+            gate: Mutex::default(),
+            values: AtomicU64::new(0),
+        }
     }
 
-    fn micros(&self) -> u64 {
+    pub(super) fn set_answer_limit(&self, limit: Duration) {
+        *self.answer_limit.lock().unwrap_or_else(PoisonError::into_inner) = limit;
+    }
+
+    fn answer_limit(&self) -> Duration {
+        *self.answer_limit.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sends a request. Returns none without a successful response.
+    pub(super) fn succeed(&self, agent: SocketAddr, line: &str, body: &str) -> Option<Answer> {
+        ask(agent, line, body, self.answer_limit()).ok().filter(|answer| answer.status == 200)
+    }
+
+    /// Pauses, unless the load is heavy or over.
+    pub(super) fn pace(&self) {
+        if !self.is_heavy.load(Ordering::Relaxed) && !self.stop.load(Ordering::Relaxed) {
+            self.rest();
+        }
+    }
+
+    /// Keeps the clients of a light load from sending for this long.
+    pub(super) fn idle(&self, time: Duration) {
+        let _closed = self.gate.lock();
+        std::thread::sleep(time);
+    }
+
+    fn rest(&self) {
+        std::thread::sleep(REST);
+        drop(self.gate.lock());
+    }
+
+    /// Counts until the clients stop, with a pause before each number.
+    pub(super) fn turns(&self) -> impl Iterator<Item = u64> {
+        (0..).inspect(|_| self.rest()).take_while(|_| !self.stop.load(Ordering::Relaxed))
+    }
+
+    /// Returns a value that no other write has.
+    pub(super) fn next_value(&self) -> u64 {
+        self.values.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    pub(super) fn micros(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_micros()).expect("a run ends")
     }
 
@@ -76,6 +131,7 @@ pub(super) struct Client<'a> {
     rng: SmallRng,
     /// Last read content and index of each key.
     known: BTreeMap<String, (Content, u64)>,
+    /// An agent that did not answer gets no requests until then.
     avoided: Vec<Option<Instant>>,
     notes: Recording,
 }
@@ -100,6 +156,7 @@ impl<'a> Client<'a> {
                 continue;
             };
             self.step(&key, agent);
+            self.workload.pace();
         }
         self.notes
     }
@@ -114,11 +171,15 @@ impl<'a> Client<'a> {
     fn step(&mut self, key: &str, agent: usize) {
         let (action, index) = self.choose(key);
         let began = self.workload.micros();
-        let answer =
-            ask(self.workload.agents[agent], &self.line(key, action, index), &self.body(action), ANSWER_WITHIN);
+        let answer = ask(
+            self.workload.agents[agent],
+            &self.line(key, action, index),
+            &self.body(action),
+            self.workload.answer_limit(),
+        );
         let ended = self.workload.micros();
         if answer.is_err() {
-            self.avoided[agent] = Some(now() + AVOIDED_FOR);
+            self.avoided[agent] = Some(now() + self.workload.answer_limit() / 2);
         }
         let Some(outcome) = outcome(action, &answer) else {
             self.notes.refused += 1;
@@ -127,6 +188,7 @@ impl<'a> Client<'a> {
         };
         let ended = if outcome == Outcome::Unknown { u64::MAX } else { ended };
         if let (Outcome::Found(held), Ok(answer)) = (outcome, &answer) {
+            self.workload.progress.record(Request::Read, began);
             let index = pair(answer).map_or(0, |(_, index)| index);
             self.known.insert(key.to_owned(), (held, index));
             if let Some(value) = held {
@@ -134,6 +196,7 @@ impl<'a> Client<'a> {
             }
         }
         if matches!(outcome, Outcome::Done | Outcome::Was(_)) {
+            self.workload.progress.record(Request::Write, began);
             self.workload.acknowledged.fetch_add(1, Ordering::Relaxed);
         }
         if outcome == Outcome::Unknown && action == Action::Read {
@@ -145,7 +208,7 @@ impl<'a> Client<'a> {
 
     /// Chooses an action, and the index for its condition.
     fn choose(&mut self, key: &str) -> (Action, u64) {
-        let value = self.workload.values.fetch_add(1, Ordering::Relaxed) + 1;
+        let value = self.workload.next_value();
         let known = self.known.get(key).copied();
         match (self.rng.random_range(0..100), known) {
             (0..38, _) => (Action::Read, 0),

@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,9 +13,9 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::request::{self, Answer, RequestError};
 use super::shim::Page;
-use super::{now, production};
+use super::{now, production, shim};
 use crate::support::lan::{Host, Lan};
-use crate::support::within;
+use crate::support::{scratch, within};
 
 /// Short intervals, so that a run of a minute has snapshots, log purges, promotions to voter, timed-out requests, and
 /// servers that retry to join.
@@ -31,6 +31,12 @@ const EXCUSED_FOR: Duration = Duration::from_secs(20);
 const END_WITHIN: Duration = Duration::from_secs(15);
 /// Time limit for reaching the final state, on a busy machine.
 pub(super) const LIMIT: Duration = Duration::from_secs(120);
+/// A panic, and a difference that the replicas found between them.
+const ALARMS: [&str; 2] = ["panicked at", "state differs"];
+
+pub(super) fn program_under_test() -> PathBuf {
+    std::env::var_os("NEMESIS_AGENT").map_or_else(|| env!("CARGO_BIN_EXE_agent").into(), PathBuf::from)
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Setup {
@@ -46,6 +52,7 @@ pub(super) struct Agent {
     pub(super) host: Arc<Host>,
     token: &'static str,
     log: PathBuf,
+    program: PathBuf,
     arguments: Vec<String>,
     library: PathBuf,
     process: Mutex<Process>,
@@ -91,8 +98,8 @@ impl Agent {
     fn spawn(&self) -> Child {
         let log = File::options().create(true).append(true).open(&self.log).expect("a log file");
         self.log_start.store(log.metadata().expect("its length").len(), Ordering::SeqCst);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_agent"));
-        command.args(&self.arguments).stdin(Stdio::null());
+        let mut command = Command::new(&self.program);
+        command.arg("agent").args(&self.arguments).env("CHECKPOINT_DISABLE", "1").stdin(Stdio::null());
         command.env("LD_PRELOAD", &self.library).env("NEMESIS_PAGE", &self.page.path);
         command.stdout(log.try_clone().expect("a second handle")).stderr(log);
         // Incremented first, so that no response of the new process is attributed to the old one.
@@ -156,8 +163,10 @@ impl Agent {
         }
         let ended = process.child.as_mut().and_then(|child| child.try_wait().ok().flatten())?;
         let is_excused = process.excused.is_some_and(|until| now() < until);
+        let log = self.log();
+        let last_error = log.lines().rfind(|line| line.contains("[ERROR]")).unwrap_or("none");
         self.spawn_into(&mut process);
-        (!is_excused).then(|| format!("{} ended unasked, with {ended}", self.name))
+        (!is_excused).then(|| format!("{} ended unasked, with {ended}; its last error: {last_error}", self.name))
     }
 
     /// Sends a request from the agent's own host.
@@ -165,8 +174,14 @@ impl Agent {
         self.host.within(|| request::ask_as(self.token, self.address, line, body, within))
     }
 
-    fn log(&self) -> String {
+    pub(super) fn log(&self) -> String {
         std::fs::read(&self.log).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
+    }
+}
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        self.kill();
     }
 }
 
@@ -177,18 +192,22 @@ pub(super) struct Cluster {
     /// Node IDs of the servers, in the same order.
     pub(super) ids: Vec<String>,
     pub(super) dir: tempfile::TempDir,
+    library: PathBuf,
 }
 
 impl Cluster {
-    /// Starts servers and a client on the hosts of `lan` and waits for a leader. The last host is for the test clients.
-    pub(super) fn start(lan: Lan, library: &Path, dir: tempfile::TempDir, setup: Setup) -> Self {
-        let count = lan.hosts.len() - 2;
+    /// Starts `count` servers and a client, and waits for a leader.
+    pub(super) fn start(count: usize, setup: Setup) -> Self {
+        let dir = scratch();
+        let library = shim::make(dir.path());
+        // Hosts for the servers, the client agent, a stranger and the test clients.
+        let lan = Lan::new(count + 3);
         std::fs::write(dir.path().join("config.json"), CONFIG).expect("a file of configuration");
         if setup == Setup::Production {
             production::configure(dir.path());
         }
-        let agents = (0..=count).map(|place| agent(&lan, place, count, library, dir.path(), setup)).collect();
-        let mut cluster = Self { lan, agents, ids: Vec::new(), dir };
+        let mut cluster = Self { lan, agents: Vec::new(), ids: Vec::new(), dir, library };
+        cluster.agents = (0..=count).map(|place| cluster.member(place, count, setup)).collect();
         cluster.agents.iter().for_each(Agent::start);
         let short = Duration::from_secs(5);
         let id = |agent: &Agent| {
@@ -213,6 +232,15 @@ impl Cluster {
         &self.agents[..self.agents.len() - 1]
     }
 
+    pub(super) fn client(&self) -> &Agent {
+        self.agents.last().expect("it is there")
+    }
+
+    /// Returns the host of strangers. The agents have it among their addresses to join, like that of a former server.
+    pub(super) fn spare_host(&self) -> &Arc<Host> {
+        &self.lan.hosts[self.agents.len()]
+    }
+
     /// Returns the host of the test clients, which has no network faults.
     pub(super) fn outside(&self) -> &Arc<Host> {
         self.lan.hosts.last().expect("it is there")
@@ -232,11 +260,11 @@ impl Cluster {
         self.agents.iter().filter_map(Agent::tend).collect()
     }
 
-    /// Returns the panics in the logs.
-    pub(super) fn panics(&self) -> Vec<String> {
+    /// Returns the first alarm in each agent's log.
+    pub(super) fn alarms(&self) -> Vec<String> {
         let said = |agent: &Agent| {
             let log = agent.log();
-            let line = log.lines().find(|line| line.contains("panicked at"));
+            let line = log.lines().find(|line| ALARMS.iter().any(|alarm| line.contains(alarm)));
             line.map(|line| format!("{}: {line}", agent.name))
         };
         self.agents.iter().filter_map(said).collect()
@@ -245,6 +273,56 @@ impl Cluster {
     pub(super) fn kill_all(&self) {
         self.agents.iter().for_each(Agent::kill);
     }
+
+    /// Builds an agent on the spare host, and does not start it.
+    pub(super) fn stranger(&self, name: String, program: PathBuf, flags: &[&str]) -> Agent {
+        let mut agent = self.agent(name, self.spare_host(), program, Setup::Open);
+        agent.arguments.extend(flags.iter().map(ToString::to_string));
+        agent
+    }
+
+    /// Builds one of `count` servers, or the client after them.
+    fn member(&self, place: usize, count: usize, setup: Setup) -> Agent {
+        let hosts = &self.lan.hosts;
+        let dir = self.dir.path();
+        let mut agent = self.agent(format!("s{place}"), &hosts[place], program_under_test(), setup);
+        let arguments = &mut agent.arguments;
+        arguments.push(format!("-data-dir={}", dir.join(&agent.name).display()));
+        arguments.push(format!("-config-file={}", dir.join("config.json").display()));
+        if setup == Setup::Production {
+            let file = if place < count { "server.json" } else { "client.json" };
+            arguments.push(format!("-config-file={}", dir.join(file).display()));
+        }
+        if place < count {
+            arguments.extend(["-server".to_owned(), format!("-bootstrap-expect={count}")]);
+        }
+        let spare_host = &hosts[count + 1];
+        let to_join = hosts[..count].iter().chain([spare_host]);
+        arguments.extend(to_join.map(|host| format!("-retry-join={}", host.address)));
+        agent
+    }
+
+    fn agent(&self, name: String, host: &Arc<Host>, program: PathBuf, setup: Setup) -> Agent {
+        let path = |extension: &str| self.dir.path().join(&name).with_extension(extension);
+        let (http, token) = match setup {
+            Setup::Open => (host.address.as_str(), ""),
+            Setup::Production => ("127.0.0.1", production::MANAGEMENT_TOKEN),
+        };
+        Agent {
+            address: format!("{http}:8500").parse().expect("an address"),
+            page: Page::new(path("page")),
+            log: path("log"),
+            host: Arc::clone(host),
+            token,
+            program,
+            arguments: vec![format!("-node={name}"), format!("-bind={}", host.address), format!("-client={http}")],
+            library: self.library.clone(),
+            process: Mutex::new(Process { child: None, is_wanted: false, excused: None }),
+            lives: AtomicU64::new(0),
+            log_start: AtomicU64::new(0),
+            name,
+        }
+    }
 }
 
 impl Drop for Cluster {
@@ -252,44 +330,5 @@ impl Drop for Cluster {
         self.kill_all();
         // Keep the files of a failed test.
         self.dir.disable_cleanup(std::thread::panicking());
-    }
-}
-
-/// Builds one of `count` servers, or the client after them.
-fn agent(lan: &Lan, place: usize, count: usize, library: &Path, dir: &Path, setup: Setup) -> Agent {
-    let host = Arc::clone(&lan.hosts[place]);
-    let name = format!("s{place}");
-    let path = |what: &str| dir.join(format!("{name}{what}"));
-    let (http, token) = match setup {
-        Setup::Open => (host.address.as_str(), ""),
-        Setup::Production => ("127.0.0.1", production::MANAGEMENT_TOKEN),
-    };
-    let mut arguments = vec![
-        format!("-node={name}"),
-        format!("-bind={}", host.address),
-        format!("-client={http}"),
-        format!("-data-dir={}", path("").display()),
-        format!("-config-file={}", dir.join("config.json").display()),
-    ];
-    if setup == Setup::Production {
-        let file = if place < count { "server.json" } else { "client.json" };
-        arguments.push(format!("-config-file={}", dir.join(file).display()));
-    }
-    if place < count {
-        arguments.extend(["-server".to_owned(), format!("-bootstrap-expect={count}")]);
-    }
-    arguments.extend(lan.hosts[..count].iter().map(|host| format!("-retry-join={}", host.address)));
-    Agent {
-        address: format!("{http}:8500").parse().expect("an address"),
-        page: Page::new(path(".page")),
-        log: path(".log"),
-        host,
-        token,
-        arguments,
-        library: library.to_owned(),
-        process: Mutex::new(Process { child: None, is_wanted: false, excused: None }),
-        lives: AtomicU64::new(0),
-        log_start: AtomicU64::new(0),
-        name,
     }
 }

@@ -10,18 +10,20 @@ use super::client::{Workload, read};
 use super::cluster::{Agent, Cluster, LIMIT};
 use super::history::{Action, History, Operation, Outcome};
 use super::now;
+use super::registrations::HEALTH;
 use super::request::{Answer, RequestError};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// State that must be equal on all servers.
-const REPLICATED: [&str; 3] = ["/v1/kv/?recurse", "/v1/catalog/nodes?", "/v1/health/service/consul?"];
+const REPLICATED: [&str; 4] =
+    ["/v1/kv/?recurse", "/v1/catalog/nodes?", "/v1/health/service/consul?", "/v1/health/service/web?"];
 
 /// Removes all faults and starts all agents.
 pub(super) fn heal(cluster: &Cluster) {
     cluster.lan.heal();
     for agent in &cluster.agents {
         agent.page.wall_clock_is_ahead_by(0);
-        agent.page.syncs_take(0);
+        agent.page.syncs_take(Duration::ZERO);
         agent.page.syncs_fail(0);
         agent.page.writes_fail(0);
         agent.start();
@@ -97,6 +99,7 @@ pub(super) fn settle(cluster: &Cluster, workload: &Workload, history: &mut Histo
         Ok(seen) => seen,
         Err(why) => return wrong.push(why),
     };
+    wrong.extend(stream_differs(cluster));
     let pairs: serde_json::Value = serde_json::from_str(&state[0]).unwrap_or_default();
     let micros = |at: Duration| u64::try_from(at.as_micros()).expect("a run ends");
     for (key, operations) in history {
@@ -107,6 +110,17 @@ pub(super) fn settle(cluster: &Cluster, workload: &Workload, history: &mut Histo
         let action = Action::Read;
         operations.push(Operation { client, agent, action, outcome, began: micros(began), ended: micros(ended) });
     }
+}
+
+/// Waits until the client's view of the health equals the leader's state. Returns an error text otherwise.
+fn stream_differs(cluster: &Cluster) -> Option<String> {
+    let read = |how: &str| {
+        let answer = cluster.client().ask(&format!("GET {HEALTH}?{how}"), "", ANSWER_WITHIN).ok();
+        answer.filter(|answer| answer.status == 200).map(|answer| answer.body)
+    };
+    let both = || (read("index=1"), read("consistent"));
+    reached("the stream is current", both, |(view, state)| view.is_some() && view == state, |both| format!("{both:?}"))
+        .err()
 }
 
 /// Returns what each agent knows of the others, for the analysis of a failure.

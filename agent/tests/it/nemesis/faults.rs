@@ -1,11 +1,18 @@
 //! The faults and their schedule: a seed shuffles all of them into rounds of one to three overlapping ones. Pure.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
+
+use super::strangers::{Program, Start};
+
+const ROUND_TRIP_MS: RangeInclusive<u16> = 1..=600;
+pub(super) const SYNC_MS: RangeInclusive<u16> = 1..=1_500;
+const LOSS_PERCENT: RangeInclusive<u8> = 1..=10;
 
 /// Selects the server that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +23,19 @@ pub(super) enum Target {
     Any,
     /// A random server except the leader.
     Follower,
+    /// The server so many places after the leader.
+    AfterLeader(usize),
+    Server(usize),
+}
+
+/// Selects the servers whose disks or links a fault affects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    One(Target),
+    Followers,
+    All,
+    /// Each disk or link has a random share of the fault.
+    Uneven,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -33,11 +53,20 @@ pub(super) enum Fault {
     Deaf(Target),
     /// The others receive nothing from the server.
     Mute(Target),
-    /// Loss and delay of all packets.
-    Weather {
-        loss_percent: u8,
-        delay_ms: u8,
+    /// Any links between servers are cut, in one direction or both.
+    Graph,
+    /// The same, but the servers of some majority all reach each other.
+    GraphWithMajority,
+    Delay {
+        scope: Scope,
+        round_trip_ms: u16,
     },
+    Loss {
+        scope: Scope,
+        percent: u8,
+    },
+    /// Connections between the leader and this server are reset, and new ones refused.
+    Reset(Target),
     Jump {
         target: Target,
         seconds: i32,
@@ -45,7 +74,7 @@ pub(super) enum Fault {
     FullDisk(Target),
     SyncFails(Target),
     SyncSlow {
-        target: Target,
+        scope: Scope,
         ms: u16,
     },
     Restart(Target),
@@ -54,6 +83,7 @@ pub(super) enum Fault {
     /// An operator removes the server from Raft; it is restarted and joins again.
     Remove(Target),
     Transfer,
+    Stranger(Program, Start),
 }
 
 impl Fault {
@@ -67,7 +97,11 @@ impl Fault {
             Self::LeaderInMajority => "partition, leader in the majority",
             Self::Ring => "ring",
             Self::Deaf(_) | Self::Mute(_) => "one-way partition",
-            Self::Weather { .. } => "loss and delay",
+            Self::Graph | Self::GraphWithMajority => "graph of links",
+            Self::Delay { .. } => "delay",
+            Self::Loss { .. } => "loss",
+            Self::Reset(_) => "reset",
+            Self::Stranger(..) => "stranger",
             Self::Jump { .. } => "clock jump",
             Self::FullDisk(_) => "full disk",
             Self::SyncFails(_) => "failing sync",
@@ -94,7 +128,25 @@ pub(super) struct ScheduledFault {
     pub(super) lasts: Duration,
 }
 
-/// Returns every kind of fault; frequent ones for the leader and for followers.
+pub(super) fn delay(rng: &mut SmallRng) -> Fault {
+    Fault::Delay { scope: scope(rng), round_trip_ms: rng.random_range(ROUND_TRIP_MS) }
+}
+
+pub(super) fn loss(rng: &mut SmallRng) -> Fault {
+    Fault::Loss { scope: scope(rng), percent: rng.random_range(LOSS_PERCENT) }
+}
+
+pub(super) fn slow_sync(rng: &mut SmallRng) -> Fault {
+    Fault::SyncSlow { scope: scope(rng), ms: rng.random_range(SYNC_MS) }
+}
+
+fn scope(rng: &mut SmallRng) -> Scope {
+    let scopes =
+        [Scope::One(Target::Leader), Scope::One(Target::Follower), Scope::Followers, Scope::All, Scope::Uneven];
+    *scopes.choose(rng).expect("some")
+}
+
+/// Returns every kind of short fault; frequent ones for the leader and for followers.
 fn all_faults(rng: &mut SmallRng) -> Vec<Fault> {
     use Target::{Any, Follower, Leader};
     let one = |rng: &mut SmallRng| *[Leader, Any].choose(rng).expect("two");
@@ -103,8 +155,8 @@ fn all_faults(rng: &mut SmallRng) -> Vec<Fault> {
         Fault::Jump { target: one(rng), seconds: if forward { seconds } else { -seconds } }
     };
     let jumps = [jump(true), jump(false)];
-    let weather = Fault::Weather { loss_percent: rng.random_range(1..10), delay_ms: rng.random_range(1..25) };
-    let slow = [Leader, Follower].map(|target| Fault::SyncSlow { target, ms: rng.random_range(20..400) });
+    let slow =
+        [Leader, Follower].map(|target| Fault::SyncSlow { scope: Scope::One(target), ms: rng.random_range(SYNC_MS) });
     let fixed = [
         Fault::Kill(Leader),
         Fault::Kill(Leader),
@@ -127,7 +179,10 @@ fn all_faults(rng: &mut SmallRng) -> Vec<Fault> {
         Fault::Remove(one(rng)),
         Fault::Transfer,
         Fault::Transfer,
-        weather,
+        Fault::Graph,
+        Fault::Reset(Follower),
+        delay(rng),
+        loss(rng),
     ];
     fixed.into_iter().chain(jumps).chain(slow).collect()
 }

@@ -10,19 +10,24 @@ use rand::seq::SliceRandom;
 use rustix::process::Signal;
 
 use super::cluster::{Agent, Cluster};
-use super::faults::{Fault, ScheduledFault, Target};
-use super::now;
+use super::faults::{Fault, ScheduledFault, Scope, Target};
 use super::shim::{EIO, ENOSPC};
+use super::strangers::Stranger;
 use super::terms::Terms;
+use super::{graphs, now};
 
 /// Time limit of operator commands.
 const ORDER_WITHIN: Duration = Duration::from_secs(3);
 
 /// A network fault. The network is always configured with all active ones.
+#[derive(Debug)]
 enum NetworkFault {
     /// Blocks packets from the first group to the second.
     Cut(Vec<usize>, Vec<usize>),
-    Weather(f64, Duration),
+    /// Two hosts, and the round trip between them.
+    Delay(usize, usize, Duration),
+    Loss(usize, usize, f64),
+    Reset(usize, usize),
 }
 
 pub(super) struct Nemesis<'a> {
@@ -39,13 +44,13 @@ pub(super) struct Nemesis<'a> {
 }
 
 /// An active fault.
-struct ActiveFault {
+pub(super) struct ActiveFault {
     number: usize,
-    fault: Fault,
+    pub(super) fault: Fault,
     target: usize,
     /// The server refused to leave.
     refused: bool,
-    until: Instant,
+    stranger: Option<Agent>,
 }
 
 impl<'a> Nemesis<'a> {
@@ -61,13 +66,13 @@ impl<'a> Nemesis<'a> {
         let start = now();
         let mut to_come: Vec<&ScheduledFault> = strikes.iter().collect();
         to_come.sort_by_key(|strike| std::cmp::Reverse(strike.after));
-        let mut on: Vec<ActiveFault> = Vec::new();
+        let mut on: Vec<(ActiveFault, Instant)> = Vec::new();
         while !(to_come.is_empty() && on.is_empty()) {
             if to_come.last().is_some_and(|strike| start.elapsed() >= strike.after) {
                 let strike = to_come.pop().expect("it was there just now");
-                on.push(self.begin(strike));
-            } else if let Some(place) = on.iter().position(|strike| now() >= strike.until) {
-                let strike = on.swap_remove(place);
+                on.push((self.begin(strike.fault), now() + strike.lasts));
+            } else if let Some(place) = on.iter().position(|(_, until)| now() >= *until) {
+                let (strike, _) = on.swap_remove(place);
                 self.end(&strike);
             } else {
                 std::thread::sleep(Duration::from_millis(5));
@@ -75,19 +80,24 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    fn note(&mut self, text: &str) {
+    /// Returns the number of terms that had a leader.
+    pub(super) fn terms_seen(&self) -> usize {
+        self.terms.lock().unwrap_or_else(PoisonError::into_inner).count()
+    }
+
+    pub(super) fn note(&mut self, text: &str) {
         self.fault_log.push(format!("{:10.6} s  {text}", self.began.elapsed().as_secs_f64()));
     }
 
-    fn begin(&mut self, strike: &ScheduledFault) -> ActiveFault {
+    pub(super) fn begin(&mut self, fault: Fault) -> ActiveFault {
         self.struck += 1;
         let number = self.struck;
-        let fault = strike.fault;
         let target = self.target(fault);
         *self.counts.entry(fault.name()).or_default() += 1;
         self.note(&format!("{number} begins: {fault}, server {target}"));
         let server = &self.cluster.servers()[target];
         let mut refused = false;
+        let mut stranger = None;
         match fault {
             Fault::Kill(_) => server.kill(),
             Fault::KillAll => self.cluster.servers().iter().for_each(Agent::kill),
@@ -104,7 +114,18 @@ impl<'a> Nemesis<'a> {
                 server.excuse();
                 server.page.syncs_fail(EIO);
             }
-            Fault::SyncSlow { ms, .. } => server.page.syncs_take(i64::from(ms) * 1_000),
+            Fault::SyncSlow { scope, ms } => {
+                for place in self.servers_in(scope, target) {
+                    let time = Duration::from_millis(ms.into()).mul_f64(self.share(scope));
+                    self.cluster.servers()[place].page.syncs_take(time);
+                }
+            }
+            Fault::Stranger(program, start) => {
+                let arrived =
+                    Stranger::arrive(self.cluster, format!("stranger{number}"), program, start, &mut self.rng);
+                self.note(&arrived.join);
+                stranger = Some(arrived.agent);
+            }
             Fault::Restart(_) => {
                 server.is_to_end();
                 server.signal(Signal::TERM);
@@ -123,16 +144,21 @@ impl<'a> Nemesis<'a> {
             | Fault::Ring
             | Fault::Deaf(_)
             | Fault::Mute(_)
-            | Fault::Weather { .. } => {
+            | Fault::Graph
+            | Fault::GraphWithMajority
+            | Fault::Delay { .. }
+            | Fault::Loss { .. }
+            | Fault::Reset(_) => {
                 let network_faults = self.network_faults(fault, target);
+                self.note(&format!("{network_faults:.2?}"));
                 self.network_faults.insert(number, network_faults);
                 self.apply_network_faults();
             }
         }
-        ActiveFault { number, fault, target, refused, until: now() + strike.lasts }
+        ActiveFault { number, fault, target, refused, stranger }
     }
 
-    fn end(&mut self, strike: &ActiveFault) {
+    pub(super) fn end(&mut self, strike: &ActiveFault) {
         let server = &self.cluster.servers()[strike.target];
         match strike.fault {
             Fault::Kill(_) => server.start(),
@@ -149,7 +175,16 @@ impl<'a> Nemesis<'a> {
                 let refused = server.page.refused();
                 self.note(&format!("the disk refused server {} {refused} times so far", strike.target));
             }
-            Fault::SyncSlow { .. } => server.page.syncs_take(0),
+            Fault::SyncSlow { scope, .. } => {
+                for place in self.servers_in(scope, strike.target) {
+                    self.cluster.servers()[place].page.syncs_take(Duration::ZERO);
+                }
+            }
+            Fault::Stranger(..) => {
+                let stranger = strike.stranger.as_ref().expect("it has arrived");
+                stranger.kill();
+                self.order(strike.target, &format!("PUT /v1/agent/force-leave/{}?prune", stranger.name));
+            }
             Fault::Restart(_) | Fault::Leave(_) | Fault::Remove(_) => {
                 if strike.refused || matches!(strike.fault, Fault::Remove(_)) {
                     server.is_to_end();
@@ -164,7 +199,11 @@ impl<'a> Nemesis<'a> {
             | Fault::Ring
             | Fault::Deaf(_)
             | Fault::Mute(_)
-            | Fault::Weather { .. } => {
+            | Fault::Graph
+            | Fault::GraphWithMajority
+            | Fault::Delay { .. }
+            | Fault::Loss { .. }
+            | Fault::Reset(_) => {
                 self.network_faults.remove(&strike.number);
                 self.apply_network_faults();
             }
@@ -200,19 +239,45 @@ impl<'a> Nemesis<'a> {
             | Fault::Jump { target, .. }
             | Fault::FullDisk(target)
             | Fault::SyncFails(target)
-            | Fault::SyncSlow { target, .. }
+            | Fault::SyncSlow { scope: Scope::One(target), .. }
+            | Fault::Delay { scope: Scope::One(target), .. }
+            | Fault::Loss { scope: Scope::One(target), .. }
+            | Fault::Reset(target)
             | Fault::Restart(target)
             | Fault::Leave(target)
             | Fault::Remove(target) => match target {
                 Target::Leader => leader,
                 Target::Follower => (leader + self.rng.random_range(1..count)) % count,
                 Target::Any => self.rng.random_range(0..count),
+                Target::AfterLeader(places) => (leader + places) % count,
+                Target::Server(place) => place,
             },
             _ => leader,
         }
     }
 
-    /// Returns the blocked links of a fault. The client agent reaches both sides of a partition.
+    /// `target` is the leader, unless the scope names another server.
+    fn servers_in(&self, scope: Scope, target: usize) -> Vec<usize> {
+        let all = 0..self.cluster.servers().len();
+        match scope {
+            Scope::One(_) => vec![target],
+            Scope::Followers => all.filter(|place| *place != target).collect(),
+            Scope::All | Scope::Uneven => all.collect(),
+        }
+    }
+
+    /// Returns the links from the servers in this scope to all agents.
+    fn links_in(&self, scope: Scope, target: usize) -> impl Iterator<Item = (usize, usize)> + use<> {
+        let servers = self.servers_in(scope, target);
+        let links = (0..self.cluster.agents.len()).flat_map(|b| (0..b).map(move |a| (a, b)));
+        links.filter(move |(a, b)| servers.contains(a) || servers.contains(b))
+    }
+
+    fn share(&mut self, scope: Scope) -> f64 {
+        if scope == Scope::Uneven { self.rng.random() } else { 1.0 }
+    }
+
+    /// Returns the affected links of a fault. The client agent reaches both sides of a partition.
     fn network_faults(&mut self, fault: Fault, target: usize) -> Vec<NetworkFault> {
         let count = self.cluster.servers().len();
         let mut others: Vec<usize> = (0..count).filter(|place| *place != target).collect();
@@ -242,9 +307,22 @@ impl<'a> Nemesis<'a> {
             }
             Fault::Deaf(_) => vec![NetworkFault::Cut(others, vec![target])],
             Fault::Mute(_) => vec![NetworkFault::Cut(vec![target], others)],
-            Fault::Weather { loss_percent, delay_ms } => {
-                vec![NetworkFault::Weather(f64::from(loss_percent) / 100.0, Duration::from_millis(delay_ms.into()))]
+            Fault::Graph | Fault::GraphWithMajority => {
+                let connected = if fault == Fault::Graph { Vec::new() } else { graphs::majority(&mut self.rng, count) };
+                let server = |places_after_leader| vec![(target + places_after_leader) % count];
+                let cuts = graphs::cuts(&mut self.rng, count, &connected);
+                cuts.into_iter().map(|(from, to)| NetworkFault::Cut(server(from), server(to))).collect()
             }
+            Fault::Delay { scope, round_trip_ms } => {
+                let round_trip = Duration::from_millis(round_trip_ms.into());
+                let links = self.links_in(scope, target);
+                links.map(|(a, b)| NetworkFault::Delay(a, b, round_trip.mul_f64(self.share(scope)))).collect()
+            }
+            Fault::Loss { scope, percent } => {
+                let loss = f64::from(percent) / 100.0;
+                self.links_in(scope, target).map(|(a, b)| NetworkFault::Loss(a, b, loss * self.share(scope))).collect()
+            }
+            Fault::Reset(_) => vec![NetworkFault::Reset(self.leader(), target)],
             _ => Vec::new(),
         }
     }
@@ -255,7 +333,9 @@ impl<'a> Nemesis<'a> {
         for wire in self.network_faults.values().flatten() {
             match wire {
                 NetworkFault::Cut(from, to) => lan.cut(from, to),
-                NetworkFault::Weather(loss, delay) => lan.worsen(*loss, *delay),
+                NetworkFault::Delay(a, b, round_trip) => lan.change_link(*a, *b, |link| link.delay = *round_trip / 2),
+                NetworkFault::Loss(a, b, loss) => lan.change_link(*a, *b, |link| link.loss = *loss),
+                NetworkFault::Reset(a, b) => lan.change_link(*a, *b, |link| link.resets = true),
             }
         }
     }

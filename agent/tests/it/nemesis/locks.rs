@@ -10,11 +10,9 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
 use super::client::Workload;
-use super::request::ask;
 
 pub(super) const LOCKERS: usize = 3;
 const LOCKS: u32 = 2;
-const ANSWER_WITHIN: Duration = Duration::from_millis(1_200);
 /// Pause after a request that failed or a lock that is held.
 const AGAIN: Duration = Duration::from_millis(20);
 const HELD_MS_MAX: u64 = 150;
@@ -95,7 +93,8 @@ impl<'a> Locker<'a> {
     /// Sends a request to a random agent. Returns none without a successful response.
     fn send(&mut self, line: &str, body: &str) -> Option<serde_json::Value> {
         let agent = self.workload.agents[self.rng.random_range(0..self.workload.agents.len())];
-        ask(agent, line, body, ANSWER_WITHIN).ok().filter(|answer| answer.status == 200).map(|answer| answer.json())
+        self.workload.pace();
+        self.workload.succeed(agent, line, body).map(|answer| answer.json())
     }
 }
 

@@ -24,9 +24,12 @@ pub(super) enum RequestError {
 
 impl Answer {
     pub(super) fn index(&self) -> Option<u64> {
-        let name = "x-consul-index:";
-        let line = self.head.lines().find(|line| line.to_ascii_lowercase().starts_with(name))?;
-        line[name.len()..].trim().parse().ok()
+        self.header("x-consul-index")?.parse().ok()
+    }
+
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
+        let mut headers = self.head.lines().filter_map(|line| line.split_once(':'));
+        headers.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
     }
 
     pub(super) fn json(&self) -> serde_json::Value {

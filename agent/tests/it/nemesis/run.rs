@@ -6,10 +6,11 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
 
 use super::checker::{self, Finding};
 use super::client::{CLIENTS, Client, Reads, Recording, Workload};
@@ -17,10 +18,11 @@ use super::cluster::{Cluster, Setup};
 use super::faults::{Fault, ScheduledFault, rounds};
 use super::history::{History, Outcome};
 use super::injector::Nemesis;
+use super::liveness::{Judge, LongestWait};
 use super::locks::{self, LOCKERS, LockResults, Locker};
+use super::progress::Slowness;
 use super::watchers::{Observations, StopWatchers};
-use super::{convergence, now, shim};
-use crate::support::lan::Lan;
+use super::{convergence, now, registrations, transactions, trials};
 use crate::support::{reserve_core, scratch};
 
 /// Pause between rounds, so that not every fault meets a cluster in recovery.
@@ -29,9 +31,31 @@ const REST: Duration = Duration::from_millis(300);
 pub(super) struct Plan {
     pub(super) servers: usize,
     pub(super) seed: u64,
-    /// Repetitions of all faults. With 0, the only fault is an isolated server.
+    /// The kinds of trials. They come before the rounds, under a light load.
+    pub(super) trials: Vec<&'static str>,
+    /// Repetitions of all short faults.
     pub(super) repetitions: usize,
+    /// With stale reads, a server is isolated for some time.
     pub(super) reads: Reads,
+    /// The load is light during the rounds too.
+    pub(super) is_light: bool,
+    /// No trial or round begins later.
+    pub(super) until: Option<Instant>,
+}
+
+impl Plan {
+    pub(super) fn has_time(&self) -> bool {
+        self.until.is_none_or(|until| now() < until)
+    }
+}
+
+#[derive(Default)]
+struct Counts {
+    trials: usize,
+    longest_wait: LongestWait,
+    transactions: usize,
+    registrations: usize,
+    streamed: usize,
 }
 
 pub(super) struct Report {
@@ -46,6 +70,8 @@ pub(super) struct Report {
     versions: u64,
     locks: usize,
     terms: usize,
+    counts: Counts,
+    comparisons: u64,
     faults: BTreeMap<&'static str, usize>,
     /// Writes and syncs that failed because of injected faults.
     failed_on_disk: i64,
@@ -63,16 +89,15 @@ struct ThreadResults {
     locks: Vec<LockResults>,
     faults: BTreeMap<&'static str, usize>,
     fault_log: Vec<String>,
+    counts: Counts,
+    /// The run ends at a failed trial, since the cluster may be beyond repair.
+    has_failed_trial: bool,
     others: Vec<String>,
 }
 
 pub(super) fn run(plan: &Plan) -> Report {
     reserve_core();
-    let dir = scratch();
-    let library = shim::make(dir.path());
-    // Hosts for the servers, a client agent and the test clients.
-    let lan = Lan::new(plan.servers + 2);
-    let cluster = Cluster::start(lan, &library, dir, Setup::Open);
+    let cluster = Cluster::start(plan.servers, Setup::Open);
     let seen = Observations::default();
     let began = now();
     let addresses = cluster.agents.iter().map(|agent| agent.address).collect();
@@ -86,10 +111,13 @@ pub(super) fn run(plan: &Plan) -> Report {
             let workload = &workload;
             scope.spawn(move || cluster.outside().within(|| seen.watch_leaders(cluster, server)));
             scope.spawn(move || cluster.outside().within(|| seen.watch_keys(server, workload)));
+            scope.spawn(move || seen.count_comparisons(server));
         }
         let mut results = run_clients_and_faults(plan, &cluster, &workload, &seen);
         history = merged(&mut results.notes);
-        convergence::settle(&cluster, &workload, &mut history, &mut results.others);
+        if !results.has_failed_trial {
+            convergence::settle(&cluster, &workload, &mut history, &mut results.others);
+        }
         results
     });
     let span = began.elapsed();
@@ -100,10 +128,10 @@ pub(super) fn run(plan: &Plan) -> Report {
     let terms = seen.terms.into_inner().unwrap_or_else(PoisonError::into_inner);
     results.others.extend(terms.anomalies());
     results.others.extend(versions.anomalies);
-    results.others.extend(cluster.panics());
+    results.others.extend(cluster.alarms());
     let locks = results.locks.iter().map(|locks| locks.acquired).sum();
     results.others.extend(locks::anomalies(results.locks.into_iter().flat_map(|locks| locks.seen).collect()));
-    if locks == 0 {
+    if locks == 0 && !results.has_failed_trial {
         results.others.push("no client ever acquired a lock".to_owned());
     }
     let mut report = Report {
@@ -118,6 +146,8 @@ pub(super) fn run(plan: &Plan) -> Report {
         versions: versions.seen,
         locks,
         terms: terms.count(),
+        counts: results.counts,
+        comparisons: seen.comparisons.into_inner(),
         faults: results.faults,
         failed_on_disk: cluster.agents.iter().map(|agent| agent.page.refused()).sum(),
         findings: checker::findings(&history),
@@ -132,7 +162,6 @@ pub(super) fn run(plan: &Plan) -> Report {
 
 /// Runs clients and faults until the faults are over and writes succeed again.
 fn run_clients_and_faults(plan: &Plan, cluster: &Cluster, workload: &Workload, seen: &Observations) -> ThreadResults {
-    let mut rng = SmallRng::seed_from_u64(plan.seed);
     let mut results = ThreadResults::default();
     std::thread::scope(|scope| {
         let stop = StopOnDrop(workload);
@@ -146,24 +175,65 @@ fn run_clients_and_faults(plan: &Plan, cluster: &Cluster, workload: &Workload, s
             scope.spawn(move || cluster.outside().within(|| locker.run()))
         };
         let lockers: Vec<_> = (0..LOCKERS).map(locking).collect();
-        let all = match plan.repetitions {
-            0 => vec![vec![cut_off()]],
-            repetitions => (0..repetitions).flat_map(|_| rounds(&mut rng)).collect(),
-        };
-        let mut nemesis = Nemesis::new(cluster, &seen.terms, rng, workload.began);
-        for round in all {
-            nemesis.round(&round);
+        let outside = cluster.outside();
+        let swapping = |agent| scope.spawn(move || outside.within(|| transactions::run(workload, agent)));
+        let swappers: Vec<_> = workload.agents.iter().copied().map(swapping).collect();
+        let registering = |agent| scope.spawn(move || outside.within(|| registrations::run(workload, agent)));
+        let registrars: Vec<_> = workload.agents.iter().copied().map(registering).collect();
+        let watcher = scope.spawn(move || outside.within(|| registrations::watch(workload, cluster.client().address)));
+        run_faults(plan, cluster, workload, seen, &mut results);
+        drop(stop);
+        results.notes = clients.into_iter().map(|client| client.join().expect("no client panics")).collect();
+        results.locks = lockers.into_iter().map(|locker| locker.join().expect("no client panics")).collect();
+        let swaps: Vec<_> = swappers.into_iter().flat_map(|it| it.join().expect("no client panics")).collect();
+        results.counts.transactions = swaps.len();
+        results.others.extend(transactions::anomaly(swaps));
+        for registrar in registrars {
+            let registered = registrar.join().expect("no client panics");
+            results.counts.registrations += registered.count;
+            results.others.extend(registered.anomaly);
+        }
+        let streamed = watcher.join().expect("no client panics");
+        results.counts.streamed = streamed.count;
+        results.others.extend(streamed.anomaly);
+    });
+    results
+}
+
+fn run_faults(plan: &Plan, cluster: &Cluster, workload: &Workload, seen: &Observations, results: &mut ThreadResults) {
+    let mut rng = SmallRng::seed_from_u64(plan.seed);
+    let mut trials = trials::draw(&mut rng, &plan.trials, plan.servers);
+    trials.shuffle(&mut rng);
+    let mut rounds: Vec<_> = (0..plan.repetitions).flat_map(|_| rounds(&mut rng)).collect();
+    if plan.reads == Reads::Stale {
+        rounds.push(vec![cut_off()]);
+    }
+    let mut nemesis = Nemesis::new(cluster, &seen.terms, rng, workload.began);
+    let mut judge = Judge::new(cluster, workload);
+    let mut inject = || {
+        judge.demand_progress(Slowness::default()).map_err(|why| format!("before the faults: {why}"))?;
+        for trial in trials.iter().take_while(|_| plan.has_time()) {
+            results.counts.trials += 1;
+            judge.run(&mut nemesis, trial)?;
+        }
+        workload.set_answer_limit(Slowness::default().answer_limit());
+        workload.is_heavy.store(!plan.is_light, Ordering::Relaxed);
+        for round in rounds.iter().take_while(|_| plan.has_time()) {
+            nemesis.round(round);
             results.others.extend(cluster.tend());
             std::thread::sleep(REST);
         }
         convergence::heal(cluster);
         convergence::check_writes(workload, cluster, &mut results.others);
-        drop(stop);
-        (results.faults, results.fault_log) = (nemesis.counts, nemesis.fault_log);
-        results.notes = clients.into_iter().map(|client| client.join().expect("no client panics")).collect();
-        results.locks = lockers.into_iter().map(|locker| locker.join().expect("no client panics")).collect();
-    });
-    results
+        judge.demand_progress(Slowness::default()).map_err(|why| format!("after the faults: {why}"))
+    };
+    if let Err(anomaly) = inject() {
+        results.has_failed_trial = true;
+        results.others.push(anomaly);
+    }
+    results.counts.longest_wait = judge.longest_wait;
+    results.faults = nemesis.counts;
+    results.fault_log = nemesis.fault_log;
 }
 
 /// An isolated follower answers `?stale` reads with old values.
@@ -235,12 +305,19 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { servers, span, operations, acknowledged, unknown, refused, keys, versions, locks, terms, .. } = self;
+        let Counts { trials, longest_wait, transactions, registrations, streamed } = self.counts;
+        let wait = longest_wait.time;
+        let percent = longest_wait.share_of_limit * 100.0;
+        let comparisons = self.comparisons;
         let struck: usize = self.faults.values().sum();
         let faults: Vec<String> = self.faults.iter().map(|(name, count)| format!("{name} {count}")).collect();
         write!(
             f,
             "{servers} servers, {:.0} s: {operations} operations on {keys} keys, {acknowledged} writes acknowledged, \
              {unknown} of unknown outcome, {refused} requests refused, {versions} values looked at, {locks} locks acquired, {terms} terms; \
+             {transactions} transactions, {registrations} registrations, {streamed} streamed responses, \
+             {comparisons} comparisons of digests; \
+             {trials} trials, progress within {wait:.1?} ({percent:.0} % of its limit); \
              {struck} faults ({}; {} writes and syncs failed); {} anomalies; seed {}",
             span.as_secs_f64(),
             faults.join(", "),

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 const SOURCE: &str = include_str!("shim.c");
 const PAGE_BYTES: u64 = 4_096;
@@ -55,8 +56,8 @@ impl Page {
         self.set(Field::AheadMicros, micros);
     }
 
-    pub(super) fn syncs_take(&self, micros: i64) {
-        self.set(Field::SyncMicros, micros);
+    pub(super) fn syncs_take(&self, time: Duration) {
+        self.set(Field::SyncMicros, i64::try_from(time.as_micros()).expect("a short time"));
     }
 
     /// Makes syncs fail with this error; 0 for none.

@@ -13,12 +13,11 @@ use rustix::process::Signal;
 use shared_cluster::quorum::Verdict;
 
 use super::cluster::{Agent, Cluster, LIMIT, Setup};
+use super::now;
 use super::production::Vantage;
 use super::verdict_codes::Codes;
 use super::verdict_judge::{Claim, LATE_MAX, Truth};
-use super::{now, shim};
-use crate::support::lan::Lan;
-use crate::support::{reserve_cores, scratch, within};
+use crate::support::{reserve_cores, within};
 
 /// Each fault lasts longer than a verdict may be late, so that a wrong one cannot pass for a late one.
 const FAULT_TIME: Duration = LATE_MAX.saturating_add(Duration::from_secs(4));
@@ -68,10 +67,7 @@ fn verdicts_about_five_servers_are_never_wrong() {
 fn run(count: usize) {
     // Writers that starve cannot confirm a true verdict.
     reserve_cores(2);
-    let lan = Lan::new(count + 2);
-    let dir = scratch();
-    let library = shim::make(dir.path());
-    let cluster = Cluster::start(lan, &library, dir, Setup::Production);
+    let cluster = Cluster::start(count, Setup::Production);
     // The number of voters stays the same.
     let rules = r#"{"CleanupDeadServers": false, "LastContactThreshold": "2s", "ServerStabilizationTime": "0s"}"#;
     let set =

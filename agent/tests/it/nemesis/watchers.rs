@@ -1,8 +1,8 @@
-//! Two watchers for each server: one reads the leaders from its event stream, the other follows the keys with blocking
-//! stale reads to detect indexes that go back.
+//! Three watchers for each server: one reads the leaders from its event stream, one follows the keys with blocking
+//! stale reads to detect indexes that go back, and one counts its comparisons of replicas.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -18,11 +18,15 @@ const AGAIN: Duration = Duration::from_millis(50);
 /// Wait of a blocking query, and the time limit of its response.
 const WAIT: &str = "500ms";
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const COMPARISONS: &str = "quorate_raft_digest_comparisons";
+const SCRAPE_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Observations {
     pub(super) terms: Mutex<Terms>,
     pub(super) versions: Mutex<Versions>,
+    /// Comparisons of digests, by all processes.
+    pub(super) comparisons: AtomicU64,
     /// Stops the watchers.
     pub(super) stop: AtomicBool,
 }
@@ -40,6 +44,24 @@ impl Drop for StopWatchers<'_> {
 impl Observations {
     fn goes_on(&self) -> bool {
         !self.stop.load(Ordering::SeqCst)
+    }
+
+    /// Misses the comparisons between the last scrape of a process and its end.
+    pub(super) fn count_comparisons(&self, server: &Agent) {
+        let mut by_life = BTreeMap::new();
+        while self.goes_on() {
+            let life = server.lives();
+            if let Ok(answer) = server.ask("GET /v1/agent/metrics?format=prometheus", "", ANSWER_WITHIN)
+                && answer.status == 200
+                && server.lives() == life
+            {
+                let series = answer.body.lines().filter(|line| line.starts_with(COMPARISONS));
+                let counts = series.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
+                by_life.insert(life, counts.sum::<u64>());
+            }
+            std::thread::sleep(SCRAPE_INTERVAL);
+        }
+        self.comparisons.fetch_add(by_life.values().sum(), Ordering::Relaxed);
     }
 
     /// Runs on the host of the test clients.
@@ -66,6 +88,7 @@ impl Observations {
         let mut prefix = String::new();
         let mut index = 0;
         while self.goes_on() {
+            workload.pace();
             let lives = server.lives();
             if lives != lived || prefix != workload.prefix() {
                 index = 0;

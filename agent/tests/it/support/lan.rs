@@ -1,10 +1,10 @@
 //! A test network: each host is a network namespace, and a thread of this process carries the packets between them.
-//! It can lose, delay and block them, in each direction separately.
+//! It can lose, delay and block them, in each direction separately, and reset TCP connections.
 //!
 //! The namespaces have no names and no interfaces on the machine, so the kernel removes them with their last process.
 //! Needs root, `ip` and /dev/net/tun. netem is not used, since not every kernel has it.
 
-use std::collections::{BTreeSet, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::fs::File;
 use std::io::{Read, Write};
 use std::os::fd::AsFd;
@@ -18,6 +18,8 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space};
+
+use super::tcp_reset::{Connections, Resets, resets};
 
 /// The network of the guides and of the `Vagrantfile`.
 const NETWORK: [u8; 3] = [172, 20, 20];
@@ -57,12 +59,21 @@ impl Host {
 struct Weather {
     /// Blocked directions: from, to.
     cut: BTreeSet<(usize, usize)>,
-    /// Probability of losing a packet.
-    loss: f64,
-    /// Delay in one direction.
-    delay: Duration,
+    /// By direction.
+    links: BTreeMap<(usize, usize), LinkFaults>,
     carried: u64,
     lost: u64,
+}
+
+/// The faults of a link that is not blocked.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LinkFaults {
+    /// Probability of losing a packet.
+    pub(crate) loss: f64,
+    /// Delay in one direction.
+    pub(crate) delay: Duration,
+    /// TCP connections are reset at both ends, and new ones are refused.
+    pub(crate) resets: bool,
 }
 
 pub(crate) struct Lan {
@@ -86,8 +97,13 @@ impl Lan {
         }
         let weather = Arc::new(Mutex::new(Weather::default()));
         let ended = Arc::new(AtomicBool::new(false));
-        let wire =
-            Wire { links, weather: Arc::clone(&weather), ended: Arc::clone(&ended), on_the_way: BinaryHeap::new() };
+        let wire = Wire {
+            links,
+            weather: Arc::clone(&weather),
+            ended: Arc::clone(&ended),
+            on_the_way: BinaryHeap::new(),
+            connections: BTreeMap::new(),
+        };
         Self { hosts, weather, ended, wire: Some(std::thread::spawn(move || wire.carry())) }
     }
 
@@ -106,7 +122,7 @@ impl Lan {
         self.cut(those, these);
     }
 
-    /// Removes all blocks.
+    /// Removes all faults.
     pub(crate) fn heal(&self) {
         self.change(|weather| {
             let Weather { carried, lost, .. } = *weather;
@@ -116,7 +132,18 @@ impl Lan {
 
     /// Sets the loss probability and the delay of all packets.
     pub(crate) fn worsen(&self, loss: f64, delay: Duration) {
-        self.change(|weather| (weather.loss, weather.delay) = (loss, delay));
+        for a in 0..self.hosts.len() {
+            for b in 0..a {
+                self.change_link(a, b, |link| *link = LinkFaults { loss, delay, ..*link });
+            }
+        }
+    }
+
+    /// Changes both directions of the link between two hosts.
+    pub(crate) fn change_link(&self, a: usize, b: usize, change: impl Fn(&mut LinkFaults)) {
+        for direction in [(a, b), (b, a)] {
+            self.change(|weather| change(weather.links.entry(direction).or_default()));
+        }
     }
 
     /// Returns the number of delivered and lost packets.
@@ -189,6 +216,12 @@ struct Late {
     bytes: Vec<u8>,
 }
 
+impl Late {
+    fn resets(due: Instant, from: usize, to: usize, resets: Resets) -> [Self; 2] {
+        [Self { due, to: from, bytes: resets.to_sender }, Self { due, to, bytes: resets.to_receiver }]
+    }
+}
+
 impl Ord for Late {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         other.due.cmp(&self.due)
@@ -206,6 +239,8 @@ struct Wire {
     weather: Arc<Mutex<Weather>>,
     ended: Arc<AtomicBool>,
     on_the_way: BinaryHeap<Late>,
+    /// By direction.
+    connections: BTreeMap<(usize, usize), Connections>,
 }
 
 impl Wire {
@@ -220,12 +255,21 @@ impl Wire {
                     self.take(from, bytes, &mut dice);
                 }
             }
+            self.reset_open_connections();
             let now = now();
             while self.on_the_way.peek().is_some_and(|late| late.due <= now) {
                 let late = self.on_the_way.pop().expect("it was there just now");
                 // A host whose queue is full loses the packet.
                 let _ = (&self.links[late.to]).write(&late.bytes);
             }
+        }
+    }
+
+    fn reset_open_connections(&mut self) {
+        let weather = self.weather.lock().unwrap_or_else(PoisonError::into_inner);
+        for (&(from, to), _) in weather.links.iter().filter(|(_, link)| link.resets) {
+            let open = self.connections.remove(&(from, to)).unwrap_or_default();
+            self.on_the_way.extend(open.into_resets().flat_map(|resets| Late::resets(now(), from, to, resets)));
         }
     }
 
@@ -244,12 +288,21 @@ impl Wire {
         let Some(to) = destination(&bytes).filter(|to| *to < self.links.len()) else { return };
         let mut weather = self.weather.lock().unwrap_or_else(PoisonError::into_inner);
         let is_cut = weather.cut.contains(&(from, to)) || self.on_the_way.len() >= ON_THE_WAY_MAX;
-        if is_cut || dice.random_bool(weather.loss) {
+        let link = weather.links.get(&(from, to)).copied().unwrap_or_default();
+        if is_cut || dice.random_bool(link.loss) {
             weather.lost += 1;
             return;
         }
         weather.carried += 1;
-        self.on_the_way.push(Late { due: now() + weather.delay, to, bytes });
+        let due = now() + link.delay;
+        if link.resets
+            && let Some(resets) = resets(&bytes)
+        {
+            self.on_the_way.extend(Late::resets(due, from, to, resets));
+        } else {
+            self.connections.entry((from, to)).or_default().track(&bytes);
+            self.on_the_way.push(Late { due, to, bytes });
+        }
     }
 }
 

@@ -11,6 +11,7 @@ pub(crate) mod pool;
 pub(crate) mod real_consul;
 pub(crate) mod real_serf;
 pub(crate) mod secured;
+mod tcp_reset;
 
 pub(crate) use agent::{Agent, Ended, leader_among, own_address, scratch};
 pub(crate) use cores::{reserve_core, reserve_cores, run_alone, share_machine};
