@@ -14,7 +14,19 @@ from typing import Any
 
 from lab import programs
 
-from . import actions, by_hand, dependents, manual, migration, migration_faults, rehearsal, statements, trials, wan
+from . import (
+    actions,
+    by_hand,
+    dependents,
+    manual,
+    migration,
+    migration_faults,
+    rehearsal,
+    statements,
+    strangers,
+    trials,
+    wan,
+)
 from .cluster import CLIENT, VANTAGES, Cluster, Maker, until
 from .faults import FAULTS, Fault
 from .installation import Installation
@@ -66,7 +78,9 @@ def faults(makers: dict[str, Maker], args: argparse.Namespace) -> bool:
         sys.exit(f"no such fault or rule: {', '.join(args.names)}")
 
     def cell(fault: Fault, kind: str) -> str:
-        return (kind == "Consul" and fault.only_ours) or try_fault(makers[kind], fault, args.verbose)
+        return (fault.only_ours if kind == "Consul" else fault.only_theirs) or try_fault(
+            makers[kind], fault, args.verbose
+        )
 
     print(f"| rule | fault | {' | '.join(makers)} |\n|---|---|{'---|' * len(makers)}")
     is_whole = True
@@ -185,26 +199,33 @@ def migrations(agents: dict[str, str], console: str, args: argparse.Namespace) -
 def main() -> bool:
     parser = argparse.ArgumentParser(prog="run", description=__doc__)
     parser.add_argument(
-        "drill", choices=["console", "faults", "healthy", "manual", "migrate", "rehearsal", "restart", "up", "wan"]
+        "drill",
+        choices=["console", "faults", "healthy", "manual", "migrate", "rehearsal", "restart", "strangers", "up", "wan"],
     )
     parser.add_argument(
-        "names", nargs="*", help="console, faults, manual, migrate, rehearsal: only those of these names"
+        "names", nargs="*", help="console, faults, manual, migrate, rehearsal, strangers: only those of these names"
     )
     parser.add_argument("--agent", type=programs.executable, help="default: the release build")
     parser.add_argument("--console", type=programs.executable, help="default: the release build")
-    parser.add_argument("--earlier", type=programs.executable, help="manual: the agent before an upgrade")
+    parser.add_argument("--earlier", type=programs.executable, help="manual, strangers: the agent before an upgrade")
     parser.add_argument("--minutes", type=float, default=60, help="healthy, up: the duration")
-    parser.add_argument("--jobs", type=int, default=6, help="console, faults, manual, migrate: labs at a time")
+    parser.add_argument(
+        "--jobs", type=int, default=6, help="console, faults, manual, migrate, strangers: labs at a time"
+    )
     parser.add_argument("--verbose", action="store_true", help="faults: print all findings; manual, migrate: all steps")
     parser.add_argument("--kind", choices=["Quorate", "Consul"], help="only the agents of this program")
     parser.add_argument("--federated", action="store_true", help="up: add a second datacenter")
-    parser.add_argument("--times", type=int, default=4, help="console, migrate, rehearsal: runs of each drill")
+    parser.add_argument(
+        "--times", type=int, default=4, help="console, migrate, rehearsal, strangers: runs of each drill"
+    )
     parser.add_argument("--at", choices=list(VANTAGES), help="console: only this vantage point")
     parser.add_argument("--quick", action="store_true", help="console, manual: only the drills of .ci/run")
     args = parser.parse_intermixed_args()
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
-    programs.require("ip", "ss", "openssl", "haproxy", "ssh", "sshd")
+    programs.require("ip", "ss", "openssl")
+    if args.drill != "strangers":
+        programs.require("haproxy", "ssh", "sshd")
     programs.require(
         *{"faults": ["curl", "strace", "prlimit"], "console": ["tmux"], "migrate": ["tmux", "setpriv"]}.get(
             args.drill, []
@@ -236,6 +257,9 @@ def main() -> bool:
         if "Consul" not in makers:
             sys.exit("rehearsal runs on Consul's agents: remove --kind")
         return rehearsal.run(makers["Consul"], args.names, args.times)
+    if args.drill == "strangers":
+        earlier = {"earlier": args.earlier} if args.earlier else {}
+        return strangers.run_all(maker("Quorate"), agents | earlier, args.names, args.times, args.jobs)
     if args.drill == "wan":
         return links(makers)
     with ThreadPoolExecutor(len(makers)) as pool:

@@ -2,6 +2,7 @@
 
 import base64
 import glob
+import json
 import signal
 import time
 import zlib
@@ -31,6 +32,8 @@ class Fault:
     words: str
     # Why it cannot be planted on HashiCorp's agents.
     only_ours: str = ""
+    # Why it cannot be planted on Quorate agents.
+    only_theirs: str = ""
     # The doctor needs the HTTP API of other agents to see it, or the fault is the lack of protection.
     is_open: bool = False
     # Ends the fault. The finding must then stop being a warning.
@@ -101,8 +104,27 @@ def two_bootstraps(cluster: Cluster) -> str:
     return two_of_three(cluster, {"bootstrap": True, "bootstrap_expect": 0})
 
 
-fault("two-leaders", is_open=True)(two_bootstraps)
-fault("bootstrap-flag", "n1, n2", is_open=True)(two_bootstraps)
+fault("two-leaders", is_open=True, only_theirs="the pools do not merge")(two_bootstraps)
+fault("bootstrap-flag", "n1, n2", is_open=True, only_theirs="the pools do not merge")(two_bootstraps)
+fault("server-of-another-cluster", "n2: ", is_open=True, only_ours="has no cluster ID")(two_bootstraps)
+
+
+@fault("bootstrap-flag", "n1", is_open=True)
+def bootstrap_left_on(cluster: Cluster) -> str:
+    cluster.form({"bootstrap_expect": 0}, n1={"bootstrap": True})
+    return "n1"
+
+
+@fault("two-leaders", is_open=True, only_ours="has no peers.info.json")
+def recovered_beside_a_quorum(cluster: Cluster) -> str:
+    cluster.form()
+    cluster.stop("n1")
+    raft = cluster.directory / "n1/raft"
+    peers = json.loads((raft / "peers.info.json").read_text())
+    (raft / "peers.json").write_text(json.dumps([it for it in peers if it["address"] == f"{address('n1')}:8300"]))
+    cluster.leader(SERVERS[1:])
+    cluster.start("n1")
+    return "n2"
 
 
 @fault("no-known-servers")

@@ -28,7 +28,7 @@ use agent_swim::timing::Timing;
 use agent_user_events::filter::Service;
 use agent_user_events::{UserEvents, remote_exec};
 use agent_watch::Watches as ConfiguredWatches;
-use shared_events::consul_server::SNAPSHOT_TAG;
+use shared_events::consul_server::{CLUSTER_TAG, SNAPSHOT_TAG, UNASSIGNED_CLUSTER};
 use shared_events::{AgentEvent, MemberEvent, Pool};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -41,8 +41,8 @@ use super::start_context::StartContext;
 use super::systemd::Systemd;
 use super::tags::tags;
 use super::{
-    auto_encrypt, auto_reload, certificates, coordinate_updates, federation, local_wiring, protection, rpc_server,
-    watch_api,
+    auto_encrypt, auto_reload, certificates, cluster_id, coordinate_updates, federation, local_wiring, protection,
+    rpc_server, watch_api,
 };
 
 /// Notices that wait for the event stream. Senders count those that are dropped when it is full.
@@ -108,10 +108,11 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
     let pool = rpc_pool(start, &engines);
     let (on_applied, session_notices) = session_events::observe(watches.on_applied());
     let raft = open_raft(start, seed, pool.clone(), &engines, raft_notices, on_applied).await?;
-    let wan = open_wan(start, &engines, member_notices.clone()).await?;
-    let lan = open_pool(start, Pool::Lan, &engines, member_notices, serf_events).await?;
+    let wan = open_wan(start, raft.as_ref(), &engines, member_notices.clone()).await?;
+    let lan = open_pool(start, Pool::Lan, raft.as_ref(), &engines, member_notices, serf_events).await?;
     pool.follow(lan.members());
     let workers = tasks.child();
+    cluster_id::follow(config, raft.as_ref(), &pool, &lan, wan.as_ref(), &workers);
     session_events::start(bus.clone(), session_notices, raft.as_ref(), &workers);
     let backend = backend(start, raft.as_ref(), watches, pool.clone(), &lan, &workers)?;
     let backend = federation::start(config, backend, &pool, &lan, wan.as_ref(), &workers);
@@ -236,7 +237,7 @@ pub(super) async fn open_raft(
         node_name: config.node_name.clone(),
         address: config.listen.rpc_advertise.to_string(),
         multiplier: config.performance.raft_multiplier,
-        bootstrap: config.elects_itself(),
+        bootstrap: config.elects_itself() && !config.looks_for_dev_cluster(),
         retention: retention(config),
     };
     let raft = Raft::prepare(options, seed, pool, engines, notices, on_applied).await;
@@ -245,6 +246,7 @@ pub(super) async fn open_raft(
 
 async fn open_wan(
     start: &StartContext,
+    raft: Option<&Raft>,
     engines: &Tasks,
     notices: mpsc::Sender<MemberEvent>,
 ) -> Result<Option<Gossip>, StartError> {
@@ -253,12 +255,13 @@ async fn open_wan(
     }
     // Consul ignores user events of the WAN pool.
     let (ignored, _) = mpsc::channel(1);
-    open_pool(start, Pool::Wan, engines, notices, ignored).await.map(Some)
+    open_pool(start, Pool::Wan, raft, engines, notices, ignored).await.map(Some)
 }
 
 async fn open_pool(
     start: &StartContext,
     pool: Pool,
+    raft: Option<&Raft>,
     engines: &Tasks,
     notices: mpsc::Sender<MemberEvent>,
     serf_events: mpsc::Sender<SerfEvent>,
@@ -281,7 +284,12 @@ async fn open_pool(
     };
     let mut tags = tags(config, start.node_id, wan);
     tags.extend(start.snapshot.clone().filter(|_| !wan).map(|fingerprint| (SNAPSHOT_TAG.to_owned(), fingerprint)));
+    let cluster_id = cluster_id::at_start(config, raft).map(|id| id.to_string());
+    if raft.is_some_and(Raft::has_log) {
+        tags.insert(CLUSTER_TAG.to_owned(), cluster_id.as_deref().unwrap_or(UNASSIGNED_CLUSTER).to_owned());
+    }
     let options = agent_gossip::Options {
+        cluster_id,
         admission: Some(admission),
         pool,
         name,

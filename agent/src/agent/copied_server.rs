@@ -19,7 +19,7 @@ pub(super) fn stop_when_found(raft: Raft, data_dir: PathBuf, tasks: &Tasks) {
             tracing::error!(
                 target: "agent.server.raft",
                 "the servers list another live member with this node ID, so this server takes no part in Raft: if its \
-                 data directory is a copy of that one's, stop it and delete everything there; if it was moved, restart \
+                 data directory is a copy of that one's, stop it and move that directory aside; if it was moved, restart \
                  it when that member has failed"
             );
         }

@@ -7,10 +7,12 @@ mod auto_reload;
 mod bootstrap_snapshot;
 mod build;
 mod certificates;
+mod cluster_id;
 mod control;
 mod coordinate_updates;
 mod copied_server;
 mod descriptors;
+mod dev_cluster;
 mod edges;
 mod error;
 mod federation;
@@ -215,13 +217,20 @@ async fn try_serve(start: StartContext, seed: Option<Seed>, arguments: &[String]
         bootstrap_snapshot::rejoin(&running).await?;
     }
     start.logs.print_line("==> Consul agent running!");
-    start_retry_join(&start.config, &running);
     running.watches.reload(watches);
     if let Some(raft) = &running.raft {
         raft.start_first_election().await.map_err(|error| StartError::FirstElection(Box::new(error)))?;
+        if raft.starts_alone() {
+            cluster_id::until_announced(&start.config, &running.lan).await;
+        }
     }
-    if let Some(bootstrap) = &running.bootstrap {
-        bootstrap.clone().start(&running.workers);
+    start_retry_join(&start.config, &running);
+    match running.bootstrap.clone() {
+        Some(bootstrap) if start.config.looks_for_dev_cluster() => {
+            dev_cluster::start(start.node_id, bootstrap, running.lan.clone(), &running.workers);
+        }
+        Some(bootstrap) if !start.config.elects_itself() => bootstrap.start(&running.workers),
+        _ => {}
     }
     if let (Some(raft), Some(data_dir)) = (&running.raft, &start.config.data_dir) {
         copied_server::stop_when_found(raft.clone(), data_dir.into(), &running.workers);

@@ -1,9 +1,10 @@
-//! The gossip tags of this agent: those of Consul, `impl` with the name and version of this program, and `state` with
-//! the newest format of the replicated state that a server reads.
+//! The gossip tags of this agent: those of Consul, `impl` with the name and version of this program, `state` with
+//! the newest format of the replicated state that a server reads, and those that tell clusters apart.
 
 use std::collections::BTreeMap;
 
 use agent_config::{API_VERSION, Config, VERSION};
+use shared_events::consul_server::{CLUSTER_TAG, IN_MEMORY_TAG};
 
 /// The tags for the LAN pool, or for the WAN pool if `wan` is true.
 pub(super) fn tags(config: &Config, node_id: uuid::Uuid, wan: bool) -> BTreeMap<String, String> {
@@ -26,6 +27,10 @@ pub(super) fn tags(config: &Config, node_id: uuid::Uuid, wan: bool) -> BTreeMap<
         tags.insert("ft_fs", "1".to_owned());
         tags.insert("ft_si", "1".to_owned());
         tags.insert("state", agent_store::FORMAT.to_string());
+        tags.insert(CLUSTER_TAG, String::new());
+        if config.data_dir.is_none() {
+            tags.insert(IN_MEMORY_TAG, "1".to_owned());
+        }
         if config.tls.rpc.cert_file.is_some() {
             tags.insert("use_tls", "1".to_owned());
         }

@@ -103,7 +103,7 @@ fn a_server_whose_data_is_an_older_copy_catches_up_and_counts_again() {
 }
 
 #[test]
-fn a_copied_server_is_refused_with_what_to_delete_and_the_first_keeps_its_seat() {
+fn a_copied_server_is_refused_with_what_to_do_and_the_first_keeps_its_seat() {
     let mut cluster = Cluster::launch(&[3, 3, 3]);
     let leader = cluster.leader(None);
     cluster.wait_for_voters(leader, 3);
@@ -117,7 +117,7 @@ fn a_copied_server_is_refused_with_what_to_delete_and_the_first_keeps_its_seat()
     let data = format!("-data-dir={}", dir.path().join("data").display());
     let join = format!("-retry-join={}", cluster.servers[leader].address);
     let mut second = Agent::launch(dir.path(), &["-server", "-node=copy", &data, &join]);
-    let what_to_do = "is a copy of that of another server, and lacks what that one has acknowledged since: delete";
+    let what_to_do = "is a copy of that of another server, and lacks what that one has acknowledged since: move it";
     assert_eq!(second.ended().code, Some(1));
     assert!(second.log().contains(what_to_do), "{}", second.log());
     let log = cluster.servers[leader].log();

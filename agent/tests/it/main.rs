@@ -58,6 +58,7 @@ mod settings;
 mod snapshots;
 mod sockets;
 mod staleness;
+mod strangers;
 mod streaming;
 mod support;
 mod systemd;

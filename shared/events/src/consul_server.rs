@@ -100,7 +100,19 @@ impl<'a> ServerTags<'a> {
 }
 
 /// Tags that Quorate adds to Consul's. Consul's API does not show them.
-pub const ADDED_TAGS: [&str; 3] = ["impl", "state", SNAPSHOT_TAG];
+pub const ADDED_TAGS: [&str; 5] = ["impl", "state", SNAPSHOT_TAG, CLUSTER_TAG, IN_MEMORY_TAG];
+
+/// The ID of a server's cluster. It is empty on a new server, and missing on servers before 0.4.0.
+pub const CLUSTER_TAG: &str = "cluster";
+
+/// The value of [`CLUSTER_TAG`] on a server that has started with state, but without an ID.
+pub const UNASSIGNED_CLUSTER: &str = "unassigned";
+
+/// Marks a server without a data directory.
+pub const IN_MEMORY_TAG: &str = "in_memory";
+
+/// The message that gossip and Raft log about a server of another cluster. The doctor looks for it.
+pub const STRANGER_MESSAGE: &str = "shut out a server of another cluster";
 
 /// The fingerprint of the `bootstrap_snapshot` that a server has started from.
 pub const SNAPSHOT_TAG: &str = "snapshot";

@@ -24,6 +24,7 @@ impl Gossip {
             name: name.to_owned(),
             advertised: nowhere,
             admission: None,
+            has_state: Arc::default(),
             snapshot_writer: None,
             previous_nodes: Arc::default(),
         }

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agent_runtime::clock;
@@ -44,6 +45,7 @@ pub(super) struct DriverParts {
     /// Output of [`Swim::new`].
     pub(super) initial_output: Output,
     pub(super) scope: Scope,
+    pub(super) has_state: Arc<AtomicBool>,
     pub(super) keyring: Arc<Keyring>,
     pub(super) key_operations: KeyOperations,
     pub(super) serf_events: SerfEventSender,
@@ -75,6 +77,8 @@ pub(super) struct Driver {
     /// The address that the sockets are bound to.
     local: IpAddr,
     has_left: bool,
+    /// This agent is a server with Raft state.
+    has_state: Arc<AtomicBool>,
     traffic: Traffic,
     decrypt_failures: Arc<DecryptFailureLog>,
 }
@@ -110,6 +114,7 @@ impl Driver {
             stream_replies: BTreeMap::new(),
             stream_events,
             has_left: false,
+            has_state: parts.has_state,
             traffic,
             decrypt_failures,
         };
@@ -245,11 +250,17 @@ impl Driver {
             Notice::UserEvent(event) => self.serf_events.send(SerfEvent::User(event)),
             Notice::Query(query) => self.serf_events.send(SerfEvent::Query(query)),
             Notice::KeyRequest { action, key, reply } => self.change_keys(action, key, reply),
+            // Raft knows its servers by their IDs, and may need this one for its quorum.
+            Notice::NameConflictLost { .. } if self.has_state.load(Ordering::Relaxed) => tracing::error!(
+                target: "agent.server",
+                "another node has this server's name, and the pool voted for that one; this server has Raft state and \
+                 keeps running: stop or rename one of them"
+            ),
             Notice::NameConflictLost { matching, responses, is_copy } => {
                 let (identity, fix) = if is_copy {
                     (
                         "name and node ID",
-                        "the data directory is a copy of that node's: delete everything in it and give this node \
+                        "the data directory is a copy of that node's: move it aside and give this node \
                          another name, so that it joins as a new node",
                     )
                 } else {

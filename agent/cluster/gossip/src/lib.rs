@@ -30,6 +30,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use agent_runtime::clock;
@@ -87,6 +88,8 @@ pub struct Options {
     pub coordinates: bool,
     /// Without a policy every node is admitted.
     pub admission: Option<AdmissionPolicy>,
+    /// The cluster that this agent belonged to before its start.
+    pub cluster_id: Option<String>,
     /// Stores the members for the next start.
     pub snapshot: Option<snapshot::Options>,
 }
@@ -120,8 +123,10 @@ pub struct JoinOutcome {
     pub contacted: usize,
     /// One error for each failed address, with Consul's text.
     pub errors: Vec<String>,
-    /// Set when a HashiCorp server of the same datacenter was found. This server must not join it.
+    /// Set when a HashiCorp server of the same datacenter was found. This server has no state, and must stop.
     pub foreign_server: Option<String>,
+    /// An address belongs to another cluster, which is no reason for this server to stop.
+    pub has_met_stranger: bool,
 }
 
 impl JoinOutcome {
@@ -150,6 +155,7 @@ pub struct Gossip {
     name: String,
     advertised: SocketAddr,
     admission: Option<AdmissionPolicy>,
+    has_state: Arc<AtomicBool>,
     snapshot_writer: Option<snapshot::Handle>,
     previous_nodes: Arc<Vec<PreviousNode>>,
 }
@@ -185,7 +191,9 @@ impl Gossip {
             let snapshot_writer = options
                 .snapshot
                 .map(|options| snapshot::start(options, snapshot, scope, members.clone(), stats.clone(), tasks));
+            let has_state = Arc::<AtomicBool>::default();
             let parts = DriverParts {
+                has_state: Arc::clone(&has_state),
                 swim,
                 initial_output,
                 scope,
@@ -216,10 +224,22 @@ impl Gossip {
                 name,
                 advertised,
                 admission,
+                has_state,
                 snapshot_writer,
                 previous_nodes,
             })
         })
+    }
+
+    /// Records that this server has Raft state. From now on no other member makes it stop.
+    pub fn set_has_state(&self) {
+        self.has_state.store(true, Ordering::Relaxed);
+    }
+
+    /// Announces the cluster ID of this server, and keeps the servers of other clusters out from now on.
+    pub async fn announce_cluster(&self, id: String) {
+        // Fails only when the pool's task has ended.
+        let _ = self.requests.send(Request::AnnounceCluster(id)).await;
     }
 
     /// The encryption keys in use.
@@ -253,6 +273,7 @@ impl Gossip {
                 joined.contacted += outcome.contacted;
                 joined.errors.extend(outcome.errors);
                 joined.foreign_server = joined.foreign_server.or(outcome.foreign_server);
+                joined.has_met_stranger |= outcome.has_met_stranger;
             }
             let number_of_nodes = joined.contacted;
             match (self.pool, joined.contacted, joined.error_text()) {
@@ -287,6 +308,7 @@ impl Gossip {
                     if let JoinError::ForeignServer(rejection) = &error {
                         joined.foreign_server = Some(rejection.to_string());
                     }
+                    joined.has_met_stranger |= matches!(error, JoinError::Stranger(_));
                     let reason = error.to_string();
                     let error = format!("Failed to join {}: {reason}", to.ip());
                     log_lines::join_failed(self.scope, &error);
@@ -362,6 +384,9 @@ fn new_swim(options: &Options, advertised: SocketAddr, clocks: Clocks) -> (Swim,
     let mut swim = Swim::new(config, clock::now(), seed, &mut output);
     if let Some(policy) = &options.admission {
         swim.set_admission_policy(policy.clone());
+    }
+    if let Some(id) = options.cluster_id.clone() {
+        swim.restore_cluster(clock::now(), id);
     }
     swim.restore_clocks(clocks.member, clocks.event, clocks.query);
     (swim, output)

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use agent_swim::key_query::KeyAction;
 use agent_swim::{LogEvent, Notice};
+use shared_events::consul_server::STRANGER_MESSAGE;
 use shared_events::{MemberEvent, Pool};
 
 use super::keyring::DecryptError;
@@ -120,6 +121,9 @@ fn log_event(scope: Scope, event: &LogEvent) {
         }
         LogEvent::Reconnecting { name, address } => {
             line!(scope, serf, info, "serf: attempting reconnect to {name} {address}");
+        }
+        LogEvent::Stranger { name, address, cluster } => {
+            line!(scope, serf, warn, server = %name, %address, reason = %cluster, "{STRANGER_MESSAGE}");
         }
         LogEvent::Rejected { name, reason } => rejected(scope, name, reason),
         LogEvent::AddressRejected { name, address } => {

@@ -77,7 +77,7 @@ impl Gossip {
                 Ok(true)
             }
             Err(JoinError::ForeignServer(rejection)) => Err(ForeignServerError(rejection.to_string())),
-            Err(JoinError::Unreachable(reason)) => {
+            Err(reason) => {
                 log_lines::join_failed(self.scope, &format!("Failed to join {}: {reason}", to.ip()));
                 Ok(false)
             }

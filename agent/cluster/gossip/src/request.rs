@@ -14,6 +14,8 @@ type Reply<T> = oneshot::Sender<T>;
 #[derive(Debug)]
 pub(super) enum Request {
     Join { to: SocketAddr, reply: Reply<Result<(), agent_swim::PushPullError>> },
+    CheckJoin { to: SocketAddr, state: Vec<u8>, reply: Reply<Result<(), agent_swim::PushPullError>> },
+    AnnounceCluster(String),
     ForceLeave { name: String, prune: bool, unresponsive: bool, reply: Reply<Result<(), ForceLeaveRefusal>> },
     Leave { reply: Reply<()> },
     FireEvent { name: String, payload: Vec<u8>, reply: Reply<Result<(), FireEventRefusal>> },
@@ -62,6 +64,11 @@ impl PendingReplies {
                 self.joins.insert(id, reply);
                 Operation::Join { id, to }
             }
+            Request::CheckJoin { to, state, reply } => {
+                self.joins.insert(id, reply);
+                Operation::CheckJoin { id, to, state }
+            }
+            Request::AnnounceCluster(id) => Operation::AnnounceCluster(id),
             Request::ForceLeave { name, prune, unresponsive, reply } => {
                 self.force_leaves.insert(id, reply);
                 Operation::ForceLeave { id, name, prune, unresponsive }

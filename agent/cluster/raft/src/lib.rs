@@ -76,6 +76,8 @@ pub struct GossipServer {
     pub bootstrap: bool,
     /// The fingerprint of its `bootstrap_snapshot`.
     pub snapshot: Option<String>,
+    /// It announces a cluster ID, or runs a version that does not say whether it has a cluster.
+    pub may_have_cluster: bool,
 }
 
 /// An event for the event pump.

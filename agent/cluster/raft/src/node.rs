@@ -32,6 +32,7 @@ use super::membership::changes::{ChangeError, Reconfiguration};
 use super::membership::data_loss::Admission;
 use super::membership::maintenance::Maintenance;
 use super::membership::operator::Operation;
+use super::membership::stranger_log::StrangerLog;
 use super::open::{self, Storage};
 use super::proposal_queue::ProposalQueue;
 use super::read_index::ReadIndex;
@@ -80,6 +81,7 @@ struct Inner {
     /// No other server can lead for this long after a majority acknowledged this one.
     lease: Duration,
     first_step: FirstStep,
+    has_started_with_log: bool,
     observed: Observations,
     notices: mpsc::Sender<Notice>,
     initializer: Initializer,
@@ -149,6 +151,7 @@ impl Raft {
             Observations { lag: published.lag.clone(), ..Observations::new(id, own.clone(), notices.clone()) };
         let clients =
             ClientFactory { id, pool: pool.clone(), observed: observed.clone(), log: log.clone(), chunk_bytes };
+        let on_applied = sharing_cluster_id(on_applied, pool.clone());
         let machine = StateMachine::new(Arc::clone(&published), on_applied, Arc::clone(&snapshots));
         let core = OpenRaft::new(id, Arc::new(openraft_config(&options)?), clients, log.clone(), machine)
             .await
@@ -171,7 +174,14 @@ impl Raft {
         start_storage_tasks(&options, &core, &log, Arc::clone(&snapshots), retention.subscribe(), &state, tasks);
         let peers = observed.peers.clone();
         let lost_voters = observed.lost_voters.clone();
-        let reconfiguration = Reconfiguration { core: core.clone(), pool, state: state.clone(), peers, lost_voters };
+        let reconfiguration = Reconfiguration {
+            core: core.clone(),
+            pool,
+            state: state.clone(),
+            peers,
+            lost_voters,
+            strangers: StrangerLog::default(),
+        };
         observed.replicas.start(id, options.dir.clone(), reconfiguration.clone(), tasks).await;
         let inner = Inner {
             stall: disk_faults::start(reconfiguration.clone(), log.clone(), tasks),
@@ -196,6 +206,7 @@ impl Raft {
             applies: metrics::counter!("consul.raft.apply"),
             commit_time: metrics::histogram!("consul.raft.commitTime"),
             lease,
+            has_started_with_log: membership.log_id().is_some() && !matches!(first_step, FirstStep::Initialize(_)),
             first_step,
             observed,
             notices,
@@ -226,6 +237,17 @@ impl Raft {
             }
             .map_err(|e| OpenError::Refused(format!("stand for election: {e}")))
         })
+    }
+
+    /// Whether this server has stored an entry or a snapshot.
+    pub fn has_log(&self) -> bool {
+        // openraft publishes its first metrics only after the start.
+        self.inner.has_started_with_log || self.inner.core.metrics().borrow_watched().last_log_index.is_some()
+    }
+
+    /// Whether this server is the whole cluster, and elects itself at the start.
+    pub fn starts_alone(&self) -> bool {
+        self.inner.first_step != FirstStep::Follow && self.inner.state.borrow().peers.len() <= 1
     }
 
     /// Replicates and applies a command. Returns its index (Consul's count) and the store's outcome.
@@ -402,6 +424,7 @@ impl Raft {
             takeover: inner.initializer.takeover.clone(),
             incoming: Arc::clone(&inner.incoming),
             admission: Admission::default(),
+            voter_poll: Arc::default(),
             is_installing: AtomicBool::new(false),
             is_loss_logged: AtomicBool::new(false),
             tasks: inner.tasks.clone(),
@@ -444,6 +467,14 @@ impl Raft {
         let mut entry_clock = self.inner.entry_clock.lock();
         entry_clock.next(term, clock::now(), clock::wall(), self.inner.published.times())
     }
+}
+
+/// Gives the pool the cluster ID as soon as the state has one, so that each request names it.
+fn sharing_cluster_id(on_applied: OnApplied, pool: Pool) -> OnApplied {
+    Arc::new(move |store, changes| {
+        pool.set_cluster_id(store.cluster_id());
+        on_applied(store, changes);
+    })
 }
 
 fn maintenance(

@@ -123,7 +123,7 @@ pub(super) fn open_disks(
         return Err(OpenError::Damaged(format!(
             "the Raft log in {} is gone, but there are snapshots in {}; nothing was changed. Restore the data \
              directory from a backup, or, where other servers have the data, remove this server from the \
-             configuration, empty its data directory and let it join again",
+             configuration, move its data directory aside and let it join again",
             log_disk.place(),
             snapshot_disk.place()
         )));

@@ -22,10 +22,11 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 #[cfg(feature = "simulation")]
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 use super::connection::IN_FLIGHT_MAX;
 use super::consul_calls::ConsulConnections;
-use super::{Connection, DialError, Error, Priority, Service, Unsent};
+use super::{Connection, DialError, Error, Priority, Refusal, RefusalCode, Service, Unsent};
 
 /// The time limit for connecting and negotiating a version.
 const DIAL_MAX: Duration = Duration::from_secs(2);
@@ -56,6 +57,7 @@ pub(super) struct Inner {
     /// The members of the gossip pool, whose tags say which servers take TLS.
     members: OnceLock<watch::Receiver<Arc<Vec<MemberState>>>>,
     wan_members: OnceLock<watch::Receiver<Arc<Vec<MemberState>>>>,
+    cluster_id: Mutex<Option<Uuid>>,
     pub(super) tasks: Tasks,
     slots: Mutex<HashMap<Key, Slot>>,
     /// The connections to HashiCorp's servers.
@@ -123,6 +125,7 @@ impl Pool {
             certificates,
             members: OnceLock::new(),
             wan_members: OnceLock::new(),
+            cluster_id: Mutex::default(),
             tasks: tasks.clone(),
             slots: Mutex::default(),
             consul: ConsulConnections::default(),
@@ -140,6 +143,7 @@ impl Pool {
             certificates: Certificates::default(),
             members: OnceLock::new(),
             wan_members: OnceLock::new(),
+            cluster_id: Mutex::default(),
             tasks: tasks.clone(),
             slots: Mutex::default(),
             consul: ConsulConnections::default(),
@@ -157,6 +161,26 @@ impl Pool {
     /// The same for the servers of other datacenters.
     pub fn follow_wan(&self, members: watch::Receiver<Arc<Vec<MemberState>>>) {
         let _ = self.inner.wan_members.set(members);
+    }
+
+    /// The cluster of this agent, which its requests name.
+    pub fn cluster_id(&self) -> Option<Uuid> {
+        *self.inner.cluster_id.lock()
+    }
+
+    pub fn set_cluster_id(&self, id: Option<Uuid>) {
+        *self.inner.cluster_id.lock() = id;
+    }
+
+    /// Refuses a request that names another cluster than that of this agent.
+    pub fn check_cluster(&self, named: Option<Uuid>) -> Result<(), Refusal> {
+        match named.zip(self.cluster_id()) {
+            Some((named, own)) if named != own => {
+                let text = format!("a request of cluster {named} reached a server of cluster {own}");
+                Err(Refusal::new(RefusalCode::WrongServer, text))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Whether this is an `auto_encrypt` client without a valid certificate.

@@ -15,6 +15,7 @@ use shared_time::Moment;
 
 use super::codec::{Alive, State};
 use super::member::{Member, to_tags};
+use super::strangers::Cluster;
 use super::{LogEvent, Notice, Output, Swim};
 
 /// Limit on remembered reports.
@@ -38,7 +39,7 @@ pub struct AdmissionPolicy {
 pub enum Rejection {
     #[error(
         "Member '{name}' has conflicting node ID '{id}' with this agent's ID; where the data directory of one is a copy \
-         of the other's, stop the copy, delete everything in its data directory and start it again"
+         of the other's, stop the copy, move its data directory aside and start it again"
     )]
     OwnNodeId { name: String, id: String },
     #[error("Member '{name}' part of wrong datacenter '{datacenter}'")]
@@ -56,6 +57,16 @@ pub enum Rejection {
          servers of Quorate need a datacenter of their own (-datacenter), or start this one as a client"
     )]
     ForeignServer { name: String, datacenter: String },
+    #[error("Member '{name}' is a server of another cluster, and two clusters never merge: {cluster}")]
+    OtherCluster { name: String, cluster: Cluster },
+}
+
+/// The occasion of a push/pull.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Exchange {
+    OwnJoin,
+    TheirJoin,
+    AntiEntropy,
 }
 
 impl AdmissionPolicy {
@@ -93,9 +104,10 @@ impl AdmissionPolicy {
     fn check_all(&self, members: &[(Alive<'_>, State)]) -> Result<(), Rejection> {
         for (alive, state) in members.iter().filter(|(_, state)| *state != State::Left) {
             match self.check(alive.node, &to_tags(alive.meta)) {
-                // The member is a server that ours may replace, this agent's earlier name, or a stopped copy. It is
-                // not added to the members, and refused if it returns.
-                Err(Rejection::ForeignServer { .. } | Rejection::OwnNodeId { .. }) if *state == State::Dead => {}
+                // `strangers` decides whose pool it is.
+                Err(Rejection::ForeignServer { .. }) => {}
+                // The member is this agent's earlier name, or a stopped copy. It is refused if it returns.
+                Err(Rejection::OwnNodeId { .. }) if *state == State::Dead => {}
                 outcome => outcome?,
             }
         }
@@ -106,8 +118,14 @@ impl AdmissionPolicy {
 /// The policy and recent reports. Without a policy every node is admitted.
 #[derive(Debug, Default)]
 pub(super) struct AdmissionControl {
-    policy: Option<AdmissionPolicy>,
+    pub(super) policy: Option<AdmissionPolicy>,
     reported: BTreeMap<String, Moment>,
+}
+
+impl AdmissionControl {
+    pub(super) fn is_reported(&self, now: Moment, name: &str) -> bool {
+        self.reported.get(name).is_some_and(|at| now.since(*at) < REPORT_INTERVAL)
+    }
 }
 
 impl Swim {
@@ -130,7 +148,8 @@ impl Swim {
         if self.members.get(alive.node).is_some_and(|member| *member.meta == *alive.meta) {
             return true;
         }
-        match policy.check(alive.node, &to_tags(alive.meta)) {
+        let tags = to_tags(alive.meta);
+        match policy.check(alive.node, &tags).and_then(|()| self.check_cluster(now, alive, &tags)) {
             Ok(()) => true,
             Err(rejection) => {
                 self.reject(now, alive, &rejection, out);
@@ -149,31 +168,22 @@ impl Swim {
         is_allowed
     }
 
-    /// Whether to merge the response to our own join. `gossip::preflight` has found that HashiCorp's servers in it have
-    /// stopped; they are not added to the members.
-    pub(super) fn check_join_response(
-        &mut self,
-        now: Moment,
-        members: &[(Alive<'_>, State)],
-        out: &mut Output,
-    ) -> Result<(), Rejection> {
-        let Some(policy) = &self.admission.policy else { return Ok(()) };
-        let is_foreign = |alive: &Alive<'_>| {
-            matches!(policy.check(alive.node, &to_tags(alive.meta)), Err(Rejection::ForeignServer { .. }))
-        };
-        let others: Vec<_> = members.iter().copied().filter(|(alive, _)| !is_foreign(alive)).collect();
-        self.check_merge(now, &others, out)
-    }
-
-    /// Whether to merge the state of a join.
+    /// Whether to merge a peer's state.
     pub(super) fn check_merge(
         &mut self,
         now: Moment,
         members: &[(Alive<'_>, State)],
+        exchange: Exchange,
         out: &mut Output,
     ) -> Result<(), Rejection> {
-        let Some(policy) = &self.admission.policy else { return Ok(()) };
-        let outcome = policy.check_all(members);
+        let outcome = match self.check_pool(now, members, None, out) {
+            Err(rejection @ Rejection::OtherCluster { .. }) => return Err(rejection),
+            // Before our own join, `gossip::preflight` has found that HashiCorp's servers have stopped.
+            Err(rejection) if exchange == Exchange::TheirJoin => Err(rejection),
+            // Consul: the merge delegate checks joins. Other push/pulls are checked member by member.
+            _ if exchange == Exchange::AntiEntropy => Ok(()),
+            _ => self.admission.policy.as_ref().map_or(Ok(()), |policy| policy.check_all(members)),
+        };
         if let Err(rejection) = &outcome {
             let name = rejection.name();
             if let Some((alive, _)) = members.iter().find(|(alive, _)| alive.node == name) {
@@ -183,12 +193,19 @@ impl Swim {
         outcome
     }
 
-    fn reject(&mut self, now: Moment, alive: &Alive<'_>, rejection: &Rejection, out: &mut Output) {
+    pub(super) fn reject(&mut self, now: Moment, alive: &Alive<'_>, rejection: &Rejection, out: &mut Output) {
         self.counters.members_rejected += 1;
-        let reported = &mut self.admission.reported;
-        if reported.get(alive.node).is_some_and(|at| now.since(*at) < REPORT_INTERVAL) {
+        let stranger = match rejection {
+            Rejection::OtherCluster { cluster, .. } => Some(cluster.clone()),
+            // Until this server has a cluster, gossip may still list the servers that it replaces.
+            Rejection::ForeignServer { .. } if self.clusters.own.is_some() => Some(Cluster::Consul),
+            _ => None,
+        };
+        self.counters.strangers_refused += u64::from(stranger.is_some());
+        if self.admission.is_reported(now, alive.node) {
             return;
         }
+        let reported = &mut self.admission.reported;
         if reported.len() >= REPORTED_MAX {
             reported.retain(|_, at| now.since(*at) < REPORT_INTERVAL);
         }
@@ -198,9 +215,16 @@ impl Swim {
         reported.insert(alive.node.to_owned(), now);
         let reason = rejection.to_string();
         let name = alive.node.into();
+        let is_namesake = self.members.get(alive.node).is_some_and(|member| member.address != alive.address);
         let reason_text = reason.clone();
-        out.notices.push(Notice::Log(match rejection {
-            Rejection::ForbiddenAddress { address, .. } => LogEvent::AddressRejected { name, address: *address },
+        out.notices.push(Notice::Log(match (rejection, stranger) {
+            // The name alone would send an operator to our own server.
+            (_, Some(cluster)) if is_namesake => {
+                let name = format!("{}@{}", alive.node, alive.address.ip()).into();
+                LogEvent::Stranger { name, address: alive.address, cluster }
+            }
+            (_, Some(cluster)) => LogEvent::Stranger { name, address: alive.address, cluster },
+            (Rejection::ForbiddenAddress { address, .. }, _) => LogEvent::AddressRejected { name, address: *address },
             _ => LogEvent::Rejected { name, reason: reason_text },
         }));
         let state = Member::new(alive, now).to_state(self.config.pool);
@@ -217,6 +241,7 @@ impl Rejection {
             | Self::WrongSegment { name, .. }
             | Self::NotAServer { name }
             | Self::ForbiddenAddress { name, .. }
+            | Self::OtherCluster { name, .. }
             | Self::ForeignServer { name, .. } => name,
         }
     }
@@ -266,7 +291,11 @@ mod tests {
         {
             let mut swim = swim(&[]);
             let mut out = Output::default();
-            assert_eq!(swim.check_merge(START, &[(theirs, state)], &mut out).is_err(), is_refused, "{state:?}");
+            assert_eq!(
+                swim.check_merge(START, &[(theirs, state)], Exchange::TheirJoin, &mut out).is_err(),
+                is_refused,
+                "{state:?}"
+            );
         }
     }
 

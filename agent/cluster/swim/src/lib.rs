@@ -39,6 +39,9 @@ mod query_tests;
 mod reap;
 mod serf_codec;
 mod serf_event_codec;
+pub mod strangers;
+#[cfg(test)]
+mod strangers_tests;
 pub mod stream;
 mod suspicion;
 #[cfg(test)]
@@ -133,6 +136,10 @@ pub enum Input<'a> {
 pub enum Operation {
     /// Push/pull with the member at that address. Ends in [`Notice::JoinEnded`].
     Join { id: OperationId, to: SocketAddr },
+    /// Checks the push/pull `state` of the member at that address, and merges nothing. Ends in [`Notice::JoinEnded`].
+    CheckJoin { id: OperationId, to: SocketAddr, state: Vec<u8> },
+    /// Sets the cluster ID of this server. Has no reply.
+    AnnounceCluster(String),
     /// Ends in [`Notice::Left`] when the leave has spread, or at once in a pool of one.
     Leave,
     /// Sets the network coordinate of a node from an external measurement. Has no reply.
@@ -213,7 +220,7 @@ pub enum Notice {
         key: Vec<u8>,
         reply: ReplyTo,
     },
-    /// Another node has our name, and the majority voted for it: this agent has to stop.
+    /// Another node has our name, and the majority voted for it.
     NameConflictLost {
         matching: usize,
         responses: usize,
@@ -321,6 +328,12 @@ pub enum LogEvent {
     SenderRejected {
         from: SocketAddr,
     },
+    /// A server of another cluster is kept out of the pool.
+    Stranger {
+        name: Name,
+        address: SocketAddr,
+        cluster: strangers::Cluster,
+    },
     /// The admission policy keeps this member out of the pool.
     Rejected {
         name: Name,
@@ -356,6 +369,8 @@ pub struct Counters {
     pub coordinates_rejected: u64,
     /// Alive messages that the admission policy rejected; repeated ones count again.
     pub members_rejected: u64,
+    /// The same for servers of other clusters alone.
+    pub strangers_refused: u64,
     /// New user events and queries.
     pub events: u64,
     pub queries: u64,
@@ -392,6 +407,7 @@ pub struct Swim {
     config: Config,
     me: Name,
     admission: admission::AdmissionControl,
+    clusters: strangers::Clusters,
     /// The origin of the current input.
     source: Source,
     /// All members that serf lists, ourselves included.
@@ -465,6 +481,7 @@ impl Swim {
         Self {
             me: Name::from(config.name.as_str()),
             admission: admission::AdmissionControl::default(),
+            clusters: strangers::Clusters::default(),
             source: Source::Own,
             members: OrdMap::new(),
             probe_order: Vector::new(),
@@ -524,6 +541,8 @@ impl Swim {
             Input::DialAnswered { dial, bytes } => self.on_dial_response(now, dial, bytes, out),
             Input::DialFailed { dial, reason, refused } => self.on_dial_failure(now, dial, reason, refused, out),
             Input::Operation(Operation::Join { id, to }) => self.start_join(id, to, out),
+            Input::Operation(Operation::CheckJoin { id, to, state }) => self.check_join(now, id, to, &state, out),
+            Input::Operation(Operation::AnnounceCluster(id)) => self.announce_cluster(id, out),
             Input::Operation(Operation::SetCoordinate { name, coordinate }) => self.set_coordinate(&name, coordinate),
             Input::Operation(Operation::Leave) => self.start_leave(now, out),
             Input::Operation(Operation::ForceLeave { id, name, prune, unresponsive }) => {
@@ -546,6 +565,7 @@ impl Swim {
                 self.respond(now, &reply, 0, &payload, out);
             }
         }
+        self.review_servers(now, out);
         self.schedule_timers(now, out);
     }
 
@@ -564,7 +584,11 @@ impl Swim {
     }
 
     pub fn member_states(&self) -> Vec<MemberState> {
-        self.members.values().map(|member| member.to_state(self.config.pool)).collect()
+        self.members
+            .values()
+            .filter(|member| !member.is_hidden)
+            .map(|member| member.to_state(self.config.pool))
+            .collect()
     }
 
     pub fn stats(&self) -> Stats {

@@ -38,6 +38,8 @@ pub struct Member {
     /// Removed from SWIM after the gossip-to-the-dead time: neither probed, nor gossiped to, nor part of a push/pull.
     /// Serf still lists the member until it is reaped.
     pub is_tombstone: bool,
+    /// A server of another cluster, which is neither published nor reported in events.
+    pub(super) is_hidden: bool,
     pub(super) suspicion: Option<Box<Suspicion>>,
     pub(super) coordinate: Option<Box<PeerCoordinate>>,
 }
@@ -55,6 +57,7 @@ impl Member {
             status: MemberStatus::Alive,
             status_ltime: 0,
             is_tombstone: false,
+            is_hidden: false,
             suspicion: None,
             coordinate: None,
         }

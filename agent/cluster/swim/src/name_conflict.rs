@@ -1,6 +1,7 @@
 //! Two nodes that claim one name: report the conflict, and if it is our name, ask the pool who owns it.
 //!
-//! The member that is listed keeps the name. A node that loses the vote about its own name has to stop.
+//! The member that is listed keeps the name. A node that loses the vote about its own name has to stop, unless
+//! it is a server with state.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -69,7 +69,7 @@ impl Swim {
         event: impl FnOnce(MemberReport) -> MemberEvent,
         out: &mut Output,
     ) {
-        let Some(member) = self.members.get(name) else { return };
+        let Some(member) = self.members.get(name).filter(|member| !member.is_hidden) else { return };
         let state = member.to_state(self.config.pool);
         out.notices.push(Notice::Member(event(MemberReport { state, provenance })));
     }

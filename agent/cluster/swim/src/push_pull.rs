@@ -10,7 +10,7 @@ use std::time::Duration;
 use shared_events::MemberStatus;
 use shared_time::Moment;
 
-use super::admission::Rejection;
+use super::admission::{Exchange, Rejection};
 use super::codec::{Accusation, Message, State};
 use super::deadlines::Timer;
 use super::name::Name;
@@ -63,6 +63,15 @@ impl Swim {
         }
     }
 
+    pub(super) fn check_join(&mut self, now: Moment, id: OperationId, to: SocketAddr, state: &[u8], out: &mut Output) {
+        let outcome = match StreamMessage::read(state) {
+            Ok(StreamMessage::PushPull(theirs)) => self.check_pool(now, &theirs.members, Some(to), out),
+            // The join itself reports other responses.
+            _ => Ok(()),
+        };
+        out.notices.push(Notice::JoinEnded { id, outcome: outcome.map_err(PushPullError::from) });
+    }
+
     pub(super) fn start_push_pull(&mut self, now: Moment, out: &mut Output) {
         self.deadlines.arm(Timer::PushPull, now + self.config.timing.push_pull_interval_for(self.live_count()));
         let Some(name) = self.random_members(1, |member| member.state == State::Alive).pop() else { return };
@@ -107,7 +116,8 @@ impl Swim {
             .members
             .values()
             .filter(|member| !member.is_tombstone)
-            .map(|member| (member.to_alive(), member.state))
+            // Nobody adds a dead member, and a stranger that was emptied can still refute its record.
+            .map(|member| (member.to_alive(), if member.is_hidden { State::Dead } else { member.state }))
             .collect();
         stream::push_pull(join, known.into_iter(), &self.serf_state().to_bytes())
     }
@@ -160,11 +170,11 @@ impl Swim {
 
     /// Merges the peer's state and returns ours.
     fn answer_push_pull(&mut self, now: Moment, from: SocketAddr, theirs: &PushPull<'_>, out: &mut Output) -> Vec<u8> {
-        // Consul: the merge delegate checks joins. Other push/pulls are checked member by member.
-        let outcome = if theirs.join { self.check_merge(now, &theirs.members, out) } else { Ok(()) };
-        if let Err(foreign @ Rejection::ForeignServer { .. }) = &outcome {
-            // Do not send our state: the peer would treat our servers as HashiCorp's.
-            return stream::error(&foreign.to_string());
+        let exchange = if theirs.join { Exchange::TheirJoin } else { Exchange::AntiEntropy };
+        let outcome = self.check_merge(now, &theirs.members, exchange, out);
+        if let Err(stranger @ (Rejection::ForeignServer { .. } | Rejection::OtherCluster { .. })) = &outcome {
+            // A joiner would treat our servers as its own. A preflight needs our state for its own check.
+            return if theirs.join { stream::error(&stranger.to_string()) } else { self.local_state(false) };
         }
         // Consul: a rejected peer gets our state nevertheless, and finds the reason by its own checks.
         let ours = self.local_state(false);
@@ -189,7 +199,8 @@ impl Swim {
         let outcome = match StreamMessage::read(bytes) {
             Ok(StreamMessage::PushPull(theirs)) => {
                 let is_join = matches!(purpose, DialPurpose::Join { .. });
-                let outcome = if is_join { self.check_join_response(now, &theirs.members, out) } else { Ok(()) };
+                let exchange = if is_join { Exchange::OwnJoin } else { Exchange::AntiEntropy };
+                let outcome = self.check_merge(now, &theirs.members, exchange, out);
                 outcome.map_err(PushPullError::from).and_then(|()| self.merge(now, &theirs, is_join, out))
             }
             Ok(StreamMessage::Error(text)) => Err(PushPullError::Remote(text.to_string())),

@@ -121,6 +121,7 @@ impl Swim {
             self.deadlines.arm(Timer::LeaveIntent(Name::clone(&name)), now + LEAVE_INTENT_TIMEOUT);
         }
         self.members.insert(Name::clone(&name), member);
+        self.index_server(&name);
         self.add_to_probe_order(Name::clone(&name));
         out.members_changed = true;
         self.notify_member(&name, self.provenance(Some(&name)), MemberEvent::Joined, out);
@@ -164,6 +165,9 @@ impl Swim {
             member.status = MemberStatus::Alive;
         }
         before.record_changes(member, &mut provenance);
+        if differs {
+            self.index_server(name);
+        }
         if was_tombstone {
             self.add_to_probe_order(Name::clone(name));
         } else if was_dead_or_left {
@@ -315,15 +319,20 @@ impl Swim {
 
     /// Broadcasts an alive message with a higher incarnation than the accusation.
     fn refute(&mut self, accused: u32, accuser: Option<&str>, out: &mut Output) {
-        self.incarnation = self.incarnation.max(accused).saturating_add(1);
         self.awareness.change(1);
+        self.announce_alive(accused, out);
+        self.notify_member(&self.me, self.provenance(accuser), MemberEvent::Refuted, out);
+    }
+
+    /// Broadcasts our record with a new incarnation, which is higher than `outdated`.
+    pub(super) fn announce_alive(&mut self, outdated: u32, out: &mut Output) {
+        self.incarnation = self.incarnation.max(outdated).saturating_add(1);
         let me = Name::clone(&self.me);
         let Some(us) = self.members.get_mut(&me) else { return };
         us.incarnation = self.incarnation;
         let bytes = Message::Alive(us.to_alive()).to_bytes();
         self.broadcasts.push(BroadcastClass::Membership, Some(Name::clone(&me)), bytes);
         out.members_changed = true;
-        self.notify_member(&me, self.provenance(accuser), MemberEvent::Refuted, out);
     }
 
     fn broadcast(&mut self, about: &str, message: &Message<'_>) {

@@ -145,18 +145,24 @@ impl Autopilot {
             tracing::error!(target: "agent.server", "{warning}");
         }
         if let Some(change) = plan.change {
-            self.carry_out(change).await?;
+            self.carry_out(change, planner).await?;
         }
         Ok(plan.retry_in)
     }
 
-    async fn carry_out(&self, change: Change) -> Result<(), ChangeError> {
+    async fn carry_out(&self, change: Change, planner: &mut VoterPlanner) -> Result<(), ChangeError> {
         let raft = self.raft.reconfiguration();
         let parsed = |id: &str| id.parse::<Uuid>().map_err(|_| ChangeError::Refused(format!("invalid server ID {id}")));
         match change {
             Change::AddLearner { id, name, address } => {
+                let added = raft.add_learner(parsed(&id)?, &name, &address).await;
+                if let Err(ChangeError::Refused(reason)) = &added
+                    && planner.postpone(clock::now(), &id)
+                {
+                    tracing::warn!(target: "agent.server", "{reason}");
+                }
+                added?;
                 tracing::info!(target: "agent.server.raft", command = "AddNonvoter", server_id = %id, server_addr = %address, "updating configuration");
-                raft.add_learner(parsed(&id)?, &name, &address).await?;
                 tracing::info!(target: "agent.server.raft", peer = %id, "added peer, starting replication");
             }
             Change::Promote { id, name } => {

@@ -6,6 +6,7 @@
 mod acl;
 mod autopilot;
 pub mod catalog;
+mod cluster_id;
 pub mod health;
 mod history_expiry;
 mod reconcile;
@@ -104,6 +105,7 @@ impl Duties {
                             return;
                         }
                     }
+                    () = cluster_id::assign(&self.backend) => return,
                     () = self.reconcile_catalog() => return,
                     () = self.run_autopilot() => return,
                     () = session_expiry::expire_sessions(&self.backend, &self.session_timers) => return,

@@ -78,6 +78,8 @@ pub struct VoterPlanner {
     dead_since: BTreeMap<String, Moment>,
     /// When servers were removed by something else than this planner: they are leaving, or an operator removed them.
     removed_by_others: BTreeMap<String, Moment>,
+    /// When Raft last refused to add each server.
+    postponed: BTreeMap<String, Moment>,
     /// The configuration of the last call.
     peers: Vec<RaftPeer>,
     /// The server whose removal was planned last.
@@ -113,6 +115,10 @@ impl VoterPlanner {
         servers.retain(|server| !self.duplicates.contains_key(&server.address) && server.duplicate_of.is_none());
         self.update_dead(now, leader, &servers);
         self.update_removed_by_others(now, leader, &servers);
+        let is_outside = |id: &str| leader.peers.iter().all(|peer| peer.id != id);
+        self.postponed
+            .retain(|id, _| is_outside(id) && servers.iter().any(|server| server.id == id && server.is_alive));
+        servers.sort_by_key(|server| self.postponed.get(server.id).copied());
         plan.change = self.next_change(now, config, leader, &servers, health, &mut plan.warnings);
         self.removing = match &plan.change {
             Some(Change::Remove { id, .. }) => Some(id.clone()),
@@ -124,9 +130,15 @@ impl VoterPlanner {
             || leader.peers.iter().any(|peer| !peer.voter)
             || !self.dead_since.is_empty()
             || !self.duplicates.is_empty()
+            || !self.postponed.is_empty()
             || !self.removed_by_others.is_empty();
         plan.retry_in = (is_waiting || plan.change.is_some()).then_some(RETRY_INTERVAL);
         plan
+    }
+
+    /// Lets all other changes precede the next attempt to add this server. Returns true the first time.
+    pub fn postpone(&mut self, now: Moment, id: &str) -> bool {
+        self.postponed.insert(id.to_owned(), now).is_none()
     }
 
     fn next_change(
@@ -160,6 +172,7 @@ impl VoterPlanner {
                 }
                 Some(_) => {}
                 None if self.removed_by_others.contains_key(server.id) => {}
+                None if self.postponed.get(server.id).is_some_and(|at| now.since(*at) < RETRY_INTERVAL) => {}
                 None => match refusal(leader, server) {
                     Some(why) => self.warn(&id, why, warnings),
                     None => return Some(Change::AddLearner { id, name, address }),
@@ -262,7 +275,7 @@ impl VoterPlanner {
             let Some(first) = duplicate_of.filter(|_| is_copy) else { continue };
             let text = format!(
                 "{name} at {address} has the node ID {id} of {first}, which is alive and keeps its place: the data \
-                 directory of {name} is a copy. Stop {name}, delete everything in its data directory and start it \
+                 directory of {name} is a copy. Stop {name}, move its data directory aside and start it \
                  again: it then joins as a new server"
             );
             self.warn(address, text, warnings);
@@ -345,7 +358,7 @@ fn refusal(leader: &LeaderView<'_>, server: &Server<'_>) -> Option<String> {
     }
     let both = leader.bootstrap && server.is_bootstrap;
     both.then(|| {
-        format!("not adding {name} to Raft: it and this server both have bootstrap set, and only one may; remove it from the configuration of {name}, empty its data directory and start it again")
+        format!("not adding {name} to Raft: it and this server both have bootstrap set, and only one may; remove it from the configuration of {name} and start it again")
     })
 }
 

@@ -246,4 +246,9 @@ impl Config {
     pub fn elects_itself(&self) -> bool {
         self.server && (self.bootstrap || self.dev)
     }
+
+    /// Whether this `-dev` server first looks for the cluster of the `-dev` agents that it is told to join.
+    pub fn looks_for_dev_cluster(&self) -> bool {
+        self.elects_itself() && !self.bootstrap && self.data_dir.is_none() && !self.join_lan.retry.is_empty()
+    }
 }

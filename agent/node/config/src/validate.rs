@@ -56,7 +56,7 @@ fn bootstrap(v: &mut Values<'_>, config: &mut Config) {
     if config.bootstrap && !config.server {
         v.refuse("bootstrap", "'bootstrap = true' requires 'server = true'");
     }
-    if expect > 0 && config.dev {
+    if expect > 1 && config.dev {
         v.refuse("bootstrap_expect", "'bootstrap_expect > 0' not allowed in dev mode");
     } else if expect > 0 && !config.server {
         v.refuse("bootstrap_expect", "'bootstrap_expect > 0' requires 'server = true'");

@@ -79,7 +79,7 @@ pub enum Error {
     NoServerCount { file: PathBuf },
     #[error(
         "data directory {path} is a copy of that of another server, and lacks what that one has acknowledged since: \
-         delete everything in it and start again, then this agent joins as a new server. Only if the other server is \
+         move it aside and start again, then this agent joins as a new server. Only if the other server is \
          lost for good, delete the file {COPY} alone"
     )]
     Copy { path: PathBuf },

@@ -84,7 +84,7 @@ impl RetryJoin {
                 return Ok(());
             }
             match backoff.next() {
-                NextAttempt::GiveUp if gossip.has_live_peers() => return Ok(()),
+                NextAttempt::GiveUp if gossip.has_live_peers() || joined.has_met_stranger => return Ok(()),
                 NextAttempt::GiveUp => return Err(JoinError::AttemptsExhausted { cluster }),
                 NextAttempt::Pause(pause) => {
                     // Warn once only: for a while the list may contain only this server.

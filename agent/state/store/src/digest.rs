@@ -67,7 +67,7 @@ fn truncated(hash: Sha256) -> u64 {
 /// The name that operators see. Without `_`, so that a new record does not compile until it has its table.
 fn table(record: &Record<'_>) -> &'static str {
     match record {
-        Record::Time(_) | Record::End { .. } => "metadata",
+        Record::Time(_) | Record::ClusterId(_) | Record::End { .. } => "metadata",
         Record::Tables(_)
         | Record::ServiceIndexes(..)
         | Record::KvIndexes { .. }

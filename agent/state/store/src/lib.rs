@@ -46,11 +46,12 @@ use bytes::Bytes;
 use imbl::Vector;
 use shared_api::ca::Authority;
 use shared_time::WallTime;
+use uuid::Uuid;
 
 pub use self::catalog::{SERF_HEALTH, SERVER_SERVICE};
 pub use self::changes::{Changes, Topic};
 pub use self::command::FORMAT;
-use self::command::{Command, Outcome};
+use self::command::{AssignClusterId, Command, Outcome};
 pub use self::digest::Digest;
 pub use self::expansion::TooLarge;
 use self::log_position::LogPosition;
@@ -80,6 +81,7 @@ pub struct Store {
     staged: Option<Box<staged::Staged>>,
     /// The newest format of a command so far. Every server of the cluster reads it.
     format: Format,
+    cluster_id: Option<Uuid>,
 }
 
 /// The number of a format of the replicated state.
@@ -157,6 +159,10 @@ impl Store {
             Command::History(command) => {
                 self.apply_history(at, *command, changes).unwrap_or_else(|reason| Outcome::refused(&reason))
             }
+            Command::AssignClusterId(AssignClusterId(id)) => {
+                self.cluster_id.get_or_insert(id);
+                Outcome::Done
+            }
             Command::Authored(authored) => {
                 self.kv.history.author = Some(authored.author);
                 let outcome = self.execute(at, authored.command, changes);
@@ -204,6 +210,11 @@ impl Store {
     /// The newest format that a command so far had. Every server of the cluster reads it.
     pub fn format(&self) -> u32 {
         self.format.0
+    }
+
+    /// Never changes once it is assigned. It belongs to the servers: no archive has it, and a restore keeps it.
+    pub fn cluster_id(&self) -> Option<Uuid> {
+        self.cluster_id
     }
 
     /// The time of the last entry.

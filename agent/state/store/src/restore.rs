@@ -155,6 +155,7 @@ impl Store {
         *self = Self {
             time: self.time,
             format: self.format,
+            cluster_id: self.cluster_id,
             restored: Restored { id, offset, index: in_log + offset },
             autopilot,
             staged: None,

@@ -12,6 +12,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use shared_api::ca::Authority;
 use shared_api::login::{AuthMethod, BindingRule};
+use uuid::Uuid;
 
 use super::catalog::{Catalog, NodeRow, ServiceRow};
 use super::history::HistoryRecord;
@@ -123,6 +124,8 @@ pub(super) enum Record<'a> {
     Ca(u64, Cow<'a, Authority>),
     // Format 5 from here on.
     History(HistoryRecord),
+    // Format 6 from here on.
+    ClusterId(Uuid),
 }
 
 #[derive(Default)]
@@ -180,6 +183,7 @@ fn dump_tables<E>(store: &Store, write: &mut Sink<'_, E>) -> Result<(), E> {
         unused,
         staged: _,
         format,
+        cluster_id,
     } = store;
     write(&Record::Time(*time))?;
     write(&Record::Tables(Borrowed(&catalog.indexes)))?;
@@ -230,6 +234,9 @@ fn dump_tables<E>(store: &Store, write: &mut Sink<'_, E>) -> Result<(), E> {
     }
     if let Some((index, authority)) = ca {
         write(&Record::Ca(*index, Borrowed(authority)))?;
+    }
+    if let Some(id) = cluster_id {
+        write(&Record::ClusterId(*id))?;
     }
     store.history_records().try_for_each(|record| write(&Record::History(record)))
 }
@@ -365,6 +372,7 @@ impl Store {
             Record::BindingRule(rule) => self.acl.insert_rule(Arc::new(rule.into_owned())),
             Record::Ca(index, authority) => self.ca = Some((index, Arc::new(authority.into_owned()))),
             Record::History(record) => self.kv.history.load(record)?,
+            Record::ClusterId(id) => self.cluster_id = Some(id),
             Record::End { .. } | Record::Staged(_) => return Err(Damage::Misplaced),
         }
         Ok(())

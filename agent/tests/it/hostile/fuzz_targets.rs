@@ -86,6 +86,7 @@ static SERVER: LazyLock<(tokio::runtime::Runtime, Tasks, agent_consul_rpc::Conte
         advertise_port: 0,
         server: true,
         admission: None,
+        cluster_id: None,
         snapshot: None,
         keyring_file: None,
         serf_events: mpsc::channel(1).0,

@@ -179,7 +179,7 @@ impl RecoveryView<'_> {
                  everywhere.")
             .to_owned(),
             t!("Start them again{first}. Each reads the file once, and they elect a leader.", first),
-            t!("Delete the data directories of the failed servers before these join again. Data that only they had \
+            t!("Rename the data directories of the failed servers before these join again. Data that only they had \
                  is lost.")
             .to_owned(),
         ];

@@ -30,6 +30,7 @@ const EFFECTS: &[(&[&str], &[&str], Link)] = &[
     (&["follower-lagging"], &["member-failed"], Link::Subject),
     (SERVER_LOST, &["no-failure-tolerance", "even-voters"], Link::Cluster),
     (&["no-leader"], &["server-unreachable", "member-failed"], Link::Server),
+    (&["two-leaders"], &["server-of-another-cluster"], Link::Server),
     (&["slow-disk"], &["follower-lagging"], Link::Subject),
     (&["agent-token-refused"], &["node-not-synced"], Link::Subject),
     (&["no-known-servers", "tls-mismatch"], NOT_SYNCED, Link::Subject),

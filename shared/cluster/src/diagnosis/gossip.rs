@@ -113,7 +113,7 @@ fn against_other_view(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Finding> 
 }
 
 pub(super) fn duplicates(facts: &Facts<'_>) -> Vec<Finding> {
-    let new_id = t!("on the copy, stop the agent and empty its data directory, which holds `node-id`");
+    let new_id = t!("on the copy, stop the agent and move aside its data directory, which holds `node-id`");
     let new_name = t!("give one of them another `node_name`");
     let mut found = Vec::new();
     // Agents that the pool refused are known only if they were asked.

@@ -142,6 +142,7 @@ pub const RULES: &[Rule] = &[
     transient("two-leaders", quorum::two_leaders),
     lasting("state-differs", replicas::state_differs),
     lasting("gossip-key-mismatch", |facts| troubles::find(facts, Trouble::GossipKey)),
+    lasting("server-of-another-cluster", |facts| troubles::find(facts, Trouble::Stranger)),
     lasting("wrong-datacenter", |facts| troubles::find(facts, Trouble::WrongDatacenter)),
     lasting("join-failed", |facts| troubles::find(facts, Trouble::JoinFailed)),
     lasting("advertised-address-unreachable", troubles::wrong_address),

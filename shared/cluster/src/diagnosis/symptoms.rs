@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
+use shared_events::consul_server::STRANGER_MESSAGE;
 use shared_time::WallTime;
 
 use self::Trouble::{
     AgentToken, ConnectionLimit, Descriptors, DiskFull, DnsDenied, GossipKey, JoinFailed, NodeId, NodeName, RateLimit,
-    Recursor, Tls, UdpBlocked, WrongAddress, WrongDatacenter,
+    Recursor, Stranger, Tls, UdpBlocked, WrongAddress, WrongDatacenter,
 };
 
 /// Symptoms that are kept of one trouble at one agent: the newest ones.
@@ -39,6 +40,7 @@ pub enum Trouble {
     NodeName,
     RateLimit,
     Recursor,
+    Stranger,
     Tls,
     UdpBlocked,
     WrongAddress,
@@ -81,6 +83,7 @@ const LINES: &[Line] = &[
     line(GossipKey, "memberlist: Decrypt packet failed", KEY, "from="),
     line(WrongDatacenter, MERGE, &["wrong datacenter"], "Member "),
     line(NodeId, MERGE, &["conflicting node id"], "Member "),
+    line(Stranger, STRANGER_MESSAGE, ANY, "server="),
     line(NodeName, "serf: Name conflict", ANY, " for "),
     line(NodeName, "serf: Node name conflicts", ANY, ""),
     line(UdpBlocked, "memberlist: Was able to connect", ANY, "connect to "),

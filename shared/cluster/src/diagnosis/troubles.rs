@@ -200,7 +200,7 @@ fn explain(facts: &Facts<'_>, trouble: Trouble) -> (&'static str, String) {
         }
         Trouble::NodeId => (
             t!("two agents have one node ID"),
-            t!("on the copy, stop the agent and empty its data directory, which holds `node-id`"),
+            t!("on the copy, stop the agent and move aside its data directory, which holds `node-id`"),
         ),
         Trouble::NodeName => (t!("two agents have this name"), t!("give one of them another `node_name`")),
         Trouble::RateLimit => (
@@ -210,6 +210,12 @@ fn explain(facts: &Facts<'_>, trouble: Trouble) -> (&'static str, String) {
         Trouble::Recursor => (
             t!("a recursor does not answer its DNS queries"),
             t!("check the addresses in `recursors`; none may forward back to this agent"),
+        ),
+        Trouble::Stranger => (
+            t!("it is a server of another cluster, and is shut out"),
+            t!(
+                "stop it, or correct its `retry_join`; to make it a server of this cluster, move its data directory aside and start this version without `-dev` and `bootstrap`"
+            ),
         ),
         Trouble::Tls => (
             t!("TLS between it and other agents fails"),

@@ -154,6 +154,7 @@ fn gossip_gauges(network: &str, pool: &Gossip) -> Vec<(Series, f64)> {
         ("quorate.gossip.incompatible", counters.incompatible),
         ("quorate.gossip.merges_refused", counters.merges_rejected),
         ("quorate.gossip.members_rejected", counters.members_rejected),
+        ("quorate.gossip.strangers_refused", counters.strangers_refused),
         ("quorate.gossip.coordinates_rejected", counters.coordinates_rejected),
         ("quorate.gossip.coordinate_resets", stats.coordinate_resets),
         ("quorate.gossip.not_opened", pool.keyring().decrypt_failures()),

@@ -13,6 +13,7 @@ use std::time::Duration;
 use agent_rpc::{Priority, Service};
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
+use agent_store::command::CLUSTER_ID_FORMAT;
 use futures_util::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
@@ -341,7 +342,8 @@ impl ServerPool {
             Some(Credentials { secret, execution, .. }) => request.with_token(&secret, execution, format),
             None => request,
         };
-        let payload = Envelope { from_server: origin == Origin::Server, request }.encode();
+        let cluster = connections.cluster_id().filter(|_| format >= CLUSTER_ID_FORMAT);
+        let payload = Envelope { from_server: origin == Origin::Server, cluster, request }.encode();
         let response = if blocking_permit.is_some() {
             connections.call_long(address, Service::Backend, payload, within).await
         } else {
@@ -387,7 +389,8 @@ impl ServerPool {
 
     /// Whether the server at `address` knows a leader. It counts itself only with a quorum. None: it did not tell.
     pub(crate) async fn knows_leader(&self, address: SocketAddr) -> Option<bool> {
-        let payload = Envelope { from_server: true, request: Request::RaftPeers { stale: true } }.encode();
+        let payload =
+            Envelope { from_server: true, cluster: None, request: Request::RaftPeers { stale: true } }.encode();
         let calling = self.0.connections.call(address, Priority::Bulk, Service::Backend, payload, NETWORK_TIME_MAX);
         let Response::RaftPeers(raft) = Response::decode(&calling.await.ok()?).ok()? else { return None };
         Some(!raft.leader.is_empty())

@@ -35,8 +35,9 @@ impl Backend {
     }
 
     async fn respond(self, message: Bytes) -> Result<Bytes, Refusal> {
-        let Envelope { from_server, request } = payload::decode_untrusted(&message)?;
+        let Envelope { from_server, cluster, request } = payload::decode_untrusted(&message)?;
         drop(message);
+        self.servers.connections().check_cluster(cluster)?;
         let (request, token, execution) = request.split_token();
         let origin = if from_server { Origin::Server } else { Origin::Client };
         let backend = Self { identity: Identity::sent(token.as_str(), execution), ..self.clone() };

@@ -99,6 +99,7 @@ pub(crate) fn change(command: &Command) -> &dyn Change {
         Command::Restore(command) => command,
         Command::Acl(command) => &**command,
         Command::Ca(command) => command,
+        Command::AssignClusterId(command) => command,
         Command::History(command) => &**command,
         Command::Authored(authored) => change(&authored.command),
     }

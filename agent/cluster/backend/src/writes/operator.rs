@@ -1,8 +1,8 @@
-//! Writes of operators: autopilot's configuration, the steps of a restore, and the CA.
+//! Writes of operators: autopilot's configuration, the steps of a restore, the CA, and the cluster ID.
 
 use agent_rpc::msgpack::decode;
 use agent_store::Store;
-use agent_store::command::{AutopilotCommand, CaCommand, Command, Outcome, RestoreCommand};
+use agent_store::command::{AssignClusterId, AutopilotCommand, CaCommand, Command, Outcome, RestoreCommand};
 use agent_store::query::AutopilotEntry;
 use shared_acl::{Access, Authorizer, Scope};
 use shared_api::operator::AutopilotConfiguration;
@@ -63,6 +63,20 @@ impl Change for RestoreCommand {
 }
 
 /// Only the leader proposes these, for the requests in `authority`.
+impl Change for AssignClusterId {
+    fn authorize(&self, _: &Store, _: &Authorizer) -> Decision {
+        Decision::internal()
+    }
+
+    fn consul_call(&self, _: Caller<'_>) -> Result<MethodCall, Error> {
+        Err(unsupported("a cluster ID"))
+    }
+
+    fn decode(&self, _: &[u8]) -> Result<Outcome, ReplyError> {
+        Ok(Outcome::Done)
+    }
+}
+
 impl Change for CaCommand {
     fn authorize(&self, _: &Store, _: &Authorizer) -> Decision {
         Decision::internal()

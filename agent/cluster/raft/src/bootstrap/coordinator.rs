@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::initialize::{FormError, Initializer};
-use super::plan::{BootstrapConfig, Founder, Founders, Objection, Step, check_proposal, next_step};
+use super::plan::{BootstrapConfig, Founder, Founders, Objection, Step, check_proposal, expected_servers, next_step};
 use crate::GossipServer;
 
 /// The other server has to write its agreement to disk.
@@ -127,15 +127,21 @@ impl BootstrapCoordinator {
         })
     }
 
-    /// Runs until this server has Raft state; does nothing without `bootstrap_expect`.
+    /// Runs until this server has Raft state.
     pub fn start(self, tasks: &Tasks) {
-        if self.own.expect < 2 {
-            return;
-        }
         let token = tasks.token();
         tasks.spawn("raft-bootstrap", async move {
             token.run_until_cancelled(self.run()).await;
         });
+    }
+
+    /// Forms a cluster of this server alone, unless a leader has added it.
+    pub async fn form_alone(&self) {
+        let founder =
+            Founder { name: self.own.name.clone(), address: self.initializer.observed.elections.own_address() };
+        if let Err(error) = self.propose(&Founders::from([(self.own.id, founder)])).await {
+            tracing::info!(target: "agent.server", "bootstrap: {error}");
+        }
     }
 
     async fn run(self) {
@@ -146,6 +152,12 @@ impl BootstrapCoordinator {
         let mut retries = 0_u32;
         while state.borrow_and_update().last_log == 0 {
             let alive = Arc::clone(&members.borrow_and_update());
+            if expected_servers(&self.own, &alive) == 0 {
+                tokio::select! {
+                    changed = members.changed() => if changed.is_ok() { continue } else { return },
+                    changed = state.changed() => if changed.is_ok() { continue } else { return },
+                }
+            }
             let text = match next_step(&self.own, &alive) {
                 Step::Wait(why) => tokio::select! {
                     absent = self.describe_absent(&alive) => why + &absent,

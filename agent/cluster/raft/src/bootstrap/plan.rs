@@ -5,6 +5,7 @@
 //! formed it, has agreed to another.
 //!
 //! With `bootstrap_snapshot` there may be more servers: they replace a cluster that has grown since its bootstrap.
+//! Consul: servers without `bootstrap_expect` count too, so one server with it is enough.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,9 +46,21 @@ pub(crate) enum Step {
     AwaitProposal { founders: Founders, proposer: String },
 }
 
+/// The number of servers that `own` waits for; 0 if it waits for a leader to add it.
+pub(crate) fn expected_servers(own: &BootstrapConfig, alive: &[GossipServer]) -> u32 {
+    if own.expect > 0 || !is_new_pool(alive) {
+        return own.expect;
+    }
+    alive.iter().map(|server| server.expect).max().unwrap_or(0)
+}
+
+fn is_new_pool(alive: &[GossipServer]) -> bool {
+    !alive.iter().any(|server| server.may_have_cluster)
+}
+
 /// The next step of `own`, given the servers that gossip reports as alive, `own` among them.
 pub(crate) fn next_step(own: &BootstrapConfig, alive: &[GossipServer]) -> Step {
-    let expect = own.expect;
+    let expect = expected_servers(own, alive);
     let mut conflicts: Vec<String> = Vec::new();
     for other in alive.iter().filter(|s| s.id != own.id) {
         let name = &other.name;
@@ -62,15 +75,17 @@ pub(crate) fn next_step(own: &BootstrapConfig, alive: &[GossipServer]) -> Step {
             conflicts.push(format!("{name} has {theirs}, this server {}", describe_snapshot(own.snapshot.as_deref())));
         }
     }
+    let counts = |s: &GossipServer| s.expect == expect || (s.expect == 0 && is_new_pool(alive));
     let is_founder =
-        |s: &&GossipServer| s.id == own.id || (s.datacenter == own.datacenter && s.expect == expect && !s.bootstrap);
+        |s: &&GossipServer| s.id == own.id || (s.datacenter == own.datacenter && counts(s) && !s.bootstrap);
     let founder = |s: &GossipServer| (s.id, Founder { name: s.name.clone(), address: s.address.clone() });
     let founders: Founders = alive.iter().filter(is_founder).map(founder).collect();
     let names = join_names(&founders);
     let count = founders.len();
     let missing = (expect as usize).saturating_sub(count);
     let mut text = format!("{count} of {expect} servers: {names}");
-    let are_too_many = count > expect as usize && own.snapshot.is_none();
+    let expecting = alive.iter().filter(is_founder).filter(|s| s.expect == expect).count();
+    let are_too_many = expecting > expect as usize && own.snapshot.is_none();
     if are_too_many {
         text.push_str("; more than were expected, set bootstrap_expect to the same number of servers everywhere");
     } else if missing > 0 {
@@ -168,6 +183,7 @@ mod tests {
             expect: 3,
             bootstrap: false,
             snapshot: None,
+            may_have_cluster: false,
         }
     }
 
@@ -204,6 +220,19 @@ mod tests {
         check_waits(&own(1), &[alive(1), alive(2)], &["2 of 3 servers: n1, n2", "missing one more server"]);
         let four = [alive(1), alive(2), alive(3), alive(4)];
         check_waits(&own(1), &four, &["4 of 3", "more than were expected"]);
+    }
+
+    #[test]
+    fn servers_without_bootstrap_expect_count_unless_a_cluster_exists() {
+        let plain = |n| GossipServer { expect: 0, ..alive(n) };
+        let first = BootstrapConfig { expect: 0, ..own(1) };
+        assert_eq!(next_step(&first, &[plain(1), plain(2), alive(3)]), Step::Propose(founders(&[1, 2, 3])));
+        let four = [plain(1), plain(2), alive(3), plain(4)];
+        assert_eq!(check_proposal(&own(3), None, &four, &founders(&[1, 2, 3, 4]), &[id(1)]), Ok(()));
+        assert_eq!(expected_servers(&first, &[plain(1), plain(2), plain(3)]), 0);
+        let formed = [plain(1), GossipServer { may_have_cluster: true, ..plain(2) }, alive(3)];
+        assert_eq!(expected_servers(&first, &formed), 0);
+        check_waits(&own(3), &formed, &["1 of 3 servers"]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use agent_rpc::{Error, Pool, Priority, Service};
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
@@ -18,6 +19,7 @@ use uuid::Uuid;
 
 use super::data_loss::LostVoters;
 use super::peer_directory::PeerDirectory;
+use super::stranger_log::StrangerLog;
 use crate::storage::OpenRaft;
 use crate::types::{LogId, Peer, ServerId, consul_index};
 
@@ -67,6 +69,7 @@ pub struct Reconfiguration {
     pub(crate) state: watch::Receiver<RaftState>,
     pub(crate) peers: PeerDirectory,
     pub(crate) lost_voters: LostVoters,
+    pub(crate) strangers: StrangerLog,
 }
 
 impl Reconfiguration {
@@ -106,7 +109,9 @@ impl Reconfiguration {
         self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await
     }
 
+    /// Refuses a server of another cluster, and one that does not answer.
     pub async fn add_learner(&self, id: Uuid, name: &str, address: &str) -> Result<(), ChangeError> {
+        self.check_newcomer(id.into(), name, address).boxed().await?;
         self.change(ChangeMembers::AddNodes(node(id, name, address))).await
     }
 

@@ -65,8 +65,9 @@ pub(crate) fn describe(server: &str, leader: &str, index: u64) -> String {
     let index = consul_index(index);
     format!(
         "{server} takes no entries from its leader {leader} and stops: their Raft logs have diverged at entry {index} or \
-         earlier, as when servers were restored from backups of different ages. Keep a copy of its data directory if the \
-         cluster lacks writes, empty the directory and start {server} again: it joins with the leader's data"
+         earlier, as when servers were restored from backups of different ages. It may have writes that the cluster \
+         lacks. If the other servers are healthy, move its data directory aside and start {server} again: it joins with \
+         the leader's data"
     )
 }
 

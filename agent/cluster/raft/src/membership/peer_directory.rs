@@ -189,6 +189,7 @@ mod tests {
             expect: 3,
             bootstrap: false,
             snapshot: None,
+            may_have_cluster: false,
         };
         directory.set_configuration(&configured.iter().map(peer).collect::<Vec<_>>());
         directory.set_alive(&alive.iter().map(member).collect::<Vec<_>>());

@@ -30,6 +30,7 @@ impl World {
             expect: 0,
             bootstrap: false,
             snapshot: None,
+            may_have_cluster: false,
         };
         let now: Vec<GossipServer> = up.map(one).collect();
         self.seen.send_if_modified(|before| {

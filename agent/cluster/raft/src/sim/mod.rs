@@ -20,4 +20,5 @@ pub(crate) mod runtime;
 mod schedule;
 pub(crate) mod seams;
 mod story;
+mod strangers;
 mod world;

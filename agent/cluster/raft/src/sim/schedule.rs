@@ -8,6 +8,7 @@ use rand::seq::IndexedRandom as _;
 use rand::{Rng, SeedableRng};
 
 use super::network::NetworkFaults;
+use super::strangers::{self, Stranger};
 
 pub(crate) const MACHINES: usize = 5;
 /// Number of machines that form the cluster; the others may be added.
@@ -65,6 +66,10 @@ pub(crate) enum Fault {
     RestoreAll(usize),
     /// Starts a second machine with a copy of the disk.
     Copy(usize),
+    /// Gives the cluster its ID, as the end of an upgrade does.
+    AssignClusterId,
+    /// The leader of another cluster tries to take the servers over, and to be added.
+    Stranger(Stranger),
     /// Moves the wall clocks by this number of milliseconds.
     Wall(i64),
     /// No fault: the leader must accept writes now, and a lock delay must end in its time.
@@ -103,6 +108,7 @@ impl Schedule {
             let at = rng.random_range(FIRST_MS..SPAN_MS / 2);
             faults.extend([(at, Fault::Hang(who)), (at + rng.random_range(3_000..8_000), Fault::Quick(who))]);
         }
+        faults.extend(strangers::draw(&mut rng, FIRST_MS..SPAN_MS));
         faults.sort_by_key(|(at, _)| *at);
         let faults = faults.into_iter().map(|(at, fault)| (Duration::from_millis(at), fault)).collect();
         Self { seed, faults }

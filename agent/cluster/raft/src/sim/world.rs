@@ -83,9 +83,9 @@ pub(crate) struct Counts {
 pub(crate) struct World {
     /// The machines of the schedule, followed by copies.
     pub(super) machines: Vec<Machine>,
-    net: Net,
+    pub(super) net: Net,
     pub(super) judge: Arc<Mutex<Judge>>,
-    tasks: Tasks,
+    pub(super) tasks: Tasks,
     pub(super) running: RunningServers,
     operator: Operator,
     pub(super) rng: SmallRng,
@@ -417,6 +417,8 @@ impl World {
             Fault::Restore(n) => self.restores(*n).await,
             Fault::RestoreAll(n) => self.restores_all(*n).await,
             Fault::Copy(n) => self.copies(*n).await,
+            Fault::AssignClusterId => self.assigns_cluster_id(),
+            Fault::Stranger(stranger) => self.meets(*stranger),
             Fault::Wall(by_ms) => clock::set_wall(by_ms * 1_000),
             Fault::SlowFollowers(pause_ms) => {
                 if let Err(step) = probe::with_slow_followers(&self.running, Duration::from_millis(*pause_ms)).await {

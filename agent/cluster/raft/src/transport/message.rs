@@ -6,8 +6,10 @@ use agent_store::command::EncodedCommand;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
+use uuid::Uuid;
 
 use crate::election::vote_reason::Objection;
+use crate::membership::affiliation::Affiliation;
 use crate::membership::operator::{Operation, OperationResult};
 use crate::replica_check::checkpoints::Checkpoint;
 use crate::storage::record::{DecodeError, IdBytes, LogIdRecord, MembershipRecord, VoteRecord};
@@ -18,6 +20,9 @@ use crate::types::{Config, Entry, LogId, Payload, Proposal, ServerId, Stamp, Vot
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Request {
     pub(crate) to: IdBytes,
+    /// The sender's cluster ID, once it knows one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster: Option<Uuid>,
     pub(crate) message: Message,
 }
 
@@ -42,6 +47,8 @@ pub(crate) enum Message {
     Address,
     /// Asks for the recent digests of the state. Earlier versions refuse it as malformed.
     Checkpoints,
+    /// Asks which cluster the server belongs to. Earlier versions refuse it as malformed.
+    Affiliation,
     /// Like `Append`, after entries that may still be on their way. Earlier versions refuse it as malformed.
     PipelinedAppend(AppendRequestRecord),
     /// Asks for the term of the server's last vote. Earlier versions refuse it as malformed.
@@ -65,12 +72,13 @@ pub(crate) enum Response {
         objection: Option<Objection>,
     },
     Address(String),
+    Affiliation(Affiliation),
     Term(u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct AppendRequestRecord {
-    vote: VoteRecord,
+    pub(crate) vote: VoteRecord,
     pub(crate) prev: Option<LogIdRecord>,
     commit: Option<LogIdRecord>,
     entries: Vec<EntryRecord>,
@@ -179,7 +187,7 @@ impl From<AppendResult<Config>> for AppendResponseRecord {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct VoteRequestRecord {
-    vote: VoteRecord,
+    pub(crate) vote: VoteRecord,
     last: Option<LogIdRecord>,
     /// The leader requested this election, to transfer the leadership.
     transfer: bool,
@@ -206,7 +214,7 @@ impl From<VoteRequestRecord> for VoteRequest<Config> {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct VoteResponseRecord {
-    vote: VoteRecord,
+    pub(crate) vote: VoteRecord,
     granted: bool,
     last: Option<LogIdRecord>,
     /// Why the vote was refused; empty when it was granted.
@@ -320,7 +328,7 @@ mod tests {
 
     /// The bytes that release 5711484 reads for a message.
     fn positional(message: Message) -> Vec<u8> {
-        downgrade_request(RAFT, &payload::encode(&Request { to: [9; 16], message })).expect("translated")
+        downgrade_request(RAFT, &payload::encode(&Request { to: [9; 16], cluster: None, message })).expect("translated")
     }
 
     #[track_caller]

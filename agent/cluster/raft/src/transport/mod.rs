@@ -9,6 +9,7 @@ pub(super) mod incoming_snapshot;
 pub(super) mod message;
 mod pipeline;
 pub(super) mod request;
+pub(super) mod sender_check;
 pub(super) mod server;
 #[cfg(test)]
 pub(super) mod snapshot_transfer_tests;

@@ -31,7 +31,7 @@ pub(crate) async fn send(
     message: Message,
     timeout: Duration,
 ) -> Result<Response, RequestError> {
-    let request = payload::encode(&Request { to: id_bytes(id), message });
+    let request = payload::encode(&Request { to: id_bytes(id), cluster: pool.cluster_id(), message });
     let response = pool.call(address, priority, Service::Raft, request, timeout).await?;
     Ok(payload::decode(&response)?)
 }

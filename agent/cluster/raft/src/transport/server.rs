@@ -21,6 +21,7 @@ use super::message::{
     AppendRequestRecord, AppendResponseRecord, Message, Request, Response, SnapshotChunk, SnapshotChunkResponse,
     TransferRequestRecord, TransferResponseRecord, VoteResponseRecord, id_bytes,
 };
+use super::sender_check::VoterPoll;
 use crate::bootstrap::Takeover;
 use crate::bootstrap::agreement::Agreement;
 use crate::election::observations::Observations;
@@ -28,6 +29,7 @@ use crate::election::vote_reason::VoteReason;
 use crate::membership::changes::Reconfiguration;
 use crate::membership::data_loss::Admission;
 use crate::membership::divergence::{self, Claims, History};
+use crate::membership::peer_directory::Suffrage;
 use crate::storage::file::{blocking, is_no_space};
 use crate::storage::log::LogStore;
 use crate::storage::record::DecodeError;
@@ -49,6 +51,7 @@ pub(crate) struct Server {
     pub(crate) takeover: Option<Takeover>,
     pub(crate) incoming: Arc<Mutex<IncomingSnapshot>>,
     pub(crate) admission: Admission,
+    pub(crate) voter_poll: Arc<parking_lot::Mutex<VoterPoll>>,
     /// A received snapshot is being installed.
     pub(crate) is_installing: AtomicBool,
     /// The log says once that this server lost entries.
@@ -99,6 +102,7 @@ impl Server {
             return Err(Refusal::new(RefusalCode::WrongServer, format!("this is {copy}server {}", self.id)));
         }
         let from = call.peer.ip();
+        self.check_sender(&request, from)?;
         let response = match request.message {
             Message::Append(record) => self.append(record, call.payload.len()).await?,
             Message::PipelinedAppend(record) => {
@@ -122,6 +126,7 @@ impl Server {
             Message::Snapshot(chunk) => Response::Snapshot(self.receive_snapshot(chunk).await?),
             Message::Operate(operation) => Response::Operation(self.reconfiguration.execute(operation).await.into()),
             Message::Checkpoints => Response::Checkpoints(self.observed.replicas.checkpoints()),
+            Message::Affiliation => Response::Affiliation(self.reconfiguration.affiliation()),
             Message::AdmitLearner(leader) => {
                 self.admission.grant(&leader.into());
                 Response::Admitted
@@ -327,6 +332,11 @@ impl Server {
         let leader = claims.vote.leader_id.voted_for;
         let Some(index) = history.contradiction(claims) else { return Ok(()) };
         let name = |id| self.observed.peers.name_of(id);
+        if self.observed.peers.suffrage_of(leader) != Some(Suffrage::Voter) {
+            let reason = "it is no voter here, and its Raft log has another history";
+            self.reconfiguration.strangers.report(&name(leader), &reason);
+            return Err(Refusal::new(RefusalCode::WrongServer, reason));
+        }
         let text = divergence::describe(&name(self.id), &name(leader), index);
         self.tasks.fail(text.clone());
         Err(Refusal::new(RefusalCode::Conflict, text))

@@ -48,6 +48,7 @@ pub enum Command {
     Ca(CaCommand),
     History(Box<HistoryCommand>),
     Authored(Box<Authored>),
+    AssignClusterId(AssignClusterId),
 }
 
 /// The newest format that this version reads.
@@ -62,7 +63,11 @@ pub enum Command {
 ///    The locality of a node, checks that follow a session, and the failover targets of a prepared query.
 ///    Tokens that have a name or last more than a day, policies with a slash, and roles with long names.
 ///    The history of keys.
-pub const FORMAT: u32 = 5;
+/// 6. The cluster ID.
+pub const FORMAT: u32 = 6;
+
+/// The format with the cluster ID.
+pub const CLUSTER_ID_FORMAT: u32 = 6;
 
 /// The format with the history of keys.
 pub const HISTORY_FORMAT: u32 = 5;
@@ -97,6 +102,7 @@ impl Command {
             Self::Acl(command) => of_acl(command),
             Self::Ca(_) => 4,
             Self::History(_) => HISTORY_FORMAT,
+            Self::AssignClusterId(_) => CLUSTER_ID_FORMAT,
             Self::Authored(authored) => authored.command.format().max(HISTORY_FORMAT),
         }
     }
@@ -347,6 +353,10 @@ pub enum CaCommand {
     /// Changes nothing. Gives a certificate its index, by which agents tell a newer one.
     Issue,
 }
+
+/// Proposed by the leader. Changes nothing if the cluster has an ID.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignClusterId(pub Uuid);
 
 /// The result of a command, equal on every server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

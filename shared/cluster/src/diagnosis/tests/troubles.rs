@@ -34,6 +34,10 @@ fn known_lines_name_their_cause_and_its_node() {
     check_log(&[WRONG_KEY], "gossip-key-mismatch 10.0.0.9");
     check_log(&[&WRONG_KEY.replace("10.0.0.9", "[fd00::9]")], "gossip-key-mismatch fd00::9");
     check_log(&["memberlist: Failed push/pull merge: Member 'n6' part of wrong datacenter 'x'"], "wrong-datacenter n6");
+    check_log(
+        &["shut out a server of another cluster: server=n6 address=10.0.0.6:8301"],
+        "server-of-another-cluster n6",
+    );
     check_log(&["memberlist: Failed push/pull merge: Member 'a' has conflicting node ID 'b'"], "duplicate-identity a");
     check_log(
         &["memberlist: Was able to connect to web-1 over TCP but UDP probes failed"; 2],

@@ -1,0 +1,157 @@
+//! Finds out which cluster a server belongs to. The leader asks before it adds a server, and `sender_check` asks the
+//! voters about a leader that it does not know.
+//!
+//! The cluster ID decides. Until both servers have one, as during an upgrade, their configurations do.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use agent_rpc::Priority;
+use openraft::async_runtime::WatchReceiver as _;
+use openraft::raft::VoteRequest;
+use serde::{Deserialize, Serialize};
+use shared_events::RaftPeer;
+use uuid::Uuid;
+
+use super::changes::{ChangeError, Reconfiguration};
+use crate::election::vote_reason::Objection;
+use crate::transport::message::{Message, Response};
+use crate::transport::request::{self, RequestError};
+use crate::types::{Config, ServerId, Vote};
+
+/// Enough for a dial with TLS on a slow link.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A server's account of its cluster. The names of the fields are on the wire.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Affiliation {
+    pub(crate) cluster: Option<Uuid>,
+    /// Empty on a server without state. Learners prove nothing: earlier versions add every server that they see.
+    pub(crate) voters: Vec<ServerId>,
+    /// The leader that it is in contact with.
+    pub(crate) leader: Option<ServerId>,
+    /// The server that it last voted for or followed.
+    pub(crate) voted_for: Option<ServerId>,
+}
+
+/// The evidence that a server belongs to another cluster.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum Stranger {
+    #[error("its cluster ID is {0}")]
+    ClusterId(Uuid),
+    #[error("it has Raft state, and knows none of these servers as a voter; if it is a former member, upgrade it")]
+    Voters,
+    #[error("it has a leader of its own, as after a recovery with peers.json that left it out")]
+    Leader,
+}
+
+impl Affiliation {
+    /// PURE. Decides whether the leader with this affiliation may add `other`.
+    fn check(&self, other: &Self) -> Result<(), Stranger> {
+        let is_own = |id: &ServerId| self.voters.contains(id);
+        let is_new = other.voters.is_empty();
+        match other.cluster {
+            Some(id) if other.cluster != self.cluster => Err(Stranger::ClusterId(id)),
+            None if !is_new && !other.voters.iter().any(is_own) => Err(Stranger::Voters),
+            _ if other.leader.is_some_and(|leader| !is_own(&leader)) => Err(Stranger::Leader),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Reconfiguration {
+    pub(crate) fn affiliation(&self) -> Affiliation {
+        let vote = self.core.metrics().borrow_watched().vote;
+        let state = self.state.borrow();
+        let parse = |id: &str| id.parse::<Uuid>().ok().map(ServerId::from);
+        let voter_id = |peer: &RaftPeer| parse(&peer.id).filter(|_| peer.voter);
+        Affiliation {
+            cluster: self.pool.cluster_id(),
+            voters: state.peers.iter().filter_map(voter_id).collect(),
+            leader: state.leader_id.as_deref().filter(|_| state.confirmed).and_then(parse),
+            voted_for: Some(vote.leader_id.voted_for),
+        }
+    }
+
+    /// Refuses a server unless it answers that it is new or of this cluster.
+    pub(super) async fn check_newcomer(&self, id: ServerId, name: &str, address: &str) -> Result<(), ChangeError> {
+        let refuse = |why: &dyn std::fmt::Display| ChangeError::Refused(format!("not adding {name} to Raft: {why}"));
+        let address = address.parse().map_err(|error| refuse(&error))?;
+        let theirs = self.affiliation_of((id, address)).await.map_err(|error| refuse(&error))?;
+        let theirs = theirs.ok_or_else(|| refuse(&"its response does not fit the request"))?;
+        self.affiliation().check(&theirs).map_err(|stranger| {
+            self.strangers.report(name, &stranger);
+            refuse(&stranger)
+        })
+    }
+
+    /// Returns none for a response that does not fit the request.
+    pub(crate) async fn affiliation_of(
+        &self,
+        server: (ServerId, SocketAddr),
+    ) -> Result<Option<Affiliation>, RequestError> {
+        match request::send(&self.pool, Priority::Urgent, server, Message::Affiliation, TIMEOUT).await {
+            Ok(Response::Affiliation(affiliation)) => Ok(Some(affiliation)),
+            Ok(_) => Ok(None),
+            Err(error) if error.is_unsupported() => self.affiliation_of_earlier_version(server).await,
+            Err(error) => Err(error),
+        }
+    }
+
+    /// A pre-vote for term 0 changes nothing. Its refusal has the server's vote, and says whether it knows the sender.
+    async fn affiliation_of_earlier_version(
+        &self,
+        server: (ServerId, SocketAddr),
+    ) -> Result<Option<Affiliation>, RequestError> {
+        let own = *self.core.node_id();
+        let message = Message::PreVote((&VoteRequest::<Config>::new(Vote::new(0, own), None)).into());
+        let Response::Vote(response) = request::send(&self.pool, Priority::Urgent, server, message, TIMEOUT).await?
+        else {
+            return Ok(None);
+        };
+        let vote = Vote::from(response.vote);
+        if vote.leader_id.term == 0 {
+            return Ok(Some(Affiliation::default()));
+        }
+        let voted_for = vote.leader_id.voted_for;
+        let mut voters = vec![voted_for];
+        let knows_sender = Objection::from_text(&response.reason) != Some(Objection::NotInConfiguration);
+        // A stranger that has a leader may know this server as a learner.
+        if knows_sender && !vote.committed {
+            voters.push(own);
+        }
+        Ok(Some(Affiliation { voters, voted_for: Some(voted_for), ..Affiliation::default() }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn server(cluster: Option<u128>, voters: &[u128], leader: Option<u128>) -> Affiliation {
+        Affiliation {
+            cluster: cluster.map(Uuid::from_u128),
+            voters: voters.iter().copied().map(ServerId).collect(),
+            leader: leader.map(ServerId),
+            voted_for: None,
+        }
+    }
+
+    #[test]
+    fn only_new_servers_and_former_members_are_added() {
+        for cluster in [None, Some(7)] {
+            let check = |other| server(cluster, &[1, 2], Some(1)).check(&other);
+            assert_eq!(check(server(None, &[], None)), Ok(()));
+            assert_eq!(check(server(None, &[2, 3], None)), Ok(()));
+            assert_eq!(check(server(cluster, &[1, 2, 3], Some(1))), Ok(()));
+            assert_eq!(check(server(None, &[3], None)), Err(Stranger::Voters));
+            assert_eq!(check(server(Some(8), &[1, 2, 3], None)), Err(Stranger::ClusterId(Uuid::from_u128(8))));
+            assert_eq!(check(server(cluster, &[1, 3, 4], Some(4))), Err(Stranger::Leader));
+        }
+    }
+
+    #[test]
+    fn a_former_member_with_the_cluster_id_needs_no_common_voter() {
+        assert_eq!(server(Some(7), &[1, 2], Some(1)).check(&server(Some(7), &[3, 4], None)), Ok(()));
+    }
+}

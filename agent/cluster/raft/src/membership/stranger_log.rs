@@ -1,0 +1,33 @@
+//! Counts the refusals of servers of other clusters, and logs each of these servers once a minute.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_runtime::clock;
+use parking_lot::Mutex;
+use shared_events::consul_server::STRANGER_MESSAGE;
+use shared_time::Moment;
+
+const INTERVAL: Duration = Duration::from_secs(60);
+/// Further servers are only counted.
+const SERVERS_MAX: usize = 64;
+
+/// Clones share one record.
+#[derive(Clone, Default)]
+pub(crate) struct StrangerLog(Arc<Mutex<BTreeMap<String, Moment>>>);
+
+impl StrangerLog {
+    /// `server` is a name or an IP address.
+    pub(crate) fn report(&self, server: &str, reason: &dyn Display) {
+        metrics::counter!("quorate.raft.strangers_refused").increment(1);
+        let now = clock::now();
+        let mut logged = self.0.lock();
+        logged.retain(|_, at| now.since(*at) < INTERVAL);
+        if logged.len() < SERVERS_MAX && !logged.contains_key(server) {
+            logged.insert(server.to_owned(), now);
+            tracing::warn!(target: "agent.server.raft", server, %reason, "{STRANGER_MESSAGE}");
+        }
+    }
+}
