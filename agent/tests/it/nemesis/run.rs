@@ -206,7 +206,8 @@ fn run_faults(plan: &Plan, cluster: &Cluster, workload: &Workload, seen: &Observ
     trials.shuffle(&mut rng);
     let mut rounds: Vec<_> = (0..plan.repetitions).flat_map(|_| rounds(&mut rng)).collect();
     if plan.reads == Reads::Stale {
-        rounds.push(vec![cut_off()]);
+        // On a busy machine, one isolation may pass without a stale read.
+        rounds.extend(vec![vec![cut_off()]; 4]);
     }
     let mut nemesis = Nemesis::new(cluster, &seen.terms, rng, workload.began);
     let mut judge = Judge::new(cluster, workload);
