@@ -12,6 +12,7 @@ use crate::discovery::dig;
 use crate::streaming::{gauge_with_token, index, is_streamed};
 use crate::support::lan::Lan;
 use crate::support::{Agent, Answer, SmallDisk, eventually, http_request, scratch, throughout};
+use crate::tls::{STRICT, make_certificates, settings};
 use crate::today::{ACL, ROOT};
 
 const PASSING: &str = "/v1/health/service/web?passing&token=root";
@@ -231,4 +232,25 @@ fn a_client_leaves_the_follower_of_a_leader_without_a_quorum() {
     eventually("the state of the majority", || client.get(&format!("{PASSING}&stale")), is_empty);
     lan.heal();
     eventually("a current state", stale, |it| is_empty(it) && last_contact(it) == 0);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_client_resolves_its_first_token_over_a_slow_link() {
+    let scratch = scratch();
+    let dir = scratch.path();
+    make_certificates(dir);
+    let tls = |kind| format!("-hcl={}", settings(dir, kind, STRICT));
+    let lan = Lan::new(2);
+    let server = start(dir, "server", Some((&lan, 0)), &["-server", "-bootstrap", &tls("server")]);
+    register(&server, "passing");
+    // The first call takes four round trips: over two seconds.
+    lan.worsen(0.0, Duration::from_millis(260));
+    let client = start(dir, "client", Some((&lan, 1)), &[&join_flag(&server), &tls("client")]);
+    eventually("the server", || client.log(), |log| log.contains("adding server"));
+    let answer = client.get(&format!("{PASSING}&cached"));
+    assert!(has_instance(&answer) && is_streamed(&answer), "{answer:?}");
+    let configuration = client.get(&format!("/v1/operator/raft/configuration?{ROOT}")).json();
+    assert!(configuration["Servers"][0]["LastIndex"].as_u64() > Some(0), "{configuration}");
+    assert_eq!(client.get(&format!("/v1/coordinate/nodes?{ROOT}")).header("x-consul-knownleader"), Some("true"));
 }

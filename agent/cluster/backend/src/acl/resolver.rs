@@ -428,7 +428,9 @@ impl AccessControl {
             // The client's own limit does not mean that the servers are down.
             Err(Error::RateExceeded) => return Lookup::Decided(Err(Error::RateExceeded)),
             Err(Error::NoServers) => {
-                self.0.remembered.lock().retry_at = Some(clock::now() + RETRY_AFTER);
+                // Without a server no request waits, and a pause would refuse tokens after a slow join.
+                let retry_at = backend.knows_servers().then(|| clock::now() + RETRY_AFTER);
+                self.0.remembered.lock().retry_at = retry_at;
                 return Lookup::Down;
             }
             Err(error) => {
