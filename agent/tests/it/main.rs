@@ -54,6 +54,7 @@ mod replica_check;
 mod request_forwarding;
 mod server;
 mod services;
+mod session_renewal;
 mod settings;
 mod snapshots;
 mod sockets;

@@ -9,12 +9,17 @@ use crate::support::{Agent, eventually, leader_among, own_address, scratch};
 
 /// Starts three servers and waits for a leader.
 pub(crate) fn servers(dir: &Path) -> Vec<Agent> {
+    servers_with(dir, &[])
+}
+
+pub(crate) fn servers_with(dir: &Path, flags: &[&str]) -> Vec<Agent> {
     let addresses: Vec<_> = (0..3).map(|_| own_address()).collect();
     let start = |(i, address): (usize, &String)| {
         let home = dir.join(format!("s{i}"));
         std::fs::create_dir(&home).expect("a directory");
         let mut more = vec!["-server".to_owned(), "-bootstrap-expect=3".to_owned(), "-retry-interval=1s".to_owned()];
         more.push(format!("-node=s{i}"));
+        more.extend(flags.iter().map(ToString::to_string));
         more.push(format!("-data-dir={}", home.join("data").display()));
         more.extend(addresses.iter().map(|address| format!("-retry-join={address}")));
         Agent::launch_at(address.clone(), None, &home, &more.iter().map(String::as_str).collect::<Vec<_>>())

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use shared_events::{MemberState, MemberStatus, Progress, RaftPeer, RaftState, Role, StateDifference};
+use shared_events::{MemberState, MemberStatus, Progress, RaftPeer, RaftState, Role, StateDifference, WidenedTiming};
 use shared_time::WallTime;
 
 use super::election::{ElectionLog, Outcome};
@@ -136,6 +136,8 @@ pub struct Report {
     pub is_excluded: bool,
     #[serde(default)]
     pub is_disk_slow: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub widened_timing: Option<Box<WidenedTiming>>,
     /// When it last named another leader, or none.
     pub changed_at: WallTime,
     /// The last time at which the statement is known to have held.
@@ -157,6 +159,7 @@ impl Report {
         self.set_leader(LeaderInfo::of(state), at);
         (self.role, self.term, self.is_excluded) = (Some(state.role), Some(state.term), state.is_excluded);
         self.is_disk_slow = state.is_disk_slow;
+        self.widened_timing.clone_from(&state.widened_timing);
         self.peers = state.peers.iter().cloned().map(Peer::from).collect();
         self.differences.clone_from(&state.differences);
     }
@@ -346,7 +349,19 @@ impl ObservedRaft {
     }
 
     pub fn election_timeout_ms(&self) -> u64 {
-        self.election_timeout_ms.unwrap_or(ELECTION_TIMEOUT_MS).max(ELECTION_TIMEOUT_MS_MIN)
+        let configured = self.election_timeout_ms.unwrap_or(ELECTION_TIMEOUT_MS).max(ELECTION_TIMEOUT_MS_MIN);
+        configured.max(self.widened_lease_ms().unwrap_or(0))
+    }
+
+    /// The widest timeouts that an agent reports.
+    pub fn widened_timing(&self) -> Option<&WidenedTiming> {
+        let reported = self.reports.iter().filter_map(|report| report.widened_timing.as_deref());
+        reported.max_by_key(|timing| timing.election_ms)
+    }
+
+    /// The silence that servers allow each other because of a slow link.
+    pub fn widened_lease_ms(&self) -> Option<u64> {
+        self.widened_timing().filter(|timing| timing.round_trip.is_some()).map(|timing| timing.lease_ms)
     }
 
     pub fn observe_term(&mut self, term: u64) {

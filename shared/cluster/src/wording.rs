@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use shared_events::VoteAnswer;
+use shared_events::{VoteAnswer, WidenedTiming};
 use shared_text::{format, t};
 use shared_time::WallTime;
 
@@ -30,6 +30,15 @@ pub fn forming(expected: usize, here: usize) -> String {
         1 => t!("waiting for {expected}, 1 is here", expected),
         _ => t!("waiting for {expected}, {here} are here", expected, here),
     }
+}
+
+/// `round trip to srv-2 400ms, sync on srv-3 1.5s`
+pub fn timing_causes(timing: &WidenedTiming) -> String {
+    let link = timing.round_trip.as_ref();
+    let link = link.map(|it| t!("round trip to {server} {time}", server = it.server, time = format::millis(it.ms)));
+    let disk = timing.sync.as_ref();
+    let disk = disk.map(|it| t!("sync on {server} {time}", server = it.server, time = format::millis(it.ms)));
+    link.into_iter().chain(disk).collect::<Vec<_>>().join(", ")
 }
 
 /// The source of a server's role, with its age. `here` is the active agent.

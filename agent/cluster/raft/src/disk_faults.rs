@@ -14,6 +14,7 @@ use shared_time::Moment;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::election::timing::SYNC_MAX;
 use super::membership::changes::{ChangeError, Follower, Reconfiguration};
 use super::membership::peer_directory::Suffrage;
 use super::storage::log::{LogStore, SLOW_AFTER};
@@ -22,12 +23,6 @@ use super::transport::request;
 
 /// Between searches for a voter with space.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// Followers whose last response is older than this are not asked.
-const SILENCE_MAX: Duration = Duration::from_secs(1);
-
-/// A disk hangs when one operation takes this long.
-const HANGS_AFTER: Duration = Duration::from_secs(5);
 /// A disk counts as slow for this long after a slow operation.
 const SLOW_FOR: Duration = Duration::from_secs(60);
 /// The leader asks for the followers' disks when it commits nothing for this long.
@@ -99,13 +94,13 @@ async fn watch_space(raft: &Reconfiguration, log: &LogStore) {
 async fn watch_hangs(raft: &Reconfiguration, log: &LogStore) {
     let mut busy = log.busy_since();
     while let Ok(Some(since)) = busy.wait_for(Option::is_some).await.map(|since| *since) {
-        sleep((since + HANGS_AFTER).since(clock::now())).await;
+        sleep((since + SYNC_MAX).since(clock::now())).await;
         let hangs = || *busy.borrow() == Some(since);
         if hangs() {
             metrics::counter!("quorate.raft.disk_hangs").increment(1);
             tracing::error!(
                 target: "agent.server.raft",
-                "the disk of the Raft log hangs: a write has not ended within {HANGS_AFTER:?}; check the disk"
+                "the disk of the Raft log hangs: a write has not ended within {SYNC_MAX:?}; check the disk"
             );
         }
         while hangs() {
@@ -126,7 +121,7 @@ async fn watch_quorum(raft: &Reconfiguration, stall: &watch::Sender<Option<Arc<s
             let cause = stall_cause(raft).await;
             reported_since = cause.as_ref().map(|_| reported_since.unwrap_or_else(clock::now));
             // A follower reports its disk as soon as that is slow. Writes fail only when it hangs.
-            let is_lasting = reported_since.is_some_and(|since| SLOW_AFTER + clock::now().since(since) >= HANGS_AFTER);
+            let is_lasting = reported_since.is_some_and(|since| SLOW_AFTER + clock::now().since(since) >= SYNC_MAX);
             let cause = cause.filter(|_| is_lasting);
             if let Some(cause) = cause.as_ref().filter(|_| stall.borrow().is_none()) {
                 tracing::error!(target: "agent.server.raft", "{cause}");
@@ -158,9 +153,7 @@ async fn hand_over(raft: &Reconfiguration, fault: &str) {
     let mut followers = raft.followers();
     followers.sort_by_key(|follower| Reverse(follower.matched));
     for follower in followers {
-        if follower.last_contact.is_none_or(|contact| contact > SILENCE_MAX)
-            || has_space(raft, &follower).await != Some(true)
-        {
+        if !raft.answers(&follower) || has_space(raft, &follower).await != Some(true) {
             continue;
         }
         match raft.transfer_leadership(Some(follower.id)).await {
@@ -187,7 +180,8 @@ async fn hand_over(raft: &Reconfiguration, fault: &str) {
 async fn has_space(raft: &Reconfiguration, follower: &Follower) -> Option<bool> {
     let id = follower.id.into();
     let address = raft.peers.address_of(id).filter(|_| raft.peers.suffrage_of(id) == Some(Suffrage::Voter))?;
-    match request::send(&raft.pool, Priority::Urgent, (id, address), Message::HasSpace, REQUEST_TIMEOUT).await {
+    let limit = raft.timing.current().silence();
+    match request::send(&raft.pool, Priority::Urgent, (id, address), Message::HasSpace, limit).await {
         Ok(response) => Some(matches!(response, Response::HasSpace(true))),
         Err(error) => error.is_unsupported().then_some(true),
     }

@@ -5,6 +5,7 @@ mod disk_faults;
 mod election;
 mod follower_progress;
 mod lag;
+mod latency;
 mod membership;
 mod node;
 pub mod offline;

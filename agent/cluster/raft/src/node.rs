@@ -12,21 +12,23 @@ use agent_runtime::tasks::Tasks;
 use agent_store::Store;
 use agent_store::command::{Command, EncodedCommand, Outcome, RestoreCommand};
 use futures_util::future::BoxFuture;
-use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
-use openraft::{Instant as _, ReadPolicy, ServerState, SnapshotPolicy};
+use openraft::raft::linearizable_read::LinearizerOption;
+use openraft::{ReadPolicy, SnapshotPolicy};
 use parking_lot::Mutex;
 use shared_events::{RaftEvent, RaftState, Role};
-use shared_time::{Moment, WallTime};
+use shared_time::{Moment, WallTime, millis};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::bootstrap::Seed;
 use super::bootstrap::initialize::Initializer;
-use super::election::heartbeat::Heartbeat;
+use super::election::campaign;
 use super::election::observations::Observations;
 use super::election::observer::{self, ObservedServer};
 use super::election::peer_liveness::PeerMonitor;
+use super::election::timing::{LEASE_CEILING, Timing};
+use super::election::voting::Voter;
 use super::lag::Lag;
 use super::membership::changes::{ChangeError, Reconfiguration};
 use super::membership::data_loss::Admission;
@@ -52,10 +54,6 @@ use super::{
     send_notice,
 };
 
-/// Milliseconds at multiplier 1. openraft's lease is the longest election timeout.
-const HEARTBEAT_MS: u64 = 100;
-const ELECTION_MS_MIN: u64 = 300;
-const ELECTION_MS_MAX: u64 = 600;
 /// Bytes of commands being replicated at once; further writers wait.
 const IN_FLIGHT_BYTES_MAX: u32 = 64 << 20;
 
@@ -78,8 +76,7 @@ struct Inner {
     in_flight: Semaphore,
     applies: metrics::Counter,
     commit_time: metrics::Histogram,
-    /// No other server can lead for this long after a majority acknowledged this one.
-    lease: Duration,
+    voter: Voter,
     first_step: FirstStep,
     has_started_with_log: bool,
     observed: Observations,
@@ -147,13 +144,17 @@ impl Raft {
         let Storage { log, snapshots, incoming, agreement, chunk_bytes, seed } = storage;
         let takeover = seed.as_ref().map(|seed| seed.takeover.clone());
         let published = Arc::new(seed.map(|seed| PublishedStore::with_seed(seed.store)).unwrap_or_default());
-        let observed =
-            Observations { lag: published.lag.clone(), ..Observations::new(id, own.clone(), notices.clone()) };
+        let timing = Timing::new(options.multiplier);
+        let observed = Observations {
+            lag: published.lag.clone(),
+            timing: timing.clone(),
+            ..Observations::new(id, own.clone(), notices.clone())
+        };
         let clients =
             ClientFactory { id, pool: pool.clone(), observed: observed.clone(), log: log.clone(), chunk_bytes };
         let on_applied = sharing_cluster_id(on_applied, pool.clone());
         let machine = StateMachine::new(Arc::clone(&published), on_applied, Arc::clone(&snapshots));
-        let core = OpenRaft::new(id, Arc::new(openraft_config(&options)?), clients, log.clone(), machine)
+        let core = OpenRaft::new(id, Arc::new(openraft_config(&timing)?), clients.clone(), log.clone(), machine)
             .await
             .map_err(|e| OpenError::Damaged(format!("start Raft: {e}")))?;
         let (membership, term, first_step) = first_step(&core, id, &own, options.bootstrap).await?;
@@ -163,14 +164,13 @@ impl Raft {
         let is_disk_slow = disk_faults::watch_slowness(&log, tasks);
         let context =
             observer::Context { maintenance, observed: observed.clone(), is_disk_slow, notices: notices.clone() };
-        let lease = Duration::from_millis(ELECTION_MS_MAX * multiplier(&options));
-        let state = observer::start(ObservedServer { id, peer: own, lease }, context, &membership, term, tasks);
+        let state = observer::start(ObservedServer { id, peer: own }, context, &membership, term, tasks);
         copy_probe::start(id, pool.clone(), observed.clone(), tasks);
-        PeerMonitor { core: core.clone(), id, pool: pool.clone(), observed: observed.clone() }
+        PeerMonitor { log: log.clone(), id, pool: pool.clone(), observed: observed.clone() }
             .start(state.clone(), tasks);
-        let interval = Duration::from_millis(HEARTBEAT_MS * multiplier(&options));
-        Heartbeat { core: core.clone(), id: id.to_string(), contact: observed.contact.clone(), interval }
-            .start(state.clone(), tasks);
+        let voter = Voter::new(id, core.clone(), observed.clone());
+        let campaigns = tasks.token().child_token();
+        campaign::start(voter.clone(), clients, campaigns.clone(), tasks);
         start_storage_tasks(&options, &core, &log, Arc::clone(&snapshots), retention.subscribe(), &state, tasks);
         let peers = observed.peers.clone();
         let lost_voters = observed.lost_voters.clone();
@@ -180,6 +180,8 @@ impl Raft {
             state: state.clone(),
             peers,
             lost_voters,
+            timing,
+            campaigns,
             strangers: StrangerLog::default(),
         };
         observed.replicas.start(id, options.dir.clone(), reconfiguration.clone(), tasks).await;
@@ -205,7 +207,7 @@ impl Raft {
             in_flight: Semaphore::new(IN_FLIGHT_BYTES_MAX as usize),
             applies: metrics::counter!("consul.raft.apply"),
             commit_time: metrics::histogram!("consul.raft.commitTime"),
-            lease,
+            voter,
             has_started_with_log: membership.log_id().is_some() && !matches!(first_step, FirstStep::Initialize(_)),
             first_step,
             observed,
@@ -259,8 +261,7 @@ impl Raft {
     pub fn write_encoded(&self, command: EncodedCommand) -> BoxFuture<'_, Result<(u64, Outcome), WriteError>> {
         Box::pin(async move {
             let inner = &self.inner;
-            // openraft stops while it waits for the disk, so this server may still appear to lead.
-            if inner.log.is_slow() && !self.has_lease() {
+            if !inner.reconfiguration.has_lease() {
                 return Err(WriteError::NotLeader);
             }
             let permit = inner.in_flight.acquire_many(command_size(&command).min(IN_FLIGHT_BYTES_MAX)).await;
@@ -330,7 +331,9 @@ impl Raft {
             if self.inner.read_index.confirm(&self.inner.reconfiguration).await {
                 return Ok(());
             }
-            match self.inner.core.ensure_linearizable(ReadPolicy::ReadIndex).await {
+            let lease = self.inner.observed.timing.current().lease();
+            let read_index = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(lease);
+            match self.inner.core.ensure_linearizable(read_index).await {
                 Ok(_) => Ok(()),
                 Err(RaftError::APIError(
                     LinearizableReadError::ForwardToLeader(_) | LinearizableReadError::QuorumNotEnough(_),
@@ -338,15 +341,6 @@ impl Raft {
                 Err(error) => Err(WriteError::Unknown(error.to_string())),
             }
         })
-    }
-
-    /// Whether a majority acknowledged this leader so recently that no other server can lead.
-    pub fn has_lease(&self) -> bool {
-        let metrics = self.inner.core.metrics();
-        let metrics = metrics.borrow_watched();
-        let is_only_voter = metrics.membership_config.voter_ids().eq([self.inner.id]);
-        let is_recent = metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < self.inner.lease);
-        metrics.state == ServerState::Leader && (is_only_voter || is_recent)
     }
 
     /// The last message of a leader, or the last answer of a quorum to this server. None: there was none since the start.
@@ -419,6 +413,7 @@ impl Raft {
             log: inner.log.clone(),
             reconfiguration: inner.reconfiguration.clone(),
             observed: inner.observed.clone(),
+            voter: inner.voter.clone(),
             agreement: inner.initializer.agreement.clone(),
             published: Arc::clone(&inner.published),
             takeover: inner.initializer.takeover.clone(),
@@ -543,28 +538,23 @@ async fn first_step(
     Ok((membership, term, first_step))
 }
 
-fn multiplier(options: &Options) -> u64 {
-    u64::from(options.multiplier.clamp(1, 10))
-}
-
-fn openraft_config(options: &Options) -> Result<openraft::Config, OpenError> {
-    let multiplier = multiplier(options);
+fn openraft_config(timing: &Timing) -> Result<openraft::Config, OpenError> {
     openraft::Config {
         cluster_name: "agent".to_owned(),
-        heartbeat_interval: HEARTBEAT_MS * multiplier,
-        election_timeout_min: ELECTION_MS_MIN * multiplier,
-        election_timeout_max: ELECTION_MS_MAX * multiplier,
+        heartbeat_interval: millis(timing.narrowest().heartbeat),
+        // `campaign` starts the elections. openraft's lease is its longest election timeout; the shortest is the time in
+        // which the target of a transfer has to catch up.
+        enable_elect: false,
+        election_timeout_min: millis(LEASE_CEILING / 2),
+        election_timeout_max: millis(LEASE_CEILING),
         // `compaction` triggers snapshots.
         snapshot_policy: SnapshotPolicy::Never,
         // openraft purges nothing by itself: `maintenance` does, and keeps what the older snapshot needs.
         max_in_snapshot_log_to_keep: u64::MAX,
-        enable_pre_vote: Some(true),
         // A restart is a new term: no server leads without having been elected since it started.
         enable_leader_restore: Some(false),
         // A server whose log went back gets the missing entries. `data_loss` has the consequences for its vote.
         allow_log_reversion: Some(true),
-        // `heartbeat` turns openraft's ticks on while they are needed.
-        enable_tick: false,
         ..openraft::Config::default()
     }
     .validate()

@@ -19,7 +19,7 @@ use crate::transport::message::{Message, Response};
 use crate::transport::request;
 use crate::types::ServerId;
 
-/// The most that a silent follower delays a round.
+/// The most that a silent follower delays a round, beyond two round trips.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(25);
 /// How long the choice of followers holds, and the pause after a failed round.
 const CHOICE_TTL: Duration = Duration::from_secs(1);
@@ -102,10 +102,10 @@ impl Quorum {
 
     /// Returns the followers that were the first to be in the term, if they are enough.
     async fn ask(&self, raft: &Reconfiguration) -> Option<Vec<ServerId>> {
+        let limit = ANSWER_TIMEOUT + 2 * raft.timing.current().round_trip;
         let ask = |id: ServerId| async move {
             let address = raft.peers.address_of(id)?;
-            let answer =
-                request::send(&raft.pool, Priority::Urgent, (id, address), Message::Term, ANSWER_TIMEOUT).await;
+            let answer = request::send(&raft.pool, Priority::Urgent, (id, address), Message::Term, limit).await;
             matches!(answer, Ok(Response::Term(term)) if term == self.term).then_some(id)
         };
         let mut answers: FuturesUnordered<_> = self.followers.iter().copied().map(ask).collect();

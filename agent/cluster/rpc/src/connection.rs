@@ -46,6 +46,9 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 /// exponentially, so after a partition of minutes a heartbeat would otherwise wait for minutes.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(4);
 
+/// Up to two for TLS, and one for the version.
+const HANDSHAKE_ROUND_TRIPS: u32 = 3;
+
 /// A connection to another agent. Clones share it, and it closes with the last of them.
 #[derive(Clone)]
 pub struct Connection {
@@ -100,6 +103,7 @@ enum Outgoing {
 
 impl Connection {
     /// Connects, from the address `source` if given and over TLS if given, and negotiates the protocol version.
+    /// Each step may take `within`, and the second also its round trips.
     pub(super) async fn dial(
         address: SocketAddr,
         priority: Priority,
@@ -108,8 +112,13 @@ impl Connection {
         tasks: &Tasks,
     ) -> Result<Self, DialError> {
         let is_encrypted = tls.is_some();
-        let stream = timeout(within, connect(address, priority, source, tls)).await;
-        let (stream, version) = stream.map_err(|_| DialError::TimedOut(within))??;
+        let start = clock::now();
+        let connected = timeout(within, connect(address, source, tls.as_ref())).await;
+        let socket = connected.map_err(|_| DialError::TimedOut(within))??;
+        let round_trip = clock::now().since(start);
+        let within = within + HANDSHAKE_ROUND_TRIPS * round_trip;
+        let negotiated = timeout(within, negotiate(socket, priority, tls)).await;
+        let (stream, version) = negotiated.map_err(|_| DialError::TimedOut(within))??;
         let is_legacy = version < VERSION_TAGGED;
         let (out, frames) = mpsc::channel(QUEUE_LENGTH);
         let shared = Arc::new(Shared { pending: Mutex::default(), closed: CancellationToken::new() });
@@ -303,12 +312,20 @@ pub(super) async fn open_stream(
     tls: Option<RpcClient>,
     before_tls: &[u8],
 ) -> Result<Stream, DialError> {
-    let failed = dial_error;
-    if tls.as_ref().is_some_and(|tls| tls.is_waiting) {
+    start_tls(connect(address, source, tls.as_ref()).await?, tls, before_tls).await
+}
+
+async fn connect(address: SocketAddr, source: Option<IpAddr>, tls: Option<&RpcClient>) -> Result<TcpStream, DialError> {
+    if tls.is_some_and(|tls| tls.is_waiting) {
         return Err(DialError::Tls("no server has signed the certificate of this client yet (auto_encrypt)".into()));
     }
-    let mut stream = sockets::connect(address, source).await.map_err(failed)?;
-    set_socket_options(&stream).map_err(failed)?;
+    let stream = sockets::connect(address, source).await.map_err(dial_error)?;
+    set_socket_options(&stream).map_err(dial_error)?;
+    Ok(stream)
+}
+
+async fn start_tls(mut stream: TcpStream, tls: Option<RpcClient>, before_tls: &[u8]) -> Result<Stream, DialError> {
+    let failed = dial_error;
     match tls {
         None => Ok(Stream::Plain(stream)),
         Some(RpcClient { config, name, .. }) => {
@@ -319,14 +336,9 @@ pub(super) async fn open_stream(
     }
 }
 
-async fn connect(
-    address: SocketAddr,
-    priority: Priority,
-    source: Option<IpAddr>,
-    tls: Option<RpcClient>,
-) -> Result<(Stream, u8), DialError> {
+async fn negotiate(socket: TcpStream, priority: Priority, tls: Option<RpcClient>) -> Result<(Stream, u8), DialError> {
     let failed = dial_error;
-    let mut stream = open_stream(address, source, tls, &[]).await?;
+    let mut stream = start_tls(socket, tls, &[]).await?;
     let bytes = stream.bytes();
     bytes.write_all(&hello(priority)).await.map_err(failed)?;
     bytes.flush().await.map_err(failed)?;

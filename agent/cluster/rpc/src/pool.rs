@@ -28,7 +28,7 @@ use super::connection::IN_FLIGHT_MAX;
 use super::consul_calls::ConsulConnections;
 use super::{Connection, DialError, Error, Priority, Refusal, RefusalCode, Service, Unsent};
 
-/// The time limit for connecting and negotiating a version.
+/// The time limit for connecting, and that for negotiating a version.
 const DIAL_MAX: Duration = Duration::from_secs(2);
 /// After a failed dial, calls fail at once for this long. Doubles with each failure.
 const BACKOFF: Duration = Duration::from_millis(25);

@@ -65,6 +65,13 @@ pub struct LeaderView<'a> {
     pub followers: &'a BTreeMap<String, FollowerProgress>,
 }
 
+impl LeaderView<'_> {
+    /// A follower whose last answer is older counts as silent.
+    pub(crate) fn contact_age_max(&self) -> Duration {
+        CONTACT_AGE_MAX.max(self.heartbeat * MISSED_HEARTBEATS_MAX)
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FollowerProgress {
     /// The last entry that the follower is known to share with the leader.
@@ -145,7 +152,7 @@ fn server_health(
         found => found.copied().unwrap_or_default(),
     };
     let heartbeats = leader.heartbeat * MISSED_HEARTBEATS_MAX;
-    let last_contact = progress.last_contact.filter(|age| *age < CONTACT_AGE_MAX.max(heartbeats));
+    let last_contact = progress.last_contact.filter(|age| *age < leader.contact_age_max());
     let is_alive = server.is_some_and(|server| server.is_alive());
     let answers = last_contact.is_some_and(|age| age <= config.last_contact_threshold.max(heartbeats));
     let keeps_up = progress.matched_term == leader.term

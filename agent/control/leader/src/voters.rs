@@ -26,8 +26,6 @@ const REFUTATION_TIME_MAX: Duration = Duration::from_secs(5);
 const READD_DELAY: Duration = Duration::from_secs(60);
 /// When to plan again while a server waits for its promotion or removal.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Voters that have been silent for longer do not count for the majority that a change requires.
-const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
 /// Two members with one ID are a copy if that lasts for longer. A server that was killed and came back under another
 /// name is listed twice until its death is noticed.
 const DUPLICATE_TIME_MAX: Duration = Duration::from_secs(30);
@@ -381,7 +379,7 @@ fn has_majority<'a>(leader: &LeaderView<'_>, peers: impl Iterator<Item = &'a Raf
 
 fn answers(leader: &LeaderView<'_>, peer: &RaftPeer) -> bool {
     let last_contact = leader.followers.get(&peer.id).and_then(|follower| follower.last_contact);
-    peer.id == leader.server_id || last_contact.is_some_and(|age| age < CONTACT_AGE_MAX)
+    peer.id == leader.server_id || last_contact.is_some_and(|age| age < leader.contact_age_max())
 }
 
 #[cfg(test)]

@@ -5,10 +5,10 @@ mod deadlines;
 
 use std::sync::Arc;
 
+use agent_backend::Consistency;
 use agent_backend::operations::Attempted;
 use agent_backend::operations::session::RenewSession;
 use agent_backend::server::{Handler, Invocation, LocalServer};
-use agent_backend::{AttemptError, Consistency, Error};
 use agent_runtime::clock;
 use agent_store::query::Session;
 use agent_store::{Changes, Store};
@@ -74,11 +74,9 @@ impl SessionTimers {
 
 impl Handler<RenewSession> for SessionTimers {
     async fn handle(&self, RenewSession(id): &RenewSession, invocation: Invocation<'_>) -> Attempted<RenewSession> {
-        invocation.until_consistent(Consistency::Default).await?;
-        // A deposed leader that does not know it yet must not promise anything: its successor counts from its election.
-        if !invocation.server.raft().has_lease() {
-            return Err(AttemptError::NotApplied(Error::NotLeader));
-        }
+        // A deposed leader must not promise anything: its successor counts from its election, and may have ended the
+        // session. The lease does not rule out a successor, so a quorum confirms the leadership.
+        invocation.until_consistent(Consistency::Consistent).await?;
         Ok(invocation.server.store().session(*id).filter(|session| self.renew(session)))
     }
 }

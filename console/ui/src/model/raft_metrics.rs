@@ -75,11 +75,11 @@ pub struct AutopilotLimits {
 
 impl Model {
     /// The silence after which autopilot considers a server unhealthy. Our servers allow at least three heartbeats,
-    /// which is their election timeout.
+    /// which is their election timeout, and more on a slow link.
     pub fn contact_limit_ms(&self) -> Option<u64> {
         let configured = self.raft.autopilot_limits?.contact_ms;
         let least = self.raft.election_timeout_ms.filter(|_| self.members.has_quorate_servers);
-        Some(configured.max(least.unwrap_or(0)))
+        Some(configured.max(self.raft.widened_lease_ms().or(least).unwrap_or(0)))
     }
 }
 

@@ -44,6 +44,9 @@ pub(super) fn replication(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let focused = scene.focused(Pane::Replication);
     let mut title = vec![piece(t!("Replication"), theme.part(Part::Strong))];
     title.extend(list::order(scene, Pane::Replication));
+    if let Some(causes) = model.raft.widened_timing().map(wording::timing_causes) {
+        title.push(piece(t!("  timeouts widened: {causes}", causes), theme.mark(Mark::Warning)));
+    }
     let inner = Panel { title, note: Vec::new(), hint: t!("? unknown"), focused }.draw(theme, area, buf);
     if model.servers.is_empty() {
         return placeholder::draw(scene, inner, &placeholder::waiting(scene), buf);

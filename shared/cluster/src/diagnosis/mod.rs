@@ -166,6 +166,7 @@ pub const RULES: &[Rule] = &[
     transient("node-not-synced", catalog::node_not_synced),
     transient("orphaned-catalog-entry", catalog::orphans),
     lasting("slow-disk", hosts::slow_disk),
+    lasting("timing-widened", quorum::timing_widened),
     lasting("disk-nearly-full", hosts::disk_nearly_full),
     lasting("descriptors-near-limit", hosts::descriptors_near_limit),
     lasting("backup-not-on-all-servers", backups::not_on_all_servers),

@@ -225,3 +225,13 @@ pub(super) fn frequent_elections(facts: &Facts<'_>) -> Vec<Finding> {
         t!("{count} elections within an hour, the last one {age} ago; likely cause: {cause}", count, age, cause);
     vec![Finding::new(Warning, CLUSTER, evidence, fix).listed("leader")]
 }
+
+/// Only advice: a cluster whose servers are far apart is meant to run like this.
+pub(super) fn timing_widened(facts: &Facts<'_>) -> Vec<Finding> {
+    let Some(timing) = facts.raft.widened_timing() else { return Vec::new() };
+    let causes = wording::timing_causes(timing);
+    let time = format::millis(timing.election_ms);
+    let evidence = t!("Raft's election timeout has widened to {time}: {causes}", time, causes);
+    let fix = t!("check that link or disk: writes and failover are slower until it is quick again");
+    vec![Finding::new(Advice, CLUSTER, evidence, fix)]
+}

@@ -1,19 +1,24 @@
 //! The time of the leader's last message. openraft remembers the leader that it voted for, even across a restart, so
-//! only messages show whether that leader is still alive. `transport` records them; `observer` and `heartbeat` read the
-//! time.
+//! only messages show whether that leader is still alive. `transport` records them; `observer`, `campaign` and
+//! `voting` read the time.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use shared_time::Moment;
+use tokio::sync::Notify;
 
 use crate::types::ServerId;
+
+/// Messages that a dead leader sent may still be read for this long. A later one proves that it is alive.
+const IN_FLIGHT_TIME_MAX: Duration = Duration::from_millis(100);
 
 /// The last contact, with the leader's term. Clones share one record.
 #[derive(Clone, Default)]
 pub(crate) struct LeaderContact {
     last: Arc<Mutex<Contact>>,
+    died: Arc<Notify>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -22,6 +27,10 @@ struct Contact {
     leader: Option<(u64, ServerId, Moment)>,
     /// The last time at which a leader could commit: its last message, or a quorum's answer to this server.
     latest: Option<Moment>,
+    /// The term of a leader whose process seems to be gone, and since when.
+    death: Option<(u64, Moment)>,
+    /// The term in which this server leads without a quorum: see `check_quorum`.
+    stepped_down: Option<u64>,
 }
 
 impl LeaderContact {
@@ -31,7 +40,11 @@ impl LeaderContact {
 
     /// The leader of `term` sent something.
     pub(crate) fn record(&self, term: u64, leader: ServerId, now: Moment) {
-        *self.lock() = Contact { leader: Some((term, leader, now)), latest: Some(now) };
+        let mut contact = self.lock();
+        if contact.death.is_some_and(|(dead_term, at)| dead_term == term && now < at + IN_FLIGHT_TIME_MAX) {
+            return;
+        }
+        *contact = Contact { leader: Some((term, leader, now)), latest: Some(now), death: None, ..*contact };
     }
 
     /// This server leads, and a quorum answered it last at `at`.
@@ -40,9 +53,29 @@ impl LeaderContact {
         contact.latest = contact.latest.max(Some(at));
     }
 
-    /// The leader's process is gone.
-    pub(crate) fn clear(&self) {
-        self.lock().leader = None;
+    /// The process of the leader of `term` seems to be gone.
+    pub(crate) fn record_death(&self, term: u64, now: Moment) {
+        let mut contact = self.lock();
+        contact.leader.take_if(|(last_term, ..)| *last_term <= term);
+        contact.death = Some((term, now));
+        self.died.notify_one();
+    }
+
+    pub(crate) fn died_at(&self, term: u64) -> Option<Moment> {
+        self.lock().death.filter(|(dead_term, _)| *dead_term == term).map(|(_, at)| at)
+    }
+
+    /// For a single caller.
+    pub(crate) async fn until_death(&self) {
+        self.died.notified().await;
+    }
+
+    pub(crate) fn set_stepped_down(&self, term: Option<u64>) {
+        self.lock().stepped_down = term;
+    }
+
+    pub(crate) fn has_stepped_down(&self, term: u64) -> bool {
+        self.lock().stepped_down == Some(term)
     }
 
     /// The last time at which a leader could commit, as far as this server knows.
@@ -50,9 +83,9 @@ impl LeaderContact {
         self.lock().latest
     }
 
-    /// Time since the last contact with the leader of `term`.
-    pub(crate) fn elapsed(&self, term: u64, now: Moment) -> Option<Duration> {
-        self.lock().leader.filter(|(last_term, ..)| *last_term == term).map(|(.., at)| now.since(at))
+    /// The last contact with the leader of `term`.
+    pub(crate) fn heard_at(&self, term: u64) -> Option<Moment> {
+        self.lock().leader.filter(|(last_term, ..)| *last_term == term).map(|(.., at)| at)
     }
 
     /// Term and ID of a leader after `term` that has sent something.
@@ -61,7 +94,7 @@ impl LeaderContact {
     }
 
     pub(crate) fn is_recent(&self, term: u64, now: Moment, within: Duration) -> bool {
-        self.elapsed(term, now).is_some_and(|elapsed| elapsed < within)
+        self.heard_at(term).is_some_and(|at| now.since(at) < within)
     }
 }
 
@@ -70,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn contact_is_recent_in_its_own_term_until_it_ages_or_is_cleared() {
+    fn contact_is_recent_in_its_own_term_until_it_ages_or_the_leader_dies() {
         let contact = LeaderContact::default();
         let second = Duration::from_secs(1);
         let at = Moment::from_micros;
@@ -80,8 +113,11 @@ mod tests {
         assert!(!contact.is_recent(4, at(11), second), "another term");
         assert!(!contact.is_recent(3, at(1_000_010), second), "silent");
         contact.record(3, ServerId(1), at(2_000_000));
-        contact.clear();
+        contact.record_death(3, at(2_000_000));
+        contact.record(3, ServerId(1), at(2_000_001));
         assert!(!contact.is_recent(3, at(2_000_001), second), "gone");
         assert_eq!(contact.latest(), Some(at(2_000_000)), "kept for the length of the outage");
+        contact.record(3, ServerId(1), at(2_100_000));
+        assert!(contact.is_recent(3, at(2_100_000), second) && contact.died_at(3).is_none(), "only a reset");
     }
 }

@@ -4,6 +4,7 @@
 use tokio::sync::mpsc;
 
 use super::leader_contact::LeaderContact;
+use super::timing::Timing;
 use super::tracker::ElectionTracker;
 use crate::Notice;
 use crate::lag::LagMeter;
@@ -20,6 +21,7 @@ pub(crate) struct Observations {
     pub(crate) peers: PeerDirectory,
     pub(crate) contact: LeaderContact,
     pub(crate) lag: LagMeter,
+    pub(crate) timing: Timing,
     pub(crate) lost_voters: LostVoters,
     pub(crate) replicas: ReplicaCheck,
     pub(crate) diverged: DivergedServers,
@@ -35,6 +37,7 @@ impl Observations {
             peers,
             contact: LeaderContact::default(),
             lag: LagMeter::default(),
+            timing: Timing::new(1),
             lost_voters: LostVoters::default(),
             replicas: ReplicaCheck::default(),
             diverged: DivergedServers::default(),

@@ -13,7 +13,10 @@ use shared_events::{Progress, RaftEvent, RaftPeer, RaftState, ReplicationEvent, 
 use shared_time::{Moment, WallTime, millis};
 use tokio::sync::{mpsc, watch};
 
+use super::check_quorum::QuorumCheck;
 use super::observations::Observations;
+use super::timing::Timing;
+use super::timing_report;
 use crate::follower_progress::{FollowerChange, PROGRESS_INTERVAL, ProgressReporter};
 use crate::membership::maintenance::Maintenance;
 use crate::types::{Metrics, Peer, ServerId, StoredMembership, consul_index, consul_index_of, raft_peers};
@@ -27,8 +30,6 @@ const INDEX_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct ObservedServer {
     pub(crate) id: ServerId,
     pub(crate) peer: Peer,
-    /// A leader is unconfirmed when no quorum has answered it for this long.
-    pub(crate) lease: Duration,
 }
 
 /// One of Consul's log lines.
@@ -112,7 +113,8 @@ impl Observer {
         let reported = |s: &RaftState| {
             (s.role, s.term, s.leader_id.clone(), s.confirmed, s.peers.clone(), s.is_excluded, s.is_disk_slow)
         };
-        if reported(&old) != reported(&new) || old.differences != new.differences {
+        let has_new_findings = old.differences != new.differences || old.widened_timing != new.widened_timing;
+        if reported(&old) != reported(&new) || has_new_findings {
             notify(&mut out, RaftEvent::State(new.clone()));
         }
         self.state = new;
@@ -199,8 +201,8 @@ fn describe_servers(peers: &[RaftPeer]) -> String {
     format!("[{}]", peers.iter().map(describe).collect::<Vec<_>>().join(" "))
 }
 
-/// The state that openraft's metrics show; `leader_since`, `is_excluded` and `is_disk_slow` are not in them.
-fn state_of(own: &ObservedServer, metrics: &Metrics) -> RaftState {
+/// The state that openraft's metrics show. The fields that are not in them are empty.
+fn state_of(own: &ObservedServer, metrics: &Metrics, timing: &Timing) -> RaftState {
     let role = match metrics.state {
         ServerState::Learner => Role::Learner,
         ServerState::Follower => Role::Follower,
@@ -210,7 +212,7 @@ fn state_of(own: &ObservedServer, metrics: &Metrics) -> RaftState {
     };
     let peers = raft_peers(&metrics.membership_config);
     let is_only_voter = peers.iter().filter(|p| p.voter).all(|p| p.id == own.id.to_string());
-    let has_quorum = metrics.last_quorum_acked.as_ref().is_some_and(|at| at.elapsed() < own.lease);
+    let has_quorum = metrics.last_quorum_acked.as_ref().is_some_and(|at| timing.is_within_lease(at.elapsed()));
     let leader_id = metrics.current_leader.filter(|_| role != Role::Shutdown).map(|id| id.to_string());
     RaftState {
         role,
@@ -269,6 +271,15 @@ pub(crate) struct Context {
     pub(crate) notices: mpsc::Sender<Notice>,
 }
 
+impl Context {
+    fn set_configuration(&self, peers: &[RaftPeer]) {
+        self.observed.peers.set_configuration(peers);
+        // The timer would be most of the work of a lone, idle server.
+        let own = self.maintenance.id.to_string();
+        self.maintenance.core.runtime_config().heartbeat(peers.iter().any(|peer| peer.id != own));
+    }
+}
+
 /// Starts the observer's task and returns the state that it publishes. `membership` and `term` are those of the log:
 /// metrics may not have them yet.
 pub(crate) fn start(
@@ -278,18 +289,27 @@ pub(crate) fn start(
     term: u64,
     tasks: &Tasks,
 ) -> watch::Receiver<RaftState> {
-    let mut first = state_of(&own, &context.maintenance.core.metrics().borrow_watched().clone());
+    let mut first =
+        state_of(&own, &context.maintenance.core.metrics().borrow_watched().clone(), &context.observed.timing);
     first.peers = raft_peers(membership);
     first.term = term;
     first.role = Role::Follower;
     // The leader that the log names has sent nothing since this process started.
     (first.leader_id, first.confirmed) = (None, false);
-    context.observed.peers.set_configuration(&first.peers);
+    context.set_configuration(&first.peers);
     let index = consul_index_of(membership.log_id().as_ref());
     let (observer, effects) = Observer::new(own, clock::now(), index, first.clone());
     let (published, state) = watch::channel(first);
     let followers = ProgressReporter::default();
-    let task = ObserverTask { observer, context, followers, committed_term: None, published, tasks: tasks.clone() };
+    let task = ObserverTask {
+        observer,
+        context,
+        followers,
+        quorum_check: QuorumCheck::new(clock::now()),
+        committed_term: None,
+        published,
+        tasks: tasks.clone(),
+    };
     task.perform(effects);
     tasks.spawn("raft-observer", task.run());
     state
@@ -299,6 +319,7 @@ struct ObserverTask {
     observer: Observer,
     context: Context,
     followers: ProgressReporter,
+    quorum_check: QuorumCheck,
     /// The latest term in which this server led and committed.
     committed_term: Option<u64>,
     published: watch::Sender<RaftState>,
@@ -356,25 +377,25 @@ impl ObserverTask {
             Role::Follower | Role::Candidate => !state.peers.is_empty(),
             Role::Learner | Role::Shutdown => state.leader_id.is_some(),
         };
-        can_expire.then(|| now + self.observer.own.lease / 2)
+        can_expire.then(|| now + self.context.observed.timing.narrowest().lease() / 2)
     }
 
     /// Returns false when Raft has stopped by itself.
     async fn observe(&mut self) -> bool {
-        let Context { maintenance, observed: Observations { elections, peers, contact, .. }, .. } = &self.context;
+        let Context { maintenance, observed: Observations { elections, contact, timing, .. }, .. } = &self.context;
         let metrics = maintenance.core.metrics().borrow_watched().clone();
         if metrics.running_state.is_err() {
             return false;
         }
         let old = self.observer.state();
-        let mut new = state_of(&self.observer.own, &metrics);
+        let mut new = state_of(&self.observer.own, &metrics, timing);
         let mut leader = metrics.current_leader;
         // openraft shows a new term only once it is on disk. Requests are forwarded to its leader meanwhile.
         if let Some((term, id)) = contact.later_leader(new.term).filter(|_| *self.context.is_disk_slow.borrow()) {
             (new.role, new.term, new.leader_id, new.confirmed) = (Role::Follower, term, Some(id.to_string()), true);
             leader = Some(id);
         }
-        let silence_max = 2 * self.observer.own.lease;
+        let silence_max = timing.current().silence();
         if new.role != Role::Leader && !contact.is_recent(new.term, clock::now(), silence_max) {
             new.leader_id = None;
             new.confirmed = false;
@@ -384,7 +405,7 @@ impl ObserverTask {
         }
         maintenance.correct_own_address(&metrics);
         if new.peers != old.peers {
-            peers.set_configuration(&new.peers);
+            self.context.set_configuration(&new.peers);
         }
         let leader = leader.filter(|_| new.leader_id.is_some());
         elections.observe_leader(new.term, leader);
@@ -392,8 +413,10 @@ impl ObserverTask {
         new.differences.clone_from(&self.context.observed.replicas.differences().borrow());
         new.is_excluded = new.leader_id.is_none() && elections.is_excluded(now);
         new.is_disk_slow = *self.context.is_disk_slow.borrow();
+        new.widened_timing = timing_report::update(old.widened_timing.as_deref(), &self.context.observed);
         if (old.role, old.term) != (new.role, new.term) {
             self.followers = ProgressReporter::default();
+            self.quorum_check = QuorumCheck::new(now);
         }
         let effects = self.observer.update(now, clock::wall(), new);
         // Before the state is published: tasks that wait for it write log lines too, and those come later.
@@ -407,7 +430,10 @@ impl ObserverTask {
             is_changed
         });
         let progress = progress_of_followers(state, &metrics);
-        for change in self.followers.update(now, &state.peers, progress) {
+        if state.role == Role::Leader {
+            self.check_quorum(now, &metrics, &progress);
+        }
+        for change in self.followers.update(now, &self.observer.state().peers, progress) {
             self.perform(vec![match change {
                 FollowerChange::Matched(peer) => Effect::Log(Line::Pipelining { peer }),
                 FollowerChange::Progress(new) => Effect::Notice(Notice::Replication(ReplicationEvent::Progress(new))),
@@ -417,6 +443,18 @@ impl ObserverTask {
             self.observe_commit(now, &metrics);
         }
         true
+    }
+
+    fn check_quorum(&mut self, now: Moment, metrics: &Metrics, followers: &[Progress]) {
+        let Observations { contact, timing, .. } = &self.context.observed;
+        let state = self.observer.state();
+        let quorum_age = metrics.last_quorum_acked.as_ref().map(|at| at.elapsed());
+        let lacks_quorum = self.quorum_check.lacks_quorum(now, state, followers, quorum_age, &timing.current());
+        if lacks_quorum && !contact.has_stepped_down(state.term) {
+            metrics::counter!("consul.raft.transition.leader_lease_timeout").increment(1);
+            tracing::warn!(target: "agent.server.raft", "failed to contact quorum of nodes, stepping down");
+        }
+        contact.set_stepped_down(lacks_quorum.then_some(state.term));
     }
 
     fn awaits_first_commit(&self) -> bool {

@@ -4,7 +4,7 @@ use super::*;
 
 fn own() -> ObservedServer {
     let peer = Peer { name: "one".to_owned(), address: "10.0.0.1:8300".to_owned() };
-    ObservedServer { id: ServerId(1), peer, lease: Duration::from_millis(600) }
+    ObservedServer { id: ServerId(1), peer }
 }
 
 fn peer(n: u128) -> RaftPeer {

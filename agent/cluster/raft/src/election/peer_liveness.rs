@@ -1,7 +1,6 @@
-//! Detects the death of another server's process before the election timeout does. This server keeps a connection to
-//! each of the others; if one closes and a new one is refused, that process is gone. If it was the leader, this server
-//! ends the leader's lease, as after a leadership transfer, and starts an election. Voters that did not notice the
-//! death keep their lease.
+//! Keeps a connection to each other server, and measures its round trip and sync time for `timing`. If the connection
+//! closes and a new one is refused, that process is gone. If it was the leader, `campaign` then begins at once. Voters
+//! that did not notice the death keep their lease, and the leader's next heartbeat restores this server's.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -11,22 +10,19 @@ use std::time::Duration;
 use agent_rpc::{DialError, Pool, Priority};
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
-use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::TransferLeaderRequest;
 use shared_events::{RaftPeer, RaftState};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::observations::Observations;
-use crate::storage::OpenRaft;
+use super::timing::ROUND_TRIP_MAX;
+use crate::storage::log::LogStore;
+use crate::transport::message::{Message, Response};
+use crate::transport::request;
 use crate::types::ServerId;
 
-/// Servers that noticed the leader's death start their elections one after the other, by ID, to avoid split votes.
-const STAGGER: Duration = Duration::from_millis(40);
-/// Pause between two attempts to be elected: voters that notice the death a little later refuse until then.
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// After this many attempts to be elected, every voter's own election timeout has expired.
-const ATTEMPTS_MAX: u32 = 40;
+/// Below the election timeout, so that a candidate learns of a slow sync while it waits for that vote.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// A process that is ending may still accept connections for a moment.
 const REDIALS_MAX: u32 = 10;
 const REDIAL_INTERVAL: Duration = Duration::from_millis(2);
@@ -35,7 +31,7 @@ const CONNECT_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone)]
 pub(crate) struct PeerMonitor {
-    pub(crate) core: OpenRaft,
+    pub(crate) log: LogStore,
     pub(crate) id: ServerId,
     pub(crate) pool: Pool,
     pub(crate) observed: Observations,
@@ -89,14 +85,35 @@ impl PeerMonitor {
             match self.pool.open(address, Priority::Urgent).await {
                 Ok(link) => {
                     self.observed.peers.count_connection(id);
-                    link.closed().await;
+                    tokio::select! {
+                        biased;
+                        () = link.closed() => {}
+                        () = self.measure(id, address) => {}
+                    }
                     drop(link);
                     if self.is_dead(address).await {
-                        self.handle_death(id).await;
+                        self.handle_death(id);
                     }
                 }
                 Err(_) => tokio::time::sleep(CONNECT_INTERVAL).await,
             }
+        }
+    }
+
+    async fn measure(&self, id: ServerId, address: SocketAddr) {
+        loop {
+            let sent_at = clock::now();
+            let answer =
+                request::send(&self.pool, Priority::Urgent, (id, address), Message::SyncTime, ROUND_TRIP_MAX).await;
+            let round_trip = clock::now().since(sent_at);
+            let timing = &self.observed.timing;
+            match answer {
+                Ok(Response::SyncTime { ms }) => timing.record(id, round_trip, Duration::from_millis(ms)),
+                Err(error) if error.is_unsupported() => timing.record(id, round_trip, Duration::ZERO),
+                Ok(_) | Err(_) => {}
+            }
+            timing.record(self.id, Duration::ZERO, self.log.sync_time());
+            tokio::time::sleep(PROBE_INTERVAL.saturating_sub(round_trip)).await;
         }
     }
 
@@ -111,45 +128,15 @@ impl PeerMonitor {
         false
     }
 
-    /// If the dead server was the leader, ends its lease and starts an election when it is this server's turn.
-    async fn handle_death(&self, id: ServerId) {
-        let metrics = self.core.metrics().borrow_watched().clone();
-        let vote = metrics.vote;
+    fn handle_death(&self, id: ServerId) {
         let name = self.observed.peers.name_of(id);
         tracing::info!(target: "agent.server.raft", server = %name, "a server's process is gone: its connection closed and a new one was refused");
-        if !vote.committed || vote.leader_id.voted_for != id {
+        let Some(vote) = self.log.vote().filter(|vote| vote.committed && vote.leader_id.voted_for == id) else {
             return;
-        }
+        };
         self.observed
             .elections
             .set_cause(&format!("the process of {name} is gone: its connection closed and a new one was refused"));
-        self.observed.contact.clear();
-        // The target of this transfer is the dead leader itself, so it only ends the lease that this server granted.
-        let request = TransferLeaderRequest::new(vote, id, None);
-        if self.core.handle_transfer_leader(request).await.is_err() {
-            return;
-        }
-        let voters: Vec<_> = metrics.membership_config.voter_ids().filter(|voter| *voter != id).collect();
-        let Some(rank) = voters.iter().position(|voter| *voter == self.id) else { return };
-        let mut pause = STAGGER * u32::try_from(rank).unwrap_or(u32::MAX);
-        let mut votes_requested_at = None;
-        for _ in 0..ATTEMPTS_MAX {
-            tokio::time::sleep(pause).await;
-            pause = RETRY_INTERVAL;
-            // A changed vote means that a server is a candidate or leads, perhaps this one. The metrics show it later.
-            match self.core.with_raft_state(|state| *state.vote_ref()).await {
-                Ok(current) if current == vote => {}
-                _ => return,
-            }
-            let now = clock::now();
-            if self.observed.elections.is_election_pending(votes_requested_at, now) {
-                continue;
-            }
-            votes_requested_at = Some(now);
-            // With a pre-vote: if voters refuse because they did not notice the death, the term does not increase.
-            if self.core.trigger().elect(true).await.is_err() {
-                return;
-            }
-        }
+        self.observed.contact.record_death(vote.leader_id.term, clock::now());
     }
 }

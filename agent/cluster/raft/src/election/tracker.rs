@@ -30,8 +30,6 @@ const UNREACHABLE_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// for this long. A server that was killed and restarted elsewhere under another name has a duplicate too, but only
 /// until its death is noticed.
 const COPY_AFTER: Duration = Duration::from_secs(30);
-/// Longer than any election takes, also in a debug build.
-const ELECTION_TIME_MAX: Duration = Duration::from_millis(100);
 
 /// Clones share one tracker.
 #[derive(Clone)]
@@ -59,10 +57,6 @@ struct Inner {
     election: Option<Election>,
     /// When a voter last refused this server with an [`Objection`].
     excluded_at: Option<Moment>,
-    /// When this server last granted a vote or a pre-vote.
-    granted_at: Option<Moment>,
-    /// When a voter last refused this server.
-    refused_at: Option<Moment>,
     /// When the log last named each voter that cannot be reached.
     unreachable_logged_at: BTreeMap<ServerId, Moment>,
     /// Since when voters have refused this server for a live duplicate of its node ID.
@@ -99,8 +93,6 @@ impl ElectionTracker {
             won: None,
             election: None,
             excluded_at: None,
-            granted_at: None,
-            refused_at: None,
             unreachable_logged_at: BTreeMap::new(),
             duplicate_since: None,
             has_original_answered: false,
@@ -243,15 +235,6 @@ impl ElectionTracker {
         self.lock().excluded_at.is_some_and(|at| now.since(at) < EXCLUDED_FOR)
     }
 
-    /// Whether an election may be under way that another one would only disturb: this server requested votes at
-    /// `votes_requested_at` and no voter has refused it since, or it has just granted a vote.
-    pub(crate) fn is_election_pending(&self, votes_requested_at: Option<Moment>, now: Moment) -> bool {
-        let is_recent = |at: Moment| now.since(at) < ELECTION_TIME_MAX;
-        let inner = self.lock();
-        let is_refused = |votes_requested_at| inner.refused_at.is_some_and(|refused| refused >= votes_requested_at);
-        votes_requested_at.is_some_and(|at| is_recent(at) && !is_refused(at)) || inner.granted_at.is_some_and(is_recent)
-    }
-
     /// A vote request got no answer.
     pub(crate) fn report_unreachable(&self, voter: ServerId, error: &str) {
         let mut inner = self.lock();
@@ -308,11 +291,8 @@ impl ElectionTracker {
         let term = request.vote.leader_id.term;
         let name = self.peers.name_of(voter);
         let mut inner = self.lock();
-        if !is_granted {
-            inner.refused_at = Some(clock::now());
-            if reason.objection.is_some() {
-                inner.excluded_at = Some(clock::now());
-            }
+        if !is_granted && reason.objection.is_some() {
+            inner.excluded_at = Some(clock::now());
         }
         self.observe_duplicate(&mut inner, reason.objection == Some(Objection::DuplicateId), clock::now());
         let candidate = inner.own.name.clone();
@@ -361,9 +341,6 @@ impl ElectionTracker {
         let candidate = self.peers.name_of(id);
         let mut inner = self.lock();
         let voter = inner.own.name.clone();
-        if is_granted {
-            inner.granted_at = Some(clock::now());
-        }
         let answer = (term, is_granted, is_pre_vote);
         if inner.last_answers.len() >= CANDIDATES_MAX && !inner.last_answers.contains_key(&id) {
             inner.last_answers.clear();
@@ -542,21 +519,6 @@ mod tests {
         refuse(VoteReason { text: "no".to_owned(), objection: Some(Objection::NotInConfiguration) });
         assert!(tracker.is_excluded(clock::now()));
         assert!(!tracker.is_excluded(clock::now() + EXCLUDED_FOR));
-    }
-
-    #[test]
-    fn an_election_is_pending_until_a_voter_refuses_or_it_takes_too_long() {
-        let (tracker, _received) = tracker(3);
-        let votes_requested_at = clock::now();
-        assert!(!tracker.is_election_pending(None, votes_requested_at));
-        assert!(tracker.is_election_pending(Some(votes_requested_at), votes_requested_at));
-        assert!(!tracker.is_election_pending(Some(votes_requested_at), votes_requested_at + ELECTION_TIME_MAX));
-        let reason = VoteReason::from("it still hears its leader two of term 2".to_owned());
-        tracker.receive_vote(&request(1, 3), ServerId(2), false, &reason, true);
-        assert!(!tracker.is_election_pending(Some(votes_requested_at), votes_requested_at));
-        tracker.cast_vote(&request(2, 3), true, "", true);
-        let now = clock::now();
-        assert!(tracker.is_election_pending(None, now) && !tracker.is_election_pending(None, now + ELECTION_TIME_MAX));
     }
 
     #[test]

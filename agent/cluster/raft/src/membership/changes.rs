@@ -15,20 +15,20 @@ use openraft::{ChangeMembers, Instant as _, ServerState};
 use shared_events::RaftState;
 use tokio::sync::watch;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::data_loss::LostVoters;
 use super::peer_directory::PeerDirectory;
 use super::stranger_log::StrangerLog;
+use crate::election::timing::Timing;
 use crate::storage::OpenRaft;
 use crate::types::{LogId, Peer, ServerId, consul_index};
 
-/// A change is two entries, each acknowledged by a majority.
+/// A change is two entries, each acknowledged by a majority. Slow links and disks add to this and the next limit.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Within this time the new leader is known, or the transfer has failed and the old one still leads.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The leadership is not transferred to a voter whose last response is older than this.
-const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// Why the configuration or the leadership was not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -70,6 +70,9 @@ pub struct Reconfiguration {
     pub(crate) peers: PeerDirectory,
     pub(crate) lost_voters: LostVoters,
     pub(crate) strangers: StrangerLog,
+    pub(crate) timing: Timing,
+    /// Ends the election timer.
+    pub(crate) campaigns: CancellationToken,
 }
 
 impl Reconfiguration {
@@ -93,8 +96,34 @@ impl Reconfiguration {
         self.lost_voters.changes()
     }
 
+    /// The time between two heartbeats to the farthest server; each waits for the answer to the one before.
     pub fn heartbeat_interval(&self) -> Duration {
-        Duration::from_millis(self.core.config().heartbeat_interval)
+        let timeouts = self.timing.current();
+        timeouts.heartbeat + timeouts.round_trip
+    }
+
+    /// Whether this server leads, and a majority has answered it lately. It is no proof that no other server leads:
+    /// followers that take their leader for dead elect at once.
+    pub(crate) fn has_lease(&self) -> bool {
+        let metrics = self.core.metrics();
+        let metrics = metrics.borrow_watched();
+        let is_recent = metrics.last_quorum_acked.is_some_and(|at| self.timing.is_within_lease(at.elapsed()));
+        metrics.state == ServerState::Leader && (is_recent || metrics.membership_config.voter_ids().eq([metrics.id]))
+    }
+
+    /// Whether the follower has answered so recently that it may be given the leadership.
+    pub(crate) fn answers(&self, follower: &Follower) -> bool {
+        follower.last_contact.is_some_and(|age| age < self.timing.current().silence())
+    }
+
+    /// Waits for `limit` and two rounds of replication, whose time is taken last: a disk may turn out slow meanwhile.
+    async fn within<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Result<T, Duration> {
+        let mut work = std::pin::pin!(work);
+        if let Ok(done) = timeout(limit, &mut work).await {
+            return Ok(done);
+        }
+        let extension = 2 * self.timing.current().replication();
+        timeout(extension, work).await.map_err(|_| limit + extension)
     }
 
     /// Whether a change of the configuration was begun and is not complete.
@@ -136,7 +165,7 @@ impl Reconfiguration {
 
     /// Keeps this server from starting elections after it was removed: it never learns of its removal from the log.
     pub fn disable_elections(&self) {
-        self.core.runtime_config().elect(false);
+        self.campaigns.cancel();
     }
 
     fn change(&self, change: ChangeMembers<ServerId, Peer>) -> BoxFuture<'_, Result<(), ChangeError>> {
@@ -144,10 +173,10 @@ impl Reconfiguration {
             let metrics = self.core.metrics().borrow_watched().clone();
             // A removed leader keeps leading until the transfer is complete, but only its successor may change the
             // configuration.
-            if metrics.membership_config.membership().get_node(&metrics.id).is_none() {
+            if metrics.membership_config.membership().get_node(&metrics.id).is_none() || !self.has_lease() {
                 return Err(ChangeError::NotLeader);
             }
-            let changed = timeout(CHANGE_TIMEOUT, self.core.change_membership(change, false)).await;
+            let changed = self.within(CHANGE_TIMEOUT, self.core.change_membership(change, false)).await;
             match changed {
                 Ok(Ok(_)) => Ok(()),
                 Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Err(ChangeError::NotLeader),
@@ -158,7 +187,7 @@ impl Reconfiguration {
                     Err(ChangeError::Refused(error.to_string()))
                 }
                 Ok(Err(error)) => Err(ChangeError::Unknown(error.to_string())),
-                Err(_) => Err(ChangeError::Unknown(format!("no answer from Raft within {CHANGE_TIMEOUT:?}"))),
+                Err(waited) => Err(ChangeError::Unknown(format!("no answer from Raft within {waited:.0?}"))),
             }
         })
     }
@@ -181,7 +210,7 @@ impl Reconfiguration {
             let mut state = self.state.clone();
             let own = before.id.to_string();
             let has_other_leader = |s: &RaftState| s.leader_id.as_ref().is_some_and(|id| *id != own);
-            let changed = timeout(TRANSFER_TIMEOUT, state.wait_for(has_other_leader)).await;
+            let changed = self.within(TRANSFER_TIMEOUT, state.wait_for(has_other_leader)).await;
             match changed {
                 Ok(Ok(state)) => {
                     let leader = state.leader_id.as_ref().and_then(|id| id.parse::<Uuid>().ok()).map(ServerId::from);
@@ -193,7 +222,7 @@ impl Reconfiguration {
                     Ok(name)
                 }
                 Ok(Err(_)) => Err(ChangeError::Unknown("this agent is stopping".to_owned())),
-                Err(_) => Err(ChangeError::Unknown(format!("no other leader within {TRANSFER_TIMEOUT:?}"))),
+                Err(waited) => Err(ChangeError::Unknown(format!("no other leader within {waited:.0?}"))),
             }
         })
     }
@@ -206,7 +235,7 @@ impl Reconfiguration {
         }
         let is_candidate = |f: &Follower| voters.contains(&f.id.into()) && to.is_none_or(|id| id == f.id.into());
         let mut followers = self.followers();
-        followers.retain(|f| is_candidate(f) && f.last_contact.is_some_and(|contact| contact < SILENCE_MAX));
+        followers.retain(|f| is_candidate(f) && self.answers(f));
         followers.sort_by_key(|f| (self.state.borrow().is_outvoted(&f.id.to_string()), std::cmp::Reverse(f.matched)));
         for follower in followers {
             let id = ServerId::from(follower.id);
@@ -223,7 +252,10 @@ impl Reconfiguration {
     /// Whether a server answers at `address`. An open connection is no proof: the process may have been killed a moment
     /// ago.
     async fn is_running(&self, address: SocketAddr) -> bool {
-        let answer = self.pool.call(address, Priority::Urgent, Service::Raft, Bytes::new(), SILENCE_MAX).await;
+        let answer = self
+            .pool
+            .call(address, Priority::Urgent, Service::Raft, Bytes::new(), self.timing.current().silence())
+            .await;
         // Raft refuses an empty message, which is an answer too.
         matches!(answer, Ok(_) | Err(Error::Refused { .. }))
     }

@@ -3,7 +3,8 @@
 //!
 //! `world` owns machines and clock, `disk` and `network` inject faults, `client` reads and writes, `operator` changes
 //! the configuration, `identity` moves and copies machines, `backups` restores them. `judge` and `history` check the invariants. `schedule` is a
-//! sequence of faults: `chaos` runs random ones, `story` fixed ones. `seams` and `runtime` connect production code.
+//! sequence of faults: `chaos` runs random ones, `story` fixed ones, `liveness` lasting ones.
+//! `seams` and `runtime` connect production code.
 
 mod backups;
 mod chaos;
@@ -12,6 +13,7 @@ pub(crate) mod disk;
 mod history;
 mod identity;
 mod judge;
+mod liveness;
 mod locks;
 mod network;
 mod operator;

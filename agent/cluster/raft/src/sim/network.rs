@@ -15,6 +15,7 @@ use openraft::raft::{VoteRequest, VoteResponse};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use shared_time::Moment;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -45,6 +46,25 @@ impl NetworkFaults {
     pub(crate) const FAIR: Self = Self { loss: 0.0, twice: 0.0, late: 0.0, delay_ms_max: 2 };
 }
 
+/// A TCP connection over a slow link: a lost packet is sent again.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct SlowLink {
+    pub(crate) round_trip: Duration,
+    pub(crate) loss: f64,
+}
+
+impl SlowLink {
+    fn one_way(self, rng: &mut SmallRng) -> Duration {
+        let mut takes = self.round_trip / 2;
+        let mut retransmission_timeout = self.round_trip + Duration::from_millis(200);
+        while self.loss > 0.0 && rng.random_bool(self.loss) {
+            takes += retransmission_timeout;
+            retransmission_timeout *= 2;
+        }
+        takes
+    }
+}
+
 struct Host {
     handler: Handler,
     disk: Arc<CrashDisk>,
@@ -60,6 +80,9 @@ struct Inner {
     dark: BTreeSet<SocketAddr>,
     /// Blocked directions.
     cuts: BTreeSet<(SocketAddr, SocketAddr)>,
+    slow: BTreeMap<(SocketAddr, SocketAddr), SlowLink>,
+    /// Until when connections are refused, although the server runs.
+    resets: BTreeMap<(SocketAddr, SocketAddr), Moment>,
     links: Vec<(SocketAddr, SocketAddr, CancellationToken)>,
 }
 
@@ -77,6 +100,8 @@ impl Net {
             hosts: BTreeMap::new(),
             dark: BTreeSet::new(),
             cuts: BTreeSet::new(),
+            slow: BTreeMap::new(),
+            resets: BTreeMap::new(),
             links: Vec::new(),
         };
         Self { inner: Arc::new(Mutex::new(inner)), judge: Arc::clone(judge) }
@@ -118,8 +143,24 @@ impl Net {
         held(&self.inner).cuts.insert((from, to));
     }
 
+    pub(crate) fn slow_down(&self, one: SocketAddr, other: SocketAddr, link: SlowLink) {
+        held(&self.inner).slow.extend([((one, other), link), ((other, one), link)]);
+    }
+
+    /// Closes the connections between two servers, and refuses new ones for a while.
+    pub(crate) fn reset(&self, one: SocketAddr, other: SocketAddr, lasting: Duration) {
+        let mut inner = held(&self.inner);
+        let ways = [(one, other), (other, one)];
+        inner.resets.extend(ways.map(|way| (way, clock::now() + lasting)));
+        for (.., closed) in inner.links.extract_if(.., |(from, to, _)| ways.contains(&(*from, *to))) {
+            closed.cancel();
+        }
+    }
+
     pub(crate) fn heal(&self) {
-        held(&self.inner).cuts.clear();
+        let mut inner = held(&self.inner);
+        inner.cuts.clear();
+        inner.slow.clear();
     }
 
     pub(crate) fn weather(&self, weather: NetworkFaults) {
@@ -133,7 +174,9 @@ impl Net {
         let is_lost = inner.rng.random_bool(loss);
         let is_late = inner.rng.random_bool(late);
         let takes = inner.rng.random_range(0..=if is_late { LATE_MS_MAX } else { delay_ms_max });
-        (!is_lost && !inner.cuts.contains(&(from, to))).then(|| Duration::from_millis(takes))
+        let link = inner.slow.get(&(from, to)).copied().unwrap_or_default();
+        let takes = Duration::from_millis(takes) + link.one_way(&mut inner.rng);
+        (!is_lost && !inner.cuts.contains(&(from, to))).then_some(takes)
     }
 
     fn host(&self, at: SocketAddr) -> Option<(Handler, Tasks)> {
@@ -148,7 +191,8 @@ impl Net {
         let is_cut = inner.cuts.contains(&(from, at)) || inner.cuts.contains(&(at, from));
         let answers = !is_cut && !inner.dark.contains(&at);
         let listens = inner.hosts.get(&at).is_some_and(|host| !host.disk.is_gone());
-        answers.then_some(!listens)
+        let is_reset = inner.resets.get(&(from, at)).is_some_and(|until| clock::now() < *until);
+        answers.then_some(!listens || is_reset)
     }
 
     /// Delivers a request and its response.
@@ -291,7 +335,8 @@ impl SimulatedNetwork for Port {
         let at = self.at;
         let disk = Arc::clone(&self.disk);
         Box::pin(async move {
-            sleep(Duration::from_millis(1)).await;
+            let link = held(&net.inner).slow.get(&(at, address)).copied().unwrap_or_default();
+            sleep(Duration::from_millis(1) + link.round_trip).await;
             if disk.is_gone() {
                 return Err(DialError::Stopping);
             }

@@ -7,6 +7,7 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng, SeedableRng};
 
+use super::liveness::Conditions;
 use super::network::NetworkFaults;
 use super::strangers::{self, Stranger};
 
@@ -76,6 +77,10 @@ pub(crate) enum Fault {
     Probe,
     /// The disks of all but the leader pause for this number of milliseconds. A write must succeed after that.
     SlowFollowers(u64),
+    /// Faults that spare a majority. Writes must succeed while they last.
+    Lasting(Conditions),
+    /// All connections of the leader are reset while it runs on.
+    FalseDeath,
 }
 
 impl fmt::Display for Fault {
@@ -145,7 +150,7 @@ fn draw(rng: &mut SmallRng) -> (Fault, Option<Fault>) {
         9..11 => (Fault::SyncFails(who, rng.random_range(0..30)), None),
         11 => (Fault::WriteFails(who, rng.random_range(0..30)), None),
         12 | 13 => (Fault::Full(who), Some(Fault::Room(who))),
-        14 => (Fault::Slow(who, rng.random_range(20..800)), Some(Fault::Quick(who))),
+        14 => (Fault::Slow(who, rng.random_range(20..1_500)), Some(Fault::Quick(who))),
         15 => (Fault::PowerInInstall(who, rng.random_range(0..6)), None),
         16..18 => (Fault::Cut(who, (who + rng.random_range(1..MACHINES)) % MACHINES), Some(Fault::Heal)),
         18..22 => (Fault::Split(some(rng)), Some(Fault::Heal)),
@@ -154,7 +159,7 @@ fn draw(rng: &mut SmallRng) -> (Fault, Option<Fault>) {
                 loss: rng.random_range(0.0..0.3),
                 twice: rng.random_range(0.0..0.3),
                 late: rng.random_range(0.0..0.3),
-                delay_ms_max: rng.random_range(1..60),
+                delay_ms_max: rng.random_range(1..300),
             };
             (Fault::NetworkFaults(weather), Some(Fault::NetworkFaults(NetworkFaults::FAIR)))
         }

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,8 +30,8 @@ struct Simulation {
     tasks: Tasks,
     rng: SmallRng,
     judge: Arc<Mutex<Judge>>,
-    /// Maximum duration of a sync in milliseconds, for machines with slow disks.
-    slow: BTreeMap<String, u64>,
+    /// Duration of a sync in milliseconds, for machines with slow disks.
+    slow: BTreeMap<String, RangeInclusive<u64>>,
     /// The machines whose disks hang.
     hanging: BTreeSet<String>,
 }
@@ -93,20 +94,20 @@ fn machine(place: &str) -> &str {
     place.split('.').next().unwrap_or(place)
 }
 
-pub(crate) async fn sync_takes(place: String) {
+pub(crate) async fn sync_takes(place: String, is_synced: bool) {
     while with(|here| here.hanging.contains(machine(&place))) == Some(true) {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let takes = with(|here| {
-        let most = here.slow.get(machine(&place)).copied().unwrap_or(SYNC_MS_MAX);
-        here.rng.random_range(0..=most)
+        let slow = here.slow.get(machine(&place)).filter(|_| is_synced).cloned();
+        here.rng.random_range(slow.unwrap_or(0..=SYNC_MS_MAX))
     });
     tokio::time::sleep(Duration::from_millis(takes.unwrap_or_default())).await;
 }
 
-pub(crate) fn slow(machine: &str, most_ms: Option<u64>) {
-    with(|here| match most_ms {
-        Some(most) => drop(here.slow.insert(machine.to_owned(), most)),
+pub(crate) fn slow(machine: &str, sync_ms: Option<RangeInclusive<u64>>) {
+    with(|here| match sync_ms {
+        Some(range) => drop(here.slow.insert(machine.to_owned(), range)),
         None => drop((here.slow.remove(machine), here.hanging.remove(machine))),
     });
 }

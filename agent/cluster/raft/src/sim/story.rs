@@ -130,3 +130,8 @@ fn lock_delays_end_after_a_clock_was_wrong() {
         (3_500, Fault::Probe),
     ]);
 }
+
+#[test]
+fn a_leader_that_is_taken_for_dead_keeps_its_lease_beside_a_successor_but_passes_no_barrier() {
+    check(vec![(1_300, Fault::FalseDeath)]);
+}

@@ -141,7 +141,9 @@ impl World {
 
     async fn live(mut self, schedule: &Schedule) -> RunResult {
         let clients = self.tasks.child();
-        for n in 0..CLIENTS {
+        // Lasting faults bring their own writer, and take long to simulate.
+        let has_writer = schedule.faults.iter().any(|(_, fault)| matches!(fault, Fault::Lasting(_)));
+        for n in 0..if has_writer { 1 } else { CLIENTS } {
             let client = Client::new(format!("c{n}"), self.rng.random(), &self.running, &self.judge, self.bug);
             let end = clients.token();
             clients.spawn("simulated client", async move {
@@ -391,7 +393,7 @@ impl World {
             Fault::WriteFails(n, left) => self.harm(*n, |faults| faults.write_fails_in = Some(*left)),
             Fault::Full(n) => self.harm(*n, |faults| faults.full = true),
             Fault::Room(n) => self.harm(*n, |faults| faults.full = false),
-            Fault::Slow(n, most_ms) => seams::slow(&self.machines[*n].name, Some(*most_ms)),
+            Fault::Slow(n, most_ms) => seams::slow(&self.machines[*n].name, Some(0..=*most_ms)),
             Fault::Hang(n) => seams::hang(&self.machines[*n].name),
             Fault::Quick(n) => seams::slow(&self.machines[*n].name, None),
             Fault::Cut(from, to) => self.cut(*from, *to),
@@ -423,6 +425,16 @@ impl World {
             Fault::SlowFollowers(pause_ms) => {
                 if let Err(step) = probe::with_slow_followers(&self.running, Duration::from_millis(*pause_ms)).await {
                     self.violation(format!("slow followers: {step}"));
+                }
+            }
+            Fault::Lasting(conditions) => {
+                if let Err(failure) = self.endure(conditions).await {
+                    self.violation(format!("{failure}\n{}", self.states()));
+                }
+            }
+            Fault::FalseDeath => {
+                if let Err(failure) = self.feign_death().await {
+                    self.violation(format!("a false death: {failure}"));
                 }
             }
             Fault::Probe => {

@@ -29,6 +29,7 @@ use super::pipeline::{self, Acknowledgement};
 use super::request::{self, RequestError};
 use crate::command_size;
 use crate::election::observations::Observations;
+use crate::election::timing::{ROUND_TRIP_MAX, SYNC_MAX};
 use crate::election::vote_reason::{Objection, VoteReason};
 use crate::membership::peer_directory::Suffrage;
 use crate::storage::file::blocking;
@@ -38,7 +39,7 @@ use crate::types::{Config, Entry, LogId, Payload, Peer, ServerId, Vote};
 
 /// Bytes of entries in one message; a single larger entry is sent alone.
 const APPEND_BYTES_MAX: u32 = 1 << 20;
-/// The other server has to sync the entries, on a disk that may be slow.
+/// The other server has to sync the entries, on a disk whose slowness may not be known yet.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Added for each MiB of entries: a single value may have 63, and a slow network has to carry it.
 const APPEND_TIMEOUT_PER_MIB: Duration = Duration::from_millis(500);
@@ -49,7 +50,8 @@ pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The last chunk is answered once the snapshot is installed.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
-const ADMIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// For votes and transfers, which wait for a disk. A late answer counts as long as its election lasts.
+const VOTE_TIMEOUT: Duration = ROUND_TRIP_MAX.saturating_add(SYNC_MAX.saturating_mul(2));
 /// Between attempts to reach a server.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -127,13 +129,8 @@ impl PeerClient {
         self.can_pipeline.load(Ordering::Relaxed)
     }
 
-    /// `follows_batch`: the preceding entries are still in flight. `empty_timeout` is for a request without entries.
-    pub(super) async fn append(
-        &self,
-        mut rpc: AppendEntriesRequest<Config>,
-        follows_batch: bool,
-        empty_timeout: Duration,
-    ) -> Acknowledgement {
+    /// `follows_batch`: the preceding entries are still in flight.
+    pub(super) async fn append(&self, mut rpc: AppendEntriesRequest<Config>, follows_batch: bool) -> Acknowledgement {
         let total = rpc.entries.len();
         if total == 0 && !self.is_for_heartbeats {
             let checked = self.check_not_purged(rpc.prev_log_id.as_ref());
@@ -141,9 +138,10 @@ impl PeerClient {
         }
         let (count, bytes) = split_batch(&rpc.entries);
         rpc.entries.truncate(count);
+        let timeouts = self.context.observed.timing.current();
         let (priority, timeout) = match total {
-            0 => (Priority::Urgent, empty_timeout),
-            _ => (Priority::Bulk, APPEND_TIMEOUT + APPEND_TIMEOUT_PER_MIB * (bytes >> 20)),
+            0 => (Priority::Urgent, timeouts.silence()),
+            _ => (Priority::Bulk, APPEND_TIMEOUT + timeouts.replication() + APPEND_TIMEOUT_PER_MIB * (bytes >> 20)),
         };
         let prev = rpc.prev_log_id;
         let last_sent = rpc.last_log_id();
@@ -179,20 +177,21 @@ impl PeerClient {
         }
     }
 
-    /// Adds the stamps of the entries that the request continues.
+    /// Adds the stamps of the entries that the request continues, and whether this leader has stepped down.
     fn stamped(&self, request: AppendEntriesRequest<Config>) -> AppendRequestRecord {
         let ids = [request.prev_log_id, request.leader_commit].into_iter().flatten();
+        let term = request.vote.leader_id.term;
         let mut record = AppendRequestRecord::from(request);
+        record.has_stepped_down = self.context.observed.contact.has_stepped_down(term);
         record.stamps = ids.filter_map(|id| self.context.log.last_command_stamp(id.index)).map(Into::into).collect();
         record
     }
 
-    /// Admits a learner that reported that it has no log. This is not part of the call that was refused: openraft
-    /// cancels such a call after one heartbeat interval, and a single round trip may take most of that.
+    /// Admits a learner that reported that it has no log.
     async fn admit_learner(&self, vote: &Vote) {
         let lost_voters = &self.context.observed.lost_voters;
         if lost_voters.needs_admission(self.target) {
-            let admitted = self.send(Priority::Urgent, Message::AdmitLearner(vote.into()), ADMIT_TIMEOUT).await;
+            let admitted = self.send(Priority::Urgent, Message::AdmitLearner(vote.into()), ROUND_TRIP_MAX).await;
             if admitted.is_ok() {
                 lost_voters.confirm_admission(self.target);
             }
@@ -434,8 +433,8 @@ pub(super) fn split_batch(entries: &[Entry]) -> (usize, u32) {
 impl RaftNetworkV2<Config> for PeerClient {
     type SnapshotData = SnapshotFile;
 
-    async fn append_entries(&mut self, rpc: AppendEntriesRequest<Config>, option: RPCOption) -> Acknowledgement {
-        self.append(rpc, false, option.hard_ttl()).await
+    async fn append_entries(&mut self, rpc: AppendEntriesRequest<Config>, _option: RPCOption) -> Acknowledgement {
+        self.append(rpc, false).await
     }
 
     fn stream_append<'s, S>(
@@ -449,14 +448,13 @@ impl RaftNetworkV2<Config> for PeerClient {
         if self.is_for_heartbeats {
             return stream_append_sequential(self, input, option);
         }
-        Box::pin(ready(Ok(pipeline::run(self, &self.context.log, Box::pin(input), option.hard_ttl()))))
+        Box::pin(ready(Ok(pipeline::run(self, &self.context.log, Box::pin(input)))))
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<Config>, option: RPCOption) -> Result<VoteResponse<Config>, RpcError> {
-        self.request_vote(rpc, option.hard_ttl(), false).await
+    async fn vote(&mut self, rpc: VoteRequest<Config>, _option: RPCOption) -> Result<VoteResponse<Config>, RpcError> {
+        self.request_vote(rpc, VOTE_TIMEOUT, false).await
     }
 
-    // openraft's default implementation grants every pre-vote, and so would count unreachable peers.
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<Config>,
@@ -484,7 +482,7 @@ impl RaftNetworkV2<Config> for PeerClient {
     async fn transfer_leader(
         &mut self,
         req: TransferLeaderRequest<Config>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<Config>, RpcError> {
         let error = |failure| self.rpc_error(RPCTypes::TransferLeader, failure);
         let record = TransferRequestRecord {
@@ -492,7 +490,7 @@ impl RaftNetworkV2<Config> for PeerClient {
             to: id_bytes(*req.to_node_id()),
             last: req.last_log_id().map(|id| (*id).into()),
         };
-        match self.send(Priority::Urgent, Message::Transfer(record), option.hard_ttl()).await.map_err(error)? {
+        match self.send(Priority::Urgent, Message::Transfer(record), VOTE_TIMEOUT).await.map_err(error)? {
             Response::Transfer(response) => Ok(match response {
                 TransferResponseRecord::Accepted => Ok(()),
                 TransferResponseRecord::VoteChanged(actual) => {

@@ -55,7 +55,8 @@ fn leader_of(state: &RaftState) -> Option<ServerId> {
 async fn execute_on(raft: &Reconfiguration, leader: ServerId, operation: Operation) -> Result<String, ChangeError> {
     let Some(address) = raft.peers.address_of(leader) else { return Err(ChangeError::NotLeader) };
     let message = Message::Operate(operation);
-    match request::send(&raft.pool, Priority::Urgent, (leader, address), message, REQUEST_TIMEOUT).await {
+    let limit = REQUEST_TIMEOUT + 4 * raft.timing.current().replication();
+    match request::send(&raft.pool, Priority::Urgent, (leader, address), message, limit).await {
         Ok(Response::Operation(result)) => result.into(),
         Ok(_) => Err(ChangeError::Unknown("the response does not fit the request".to_owned())),
         Err(RequestError::Rpc(Error::NeverSent { .. })) => Err(ChangeError::NotLeader),

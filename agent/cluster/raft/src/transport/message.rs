@@ -53,6 +53,8 @@ pub(crate) enum Message {
     PipelinedAppend(AppendRequestRecord),
     /// Asks for the term of the server's last vote. Earlier versions refuse it as malformed.
     Term,
+    /// Asks how long a sync of the log takes, and measures the round trip. Earlier versions refuse it as malformed.
+    SyncTime,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -74,6 +76,9 @@ pub(crate) enum Response {
     Address(String),
     Affiliation(Affiliation),
     Term(u64),
+    SyncTime {
+        ms: u64,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -85,6 +90,9 @@ pub(crate) struct AppendRequestRecord {
     /// Stamps of earlier entries, which the follower compares with its own. Earlier versions send none.
     #[serde(default)]
     pub(crate) stamps: Vec<StampRecord>,
+    /// The leader lacks a quorum, so this message renews no lease. Earlier versions ignore it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_stepped_down: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -150,6 +158,7 @@ impl From<AppendEntriesRequest<Config>> for AppendRequestRecord {
             commit: request.leader_commit.map(Into::into),
             entries: request.entries.into_iter().map(Into::into).collect(),
             stamps: Vec::new(),
+            has_stepped_down: false,
         }
     }
 }

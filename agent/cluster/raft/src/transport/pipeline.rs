@@ -39,7 +39,6 @@ struct InFlight {
 struct Pipeline<'c> {
     client: &'c PeerClient,
     log: &'c LogStore,
-    notice_timeout: Duration,
     requests: BoxStream<'static, Request>,
     takes_requests: bool,
     /// With the time at which it is due.
@@ -54,12 +53,10 @@ pub(super) fn run<'c>(
     client: &'c PeerClient,
     log: &'c LogStore,
     requests: BoxStream<'static, Request>,
-    notice_timeout: Duration,
 ) -> BoxStream<'c, Acknowledgement> {
     let pipeline = Box::new(Pipeline {
         client,
         log,
-        notice_timeout,
         requests,
         takes_requests: true,
         notice: None,
@@ -141,7 +138,7 @@ impl Pipeline<'_> {
         let follows_batch = self.entries_in_flight() > 0;
         let last = request.last_log_id();
         self.in_flight.push_back(InFlight { last, entries, bytes, is_success_withheld: false });
-        self.answers.push_back(self.client.append(request, follows_batch, self.notice_timeout).boxed());
+        self.answers.push_back(self.client.append(request, follows_batch).boxed());
     }
 
     fn acknowledge(&mut self, answer: Acknowledgement) -> Option<Acknowledgement> {

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::{AnyError, Snapshot};
+use shared_time::millis;
 use tokio::sync::Mutex;
 
 use super::incoming_snapshot::{IncomingSnapshot, TransferProgress};
@@ -26,6 +27,7 @@ use crate::bootstrap::Takeover;
 use crate::bootstrap::agreement::Agreement;
 use crate::election::observations::Observations;
 use crate::election::vote_reason::VoteReason;
+use crate::election::voting::Voter;
 use crate::membership::changes::Reconfiguration;
 use crate::membership::data_loss::Admission;
 use crate::membership::divergence::{self, Claims, History};
@@ -46,6 +48,7 @@ pub(crate) struct Server {
     pub(crate) log: LogStore,
     pub(crate) reconfiguration: Reconfiguration,
     pub(crate) observed: Observations,
+    pub(crate) voter: Voter,
     pub(crate) agreement: Agreement,
     pub(crate) published: Arc<PublishedStore>,
     pub(crate) takeover: Option<Takeover>,
@@ -114,6 +117,7 @@ impl Server {
             }
             // The log has a vote before the candidate learns of it; openraft's metrics may not.
             Message::Term => self.log.vote().map_or(Response::NoLog, |vote| Response::Term(vote.leader_id.term)),
+            Message::SyncTime => Response::SyncTime { ms: millis(self.log.sync_time()) },
             // Earlier versions send these two messages, and recognise an objection by its text.
             Message::Vote(request) => Response::Vote(self.vote(request.into(), from, false).await?.0),
             Message::PreVote(request) => Response::Vote(self.vote(request.into(), from, true).await?.0),
@@ -150,6 +154,7 @@ impl Server {
     /// `bytes` is the length of the message.
     async fn append(&self, mut record: AppendRequestRecord, bytes: usize) -> Result<Response, Refusal> {
         let stamps = std::mem::take(&mut record.stamps);
+        let has_quorum = !record.has_stepped_down;
         let request = record.into_request()?;
         if self.needs_admission(&request.vote) {
             return Ok(Response::NoLog);
@@ -162,7 +167,10 @@ impl Server {
             ids: request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)),
             stamps: stamps.iter().map(Stamp::from).chain(request.entries.iter().map(Stamp::of)),
         })?;
-        self.observed.lag.record_commit(request.vote.leader_id.term, request.leader_commit.as_ref(), clock::now());
+        let term = request.vote.leader_id.term;
+        if has_quorum {
+            self.observed.lag.record_commit(term, request.leader_commit.as_ref(), clock::now());
+        }
         if !request.entries.is_empty()
             && self.log.has_space(bytes as u64, Duration::ZERO).await.is_err()
             && let Some(response) = self.wait_for_space(&request, bytes as u64).await?
@@ -170,8 +178,7 @@ impl Server {
             return Ok(Response::Append(response));
         }
         // Recorded before openraft's metrics show the leader. An earlier leader is answered with a later term.
-        let term = request.vote.leader_id.term;
-        if term >= self.reconfiguration.core.metrics().borrow_watched().current_term {
+        if has_quorum && term >= self.reconfiguration.core.metrics().borrow_watched().current_term {
             self.observed.contact.record(term, request.vote.leader_id.voted_for, clock::now());
         }
         // A heartbeat continues what this server acknowledged. Entries may also be sent to find where the logs diverge.
@@ -251,10 +258,7 @@ impl Server {
             }
             Ok(()) => {
                 self.take_over().await?;
-                let mut asked = request.clone();
-                asked.leadership_transfer_from = asked.leadership_transfer_from.and(self.log.vote());
-                let response = if is_pre_vote { core.pre_vote(asked).await } else { core.vote(asked).await };
-                let response = response.map_err(failed)?;
+                let response = self.voter.answer(&request, is_pre_vote).await.map_err(failed)?;
                 let is_unknown = peers.is_unknown(request.vote.leader_id.voted_for);
                 let reason = VoteReason::of_response(&request, &response, is_unknown, |id| peers.name_of(id));
                 (response, reason)

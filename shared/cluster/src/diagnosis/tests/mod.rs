@@ -467,6 +467,20 @@ fn a_state_that_differs_is_blamed_on_a_server_only_by_a_majority() {
 }
 
 #[test]
+fn widened_timeouts_are_reported_with_their_causes() {
+    let cause = |server: &str, ms| Some(shared_events::SlowestServer { server: server.into(), ms });
+    let timing = shared_events::WidenedTiming {
+        lease_ms: 1_500,
+        election_ms: 2_800,
+        round_trip: cause("srv-2", 400),
+        sync: cause("srv-3", 500),
+    };
+    let report = Report { node: "srv-1".into(), widened_timing: Some(timing.into()), ..Report::default() };
+    let evidence = "2.8s: round trip to srv-2 400ms, sync on srv-3 500ms";
+    check("timing-widened", |it| it.raft.reports.push(report), &[(Advice, evidence)]);
+}
+
+#[test]
 fn the_limits_of_hosts_are_reported() {
     check(
         "slow-disk",

@@ -40,6 +40,7 @@ use self::state::{EntryLocation, State, Waiter};
 pub(crate) use self::sync::SLOW_AFTER;
 use super::file::{Disk, read_exact_at};
 use super::record;
+use crate::latency::Latency;
 use crate::types::{Config, Entry, LogId, Payload, Stamp, Vote};
 
 /// A segment on a real disk.
@@ -88,6 +89,8 @@ struct Shared {
     no_space: watch::Sender<Option<NoSpace>>,
     /// The start of the disk operation in progress.
     busy_since: watch::Sender<Option<Moment>>,
+    /// The times of the latest disk operations.
+    latency: Mutex<Latency>,
     on_failure: OnFailure,
     /// Cancelled when the sync thread has ended.
     ended: tokio_util::sync::CancellationToken,
@@ -168,6 +171,7 @@ impl LogStore {
             appended: Notify::new(),
             no_space: watch::Sender::new(None),
             busy_since: watch::Sender::new(None),
+            latency: Mutex::default(),
             on_failure,
             ended: tokio_util::sync::CancellationToken::new(),
             #[cfg(test)]
@@ -187,6 +191,12 @@ impl LogStore {
     /// The start of the disk operation in progress.
     pub(crate) fn busy_since(&self) -> watch::Receiver<Option<Moment>> {
         self.shared.busy_since.subscribe()
+    }
+
+    /// The time to allow for a sync, judged by the latest ones and the one in progress.
+    pub(crate) fn sync_time(&self) -> Duration {
+        let in_progress = self.shared.busy_since.borrow().map(|since| clock::now().since(since));
+        self.shared.latency.lock().expected().max(in_progress.unwrap_or_default())
     }
 
     /// Whether the disk operation in progress is slow.
@@ -438,7 +448,17 @@ impl RaftLogStorage<Config> for LogStore {
         self.clone()
     }
 
+    /// Term and candidate are durable on return, which is all that Raft needs. The news that this candidate has won is
+    /// written with its first entries: that spares an election two syncs in a row.
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        {
+            let mut state = self.shared.lock();
+            if state.index.vote().is_some_and(|stored| stored.leader_id == vote.leader_id) {
+                state.ready()?;
+                state.vote(vote);
+                return Ok(());
+            }
+        }
         self.write_now("the vote was saved", |state| state.vote(vote)).await
     }
 

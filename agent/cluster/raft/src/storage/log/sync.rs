@@ -27,7 +27,7 @@ pub(super) const COMMITTED_LINGER: Duration = Duration::from_millis(20);
 pub(super) const SPACE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk operation that takes this long is logged.
 pub(crate) const SLOW_AFTER: Duration = Duration::from_secs(1);
-/// A longer write is synced in pieces, each an operation of its own: a disk that makes progress does not hang.
+/// A longer write is synced in pieces, each an operation of its own.
 const PIECE_BYTES: usize = 8 << 20;
 /// Zeros are written ahead of the frames, up to a multiple of this. The first write of an allocated block changes the
 /// file's metadata, which doubles the time of its sync.
@@ -65,12 +65,17 @@ impl<'a> Busy<'a> {
         shared.busy_since.send_replace(Some(clock::now()));
         Self(shared)
     }
-}
 
-impl Drop for Busy<'_> {
-    fn drop(&mut self) {
-        let took = self.0.busy_since.send_replace(None).map(|since| clock::now().since(since));
-        if let Some(took) = took.filter(|took| *took >= SLOW_AFTER) {
+    /// Ends one operation and begins the next: a disk that makes progress does not hang.
+    fn renew(&self) {
+        self.end(Some(clock::now()));
+    }
+
+    fn end(&self, next: Option<Moment>) {
+        let Some(since) = self.0.busy_since.send_replace(next) else { return };
+        let took = clock::now().since(since);
+        self.0.latency.lock().record(took);
+        if took >= SLOW_AFTER {
             metrics::counter!("quorate.raft.slow_syncs").increment(1);
             tracing::warn!(
                 target: "agent.server.raft",
@@ -78,6 +83,12 @@ impl Drop for Busy<'_> {
                 "slow write of the Raft log: check the disk"
             );
         }
+    }
+}
+
+impl Drop for Busy<'_> {
+    fn drop(&mut self) {
+        self.end(None);
     }
 }
 
@@ -163,7 +174,7 @@ pub(super) struct Batch {
     waiters: Vec<Waiter>,
     /// Position after its last frame.
     end: u64,
-    sync: bool,
+    pub(super) sync: bool,
 }
 
 fn lock(shared: &Shared) -> MutexGuard<'_, State> {
@@ -252,16 +263,15 @@ impl<'a> Writer<'a> {
     }
 
     fn write(&mut self, batch: &mut Batch) -> Result<(), BatchError> {
-        let mut busy = Busy::begin(self.shared);
+        let busy = Busy::begin(self.shared);
         while let Some(step) = batch.steps.get(batch.done) {
             match step {
-                DiskStep::Create { number, size, head } => self.create(*number, *size, head)?,
+                DiskStep::Create { number, size, head } => self.create(*number, *size, head, &busy)?,
                 DiskStep::Write { number, offset, bytes } => {
                     for (index, piece) in bytes.chunks(PIECE_BYTES).enumerate() {
                         if index > 0 {
                             self.sync()?;
-                            drop(busy);
-                            busy = Busy::begin(self.shared);
+                            busy.renew();
                         }
                         let position = offset + (index * PIECE_BYTES) as u64;
                         self.segment(*number)?.write_at(position, piece).map_err(write_error)?;
@@ -277,6 +287,7 @@ impl<'a> Writer<'a> {
         }
         for step in &batch.steps {
             if let DiskStep::Remove { number } = step {
+                busy.renew();
                 self.shared.disk.remove(&frame::segment_name(*number))?;
                 // Synced one by one, so that the remaining ones are always consecutive.
                 self.shared.disk.sync()?;
@@ -302,13 +313,16 @@ impl<'a> Writer<'a> {
 
     /// A head claims that everything before it is on disk, so that is synced first. The head itself is synced before
     /// anything follows it: an invalid head with data after it is damage, never an interrupted creation.
-    fn create(&mut self, number: u64, size: u64, head: &[u8]) -> Result<(), BatchError> {
+    fn create(&mut self, number: u64, size: u64, head: &[u8], busy: &Busy<'_>) -> Result<(), BatchError> {
         self.sync()?;
+        busy.renew();
         let file = self.allocate(size).map_err(write_error)?;
         file.write_at(0, head).map_err(write_error)?;
         file.sync()?;
+        busy.renew();
         self.shared.disk.rename(NEXT, &frame::segment_name(number))?;
         self.shared.disk.sync()?;
+        busy.renew();
         self.next = None;
         let mut state = lock(self.shared);
         state.is_unallocated = false;

@@ -18,8 +18,8 @@ impl Wakeup {
     }
 }
 
-/// `sync_takes` waits for as long as the disk at a place takes for a batch.
-pub(super) async fn run<F: Future<Output = ()>>(shared: Arc<Shared>, sync_takes: fn(String) -> F) {
+/// `sync_takes` waits for as long as the disk at a place takes for a batch, with or without a sync.
+pub(super) async fn run<F: Future<Output = ()>>(shared: Arc<Shared>, sync_takes: fn(String, bool) -> F) {
     let _ended = shared.ended.clone().drop_guard();
     let mut writer = Writer::new(&shared);
     let mut lingered = false;
@@ -32,7 +32,7 @@ pub(super) async fn run<F: Future<Output = ()>>(shared: Arc<Shared>, sync_takes:
         match batch {
             Some((mut batch, closing)) => {
                 let busy = Busy::begin(&shared);
-                sync_takes(shared.disk.place()).await;
+                sync_takes(shared.disk.place(), batch.sync).await;
                 drop(busy);
                 loop {
                     match write_batch(&shared, &mut writer, &mut batch) {

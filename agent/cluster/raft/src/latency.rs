@@ -1,0 +1,54 @@
+//! PURE: estimates the time of a round trip or a sync from the latest measurements.
+
+use std::time::Duration;
+
+const SAMPLES: usize = 8;
+
+/// The latest measurements, newest first.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Latency([Duration; SAMPLES]);
+
+impl Latency {
+    pub(crate) fn record(&mut self, took: Duration) {
+        self.0.rotate_right(1);
+        self.0[0] = took;
+    }
+
+    /// The time to allow for. A slow sample counts at once, and outlasts a quick one only if there is a second: a single
+    /// stall must not slow down the next failover.
+    pub(crate) fn expected(&self) -> Duration {
+        self.0[0].max(self.sorted()[SAMPLES - 2])
+    }
+
+    pub(crate) fn median(&self) -> Duration {
+        self.sorted()[SAMPLES / 2]
+    }
+
+    fn sorted(&self) -> [Duration; SAMPLES] {
+        let mut samples = self.0;
+        samples.sort_unstable();
+        samples
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn check(samples_ms: &[u64], expected_ms: u128, median_ms: u128) {
+        let mut latency = Latency::default();
+        samples_ms.iter().for_each(|ms| latency.record(Duration::from_millis(*ms)));
+        assert_eq!((latency.expected().as_millis(), latency.median().as_millis()), (expected_ms, median_ms));
+    }
+
+    #[test]
+    fn slowness_counts_at_once_and_lasts_only_if_it_recurs() {
+        check(&[], 0, 0);
+        check(&[1, 1, 1, 600], 600, 1);
+        check(&[1, 1, 600, 1], 1, 1);
+        check(&[500, 1, 600, 1], 500, 1);
+        check(&[600, 600, 600, 600], 600, 600);
+        check(&[600, 600, 1, 1, 1, 1, 1, 1, 1], 1, 1);
+    }
+}
