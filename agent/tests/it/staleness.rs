@@ -245,7 +245,7 @@ fn a_client_resolves_its_first_token_over_a_slow_link() {
     let server = start(dir, "server", Some((&lan, 0)), &["-server", "-bootstrap", &tls("server")]);
     register(&server, "passing");
     // The first call takes four round trips: over two seconds.
-    lan.worsen(0.0, Duration::from_millis(260));
+    lan.worsen(0.0, Duration::from_millis(300));
     let client = start(dir, "client", Some((&lan, 1)), &[&join_flag(&server), &tls("client")]);
     eventually("the server", || client.log(), |log| log.contains("adding server"));
     let answer = client.get(&format!("{PASSING}&cached"));

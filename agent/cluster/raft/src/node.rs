@@ -12,6 +12,7 @@ use agent_runtime::tasks::Tasks;
 use agent_store::Store;
 use agent_store::command::{Command, EncodedCommand, Outcome, RestoreCommand};
 use futures_util::future::BoxFuture;
+use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::{ReadPolicy, SnapshotPolicy};

@@ -46,6 +46,8 @@ const KEEPALIVE: Duration = Duration::from_secs(5);
 /// exponentially, so after a partition of minutes a heartbeat would otherwise wait for minutes.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(4);
 
+/// The time limit for connecting. The handshakes get as much, and the time of their round trips.
+const DIAL_MAX: Duration = Duration::from_secs(2);
 /// Up to two for TLS, and one for the version.
 const HANDSHAKE_ROUND_TRIPS: u32 = 3;
 
@@ -103,20 +105,14 @@ enum Outgoing {
 
 impl Connection {
     /// Connects, from the address `source` if given and over TLS if given, and negotiates the protocol version.
-    /// Each step may take `within`, and the second also its round trips.
     pub(super) async fn dial(
         address: SocketAddr,
         priority: Priority,
         (source, tls): (Option<IpAddr>, Option<RpcClient>),
-        within: Duration,
         tasks: &Tasks,
     ) -> Result<Self, DialError> {
         let is_encrypted = tls.is_some();
-        let start = clock::now();
-        let connected = timeout(within, connect(address, source, tls.as_ref())).await;
-        let socket = connected.map_err(|_| DialError::TimedOut(within))??;
-        let round_trip = clock::now().since(start);
-        let within = within + HANDSHAKE_ROUND_TRIPS * round_trip;
+        let (socket, within) = connect(address, source, tls.as_ref()).await?;
         let negotiated = timeout(within, negotiate(socket, priority, tls)).await;
         let (stream, version) = negotiated.map_err(|_| DialError::TimedOut(within))??;
         let is_legacy = version < VERSION_TAGGED;
@@ -312,16 +308,25 @@ pub(super) async fn open_stream(
     tls: Option<RpcClient>,
     before_tls: &[u8],
 ) -> Result<Stream, DialError> {
-    start_tls(connect(address, source, tls.as_ref()).await?, tls, before_tls).await
+    let (socket, within) = connect(address, source, tls.as_ref()).await?;
+    timeout(within, start_tls(socket, tls, before_tls)).await.map_err(|_| DialError::TimedOut(within))?
 }
 
-async fn connect(address: SocketAddr, source: Option<IpAddr>, tls: Option<&RpcClient>) -> Result<TcpStream, DialError> {
+/// Returns the time limit for the handshakes too, which follows the round trip of the connect.
+async fn connect(
+    address: SocketAddr,
+    source: Option<IpAddr>,
+    tls: Option<&RpcClient>,
+) -> Result<(TcpStream, Duration), DialError> {
     if tls.is_some_and(|tls| tls.is_waiting) {
         return Err(DialError::Tls("no server has signed the certificate of this client yet (auto_encrypt)".into()));
     }
-    let stream = sockets::connect(address, source).await.map_err(dial_error)?;
+    let start = clock::now();
+    let connected = timeout(DIAL_MAX, sockets::connect(address, source)).await;
+    let stream = connected.map_err(|_| DialError::TimedOut(DIAL_MAX))?.map_err(dial_error)?;
+    let round_trip = clock::now().since(start);
     set_socket_options(&stream).map_err(dial_error)?;
-    Ok(stream)
+    Ok((stream, DIAL_MAX + HANDSHAKE_ROUND_TRIPS * round_trip))
 }
 
 async fn start_tls(mut stream: TcpStream, tls: Option<RpcClient>, before_tls: &[u8]) -> Result<Stream, DialError> {

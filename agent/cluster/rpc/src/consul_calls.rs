@@ -29,8 +29,6 @@ use super::server::CONSUL_TLS;
 use super::stream::Stream;
 use super::{ByteStream, ConsulProtocol, DialError, Error, FRAME_BYTES_MAX, Pool, Unsent, YamuxStream};
 
-/// The time limit for connecting.
-const DIAL_MAX: Duration = Duration::from_secs(2);
 /// After a failed dial, calls fail at once for this long.
 const BACKOFF: Duration = Duration::from_millis(500);
 /// The size at which all entries are removed. Calls in progress keep their connections.
@@ -184,8 +182,7 @@ impl Pool {
         request: &'a [u8],
     ) -> BoxFuture<'a, Result<Box<dyn ByteStream>, DialError>> {
         Box::pin(async move {
-            let dialled = timeout(DIAL_MAX, self.open_consul(address, ConsulProtocol::Snapshot)).await;
-            let mut stream = dialled.unwrap_or(Err(DialError::TimedOut(DIAL_MAX)))?.into_whole();
+            let mut stream = self.open_consul(address, ConsulProtocol::Snapshot).await?.into_whole();
             stream.write_all(request).await.map_err(dial_error)?;
             stream.flush().await.map_err(dial_error)?;
             Ok(stream)
@@ -194,10 +191,7 @@ impl Pool {
 
     /// Opens a connection for gRPC, which the caller owns.
     pub fn open_grpc(&self, address: SocketAddr) -> BoxFuture<'_, Result<Box<dyn ByteStream>, DialError>> {
-        Box::pin(async move {
-            let dialled = timeout(DIAL_MAX, self.open_consul(address, ConsulProtocol::Grpc)).await;
-            Ok(dialled.unwrap_or(Err(DialError::TimedOut(DIAL_MAX)))?.into_whole())
-        })
+        Box::pin(async move { Ok(self.open_consul(address, ConsulProtocol::Grpc).await?.into_whole()) })
     }
 
     /// Whether new connections must have TLS. A reload may switch it on.
@@ -248,8 +242,7 @@ impl Pool {
             (_, Some((until, why))) if clock::now() < *until => return Err(why.clone()),
             _ => {}
         }
-        let dialled = timeout(DIAL_MAX, self.dial_consul(address)).await;
-        let dialled = dialled.unwrap_or(Err(DialError::TimedOut(DIAL_MAX)));
+        let dialled = self.dial_consul(address).await;
         slot.connection = dialled.as_ref().ok().cloned();
         slot.failed = dialled.as_ref().err().map(|why| {
             metrics::counter!("quorate.rpc.dials_failed").increment(1);

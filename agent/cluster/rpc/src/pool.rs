@@ -28,8 +28,6 @@ use super::connection::IN_FLIGHT_MAX;
 use super::consul_calls::ConsulConnections;
 use super::{Connection, DialError, Error, Priority, Refusal, RefusalCode, Service, Unsent};
 
-/// The time limit for connecting, and that for negotiating a version.
-const DIAL_MAX: Duration = Duration::from_secs(2);
 /// After a failed dial, calls fail at once for this long. Doubles with each failure.
 const BACKOFF: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
@@ -327,7 +325,7 @@ impl Pool {
             let end = inner.tasks.token();
             let path = (inner.source, pool.tls(key.0));
             let dialled = tokio::select! {
-                dialled = Connection::dial(key.0, key.1, path, DIAL_MAX, &inner.tasks) => dialled,
+                dialled = Connection::dial(key.0, key.1, path, &inner.tasks) => dialled,
                 () = end.cancelled() => Err(DialError::Stopping),
             };
             let slot = match &dialled {

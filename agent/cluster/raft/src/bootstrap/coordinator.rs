@@ -21,9 +21,12 @@ use uuid::Uuid;
 use super::initialize::{FormError, Initializer};
 use super::plan::{BootstrapConfig, Founder, Founders, Objection, Step, check_proposal, expected_servers, next_step};
 use crate::GossipServer;
+use crate::election::timing::{ROUND_TRIP_MAX, SYNC_MAX};
 
-/// The other server has to write its agreement to disk.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a proposal waits while this server makes one itself.
+const TURN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The other server has to write its agreement to disk, and syncs the file and its directory.
+const REQUEST_TIMEOUT: Duration = ROUND_TRIP_MAX.saturating_add(SYNC_MAX);
 /// Other servers may see the same members a little later.
 const RETRY_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(1);
@@ -274,7 +277,7 @@ impl BootstrapCoordinator {
             return Ok(Objection::OtherDatacenter(self.own.datacenter.clone()).into());
         }
         // Two servers that propose to each other must not wait for each other.
-        let Ok(_turn) = timeout(REQUEST_TIMEOUT / 2, self.turn.lock()).await else {
+        let Ok(_turn) = timeout(TURN_TIMEOUT, self.turn.lock()).await else {
             return Ok(Objection::Proposing.into());
         };
         if self.initializer.has_state().await {
