@@ -384,16 +384,10 @@ impl ServerPool {
     /// Whether the server at `address` sends any response, be it an error. A request that waits for its answer
     /// fails by itself only when its connection ends.
     pub(crate) async fn responds(&self, address: SocketAddr) -> bool {
-        timeout(self.widen(PROBE_TIMEOUT), self.knows_leader(address)).await.is_ok()
-    }
-
-    /// Whether the server at `address` knows a leader. It counts itself only with a quorum. None: it did not tell.
-    pub(crate) async fn knows_leader(&self, address: SocketAddr) -> Option<bool> {
         let payload =
             Envelope { from_server: true, cluster: None, request: Request::RaftPeers { stale: true } }.encode();
         let calling = self.0.connections.call(address, Priority::Bulk, Service::Backend, payload, NETWORK_TIME_MAX);
-        let Response::RaftPeers(raft) = Response::decode(&calling.await.ok()?).ok()? else { return None };
-        Some(!raft.leader.is_empty())
+        timeout(self.widen(PROBE_TIMEOUT), calling).await.is_ok()
     }
 
     fn update(&self, members: &[MemberState]) {

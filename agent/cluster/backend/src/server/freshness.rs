@@ -36,8 +36,6 @@ pub(super) enum Leader {
     /// A quorum confirms this server.
     ThisServer,
     Other,
-    /// It sends heartbeats, but may have had no quorum since then.
-    WithoutQuorum(Moment),
     /// None is known. Has the time of the last contact, or of this server's start.
     LostAt(Moment),
 }
@@ -71,7 +69,6 @@ impl Evidence {
         match (self.leader, self.lag.current_at) {
             (Leader::ThisServer, _) => self.lag.pending_since.map_or(Duration::ZERO, |since| now.since(since)),
             (_, None) => self.age_at_start + now.since(self.started_at),
-            (Leader::WithoutQuorum(since), Some(at)) => now.since(at.min(since)),
             (_, Some(at)) => now.since(at),
         }
     }
@@ -85,7 +82,7 @@ impl Evidence {
             Leader::ThisServer => lacks_commits && !has_caught_up,
             Leader::Other => lacks_commits,
             // An election must not bring back a deleted token.
-            Leader::LostAt(at) | Leader::WithoutQuorum(at) => lacks_commits && now.since(at) < STATE_AGE_MAX,
+            Leader::LostAt(at) => lacks_commits && now.since(at) < STATE_AGE_MAX,
         }
     }
 }
@@ -121,7 +118,6 @@ mod tests {
         check(Leader::LostAt(at(8_000)), Some(1_000), Some(1_100), 9_000, (Behind, 8_000));
         check(Leader::LostAt(at(5_000)), Some(1_000), Some(1_100), 9_000, (Outdated, 8_000));
         check(Leader::Other, Some(5_000), None, 9_000, (Outdated, 4_000));
-        check(Leader::WithoutQuorum(at(5_000)), Some(9_000), None, 9_000, (Outdated, 4_000));
     }
 
     #[test]

@@ -3,13 +3,11 @@
 //! It gathers the evidence for `freshness`. Its task wakes the blocking queries when the standing changes.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_store::Store;
-use parking_lot::Mutex;
 use shared_events::Role;
 use shared_time::{Moment, backoff, millis};
 use tokio::time::sleep;
@@ -28,10 +26,6 @@ pub(super) struct ReadGate {
     started_at: Moment,
     /// None: the server started without a state.
     age_at_start: Option<Duration>,
-    /// The term whose leader has answered that it has no quorum, or 0.
-    term_without_quorum: AtomicU64,
-    /// The last time at which the quorum of the leader was not in doubt.
-    quorum_at: Mutex<Moment>,
 }
 
 impl ReadGate {
@@ -39,7 +33,7 @@ impl ReadGate {
     pub(super) fn new(restored: Option<&Store>) -> Self {
         let started_at = clock::now();
         let age_at_start = restored.map(|state| Duration::from_micros(clock::wall().micros_since(state.time())));
-        Self { started_at, age_at_start, term_without_quorum: AtomicU64::new(0), quorum_at: Mutex::new(started_at) }
+        Self { started_at, age_at_start }
     }
 }
 
@@ -101,7 +95,7 @@ impl LocalServer {
     pub(crate) fn start_read_gate(self: Arc<Self>, tasks: &Tasks) {
         let end = tasks.token();
         tasks.spawn("read gate", async move {
-            end.run_until_cancelled(async { tokio::join!(self.watch_standing(), self.watch_quorum()) }).await;
+            end.run_until_cancelled(self.watch_standing()).await;
         });
     }
 
@@ -115,8 +109,6 @@ impl LocalServer {
         let state = self.state.borrow();
         if state.role == Role::Leader && knows_leader(&state) {
             Leader::ThisServer
-        } else if state.term > 0 && state.term == self.gate.term_without_quorum.load(Ordering::Acquire) {
-            Leader::WithoutQuorum(*self.gate.quorum_at.lock())
         } else if knows_leader(&state) {
             Leader::Other
         } else {
@@ -144,34 +136,6 @@ impl LocalServer {
                 );
             } else if standing == Standing::Current && std::mem::take(&mut has_warned) {
                 tracing::info!(target: "agent.server", "this server's state is current again");
-            }
-        }
-    }
-
-    /// Asks the leader whether it has a quorum. Its heartbeats do not tell, and a majority may have gone on without it.
-    async fn watch_quorum(&self) {
-        loop {
-            let commit = self.state.borrow().commit;
-            let began_at = clock::now();
-            sleep(CHECK_INTERVAL).await;
-            let state = self.state.borrow().clone();
-            let Some(leader) = &state.leader_id else { continue };
-            let own_id = self.id().to_string();
-            let voters = || state.peers.iter().filter(|peer| peer.voter);
-            let completes_quorum = voters().count() <= 3 && voters().any(|peer| peer.id == own_id);
-            let is_evident = *leader == own_id || completes_quorum || state.commit > commit;
-            let has_quorum = match self.leader_address(leader) {
-                _ if is_evident => Some(true),
-                Some(address) => self.servers.knows_leader(address).await,
-                None => None,
-            };
-            match has_quorum {
-                Some(true) => {
-                    *self.gate.quorum_at.lock() = began_at;
-                    self.gate.term_without_quorum.store(0, Ordering::Release);
-                }
-                Some(false) => self.gate.term_without_quorum.store(state.term, Ordering::Release),
-                None => {}
             }
         }
     }
