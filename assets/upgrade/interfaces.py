@@ -112,14 +112,17 @@ def interfaces(agent: str, console: str) -> dict[str, Any]:
                 urllib.request.Request(f"http://{ADDR}:8500/v1/{path}", json.dumps(body).encode(), method="PUT"),
                 timeout=5,
             )
+        # A report has the last complete interval, and only a request samples the queues of gossip.
+        ask("agent/metrics")
         time.sleep(1)
         later = threading.Timer(1, lambda: run(agent, "event", "-name=deploy", "x"))
         later.start()
         fields = events()
         later.join()
+        paths = {path: ask(path) for path in PATHS.split()}
         return {
             "flags": dict(verbs(agent)),
-            "paths": {path: ask(path) for path in PATHS.split()},
+            "paths": paths,
             "events": fields,
             "console flags": sorted(set(re.findall(r"--[a-z][a-z-]*", run(console, "--help")[1]))),
             "console status": sorted(

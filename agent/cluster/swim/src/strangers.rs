@@ -88,7 +88,7 @@ impl Swim {
         let Some(us) = self.members.get_mut(&self.me) else { return };
         us.meta = to_meta(&self.config.tags).into();
         self.announce_alive(self.incarnation, out);
-        self.notify_member(&self.me, self.provenance(None), MemberEvent::Updated, out);
+        self.notify_member(&self.me, self.provenance(Some(&self.me)), MemberEvent::Updated, out);
     }
 
     /// Refuses a stranger, unless it has the name and address of a listed member, whose record it must replace.
