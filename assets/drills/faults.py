@@ -5,7 +5,6 @@ import glob
 import json
 import signal
 import time
-import zlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
@@ -15,6 +14,7 @@ from lab.issuer import Issuer
 
 from .cluster import ACL, CLIENT, FAR_SERVERS, OPERATOR, SERVERS, TOKEN, Cluster, until
 from .credentials import certify, secret
+from .differences import FREQUENT_SNAPSHOTS, plant_difference
 
 KEEP_DEAD = {"autopilot": {"cleanup_dead_servers": False}}
 # An election of HashiCorp's servers takes a second then, not ten.
@@ -188,16 +188,8 @@ def client_killed(cluster: Cluster) -> str:
 
 @fault("state-differs", "n3: state differs from the majority's in kv", only_ours="they do not compare their states")
 def value_changed_on_disk(cluster: Cluster) -> str:
-    right, wrong = b"1111122222", b"1111133333"
-    cluster.form({"raft_snapshot_threshold": 1, "raft_snapshot_interval": "2s"})
-    until("the key is written", lambda: cluster.ask("kv/planted", body=right.decode()))
-    snapshots = cluster.directory / "n3/raft/snapshots"
-    until("a snapshot has it", lambda: any(right in it.read_bytes() for it in sorted(snapshots.glob("*.snap"))[-1:]))
-    cluster.stop("n3", signal.SIGTERM)
-    newest = max(snapshots.glob("*.snap"))
-    data = newest.read_bytes().replace(right, wrong)
-    newest.write_bytes(data[:12] + zlib.crc32(data[16:]).to_bytes(4, "little") + data[16:])
-    cluster.start("n3")
+    cluster.form(FREQUENT_SNAPSHOTS)
+    plant_difference(cluster, {"n3": cluster.directory / "n3"})
     return CLIENT
 
 

@@ -15,6 +15,7 @@ from lab.launcher import Settings
 
 from .cluster import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, until
 from .credentials import GOSSIP_KEY, ROTATED_KEY, TOKEN, secret
+from .differences import FREQUENT_SNAPSHOTS, PLANTED_KEY, RIGHT_VALUE, plant_difference
 from .installation import DATA_DIR, TLS_FILES
 from .reader import Reader, expect
 
@@ -32,6 +33,8 @@ FEDERATE = "operations#federate"
 LOSE_PRIMARY = "operations#lose-the-primary"
 MOVE_PRIMARY = "operations#move-the-primary"
 NEW_SERVERS = "operations#restore-on-new-servers"
+NO_MAJORITY = "operations#no-majority-agrees"
+OUTVOTED = "operations#one-server-differs-from-the-majority"
 RECOVER = "operations#recover-a-lost-quorum"
 REMOVE_DATACENTER = "operations#remove-a-datacenter"
 START = "operations#start-a-cluster"
@@ -372,6 +375,50 @@ def replace_server(reader: Reader) -> None:
     reader.words["NODE"] = dies
     reader.quote(ADD, "agent force-leave", stays)
     until("the dead server is removed before autopilot does it", lambda: voters(reader) == {stays, OPERATOR}, 25)
+
+
+def form_with_differences(reader: Reader, hosts: Sequence[str]) -> None:
+    cluster = reader.cluster
+    form(reader, FREQUENT_SNAPSHOTS)
+    plant_difference(cluster, {it: cluster.path(it, DATA_DIR) for it in hosts})
+    until("the difference is logged", lambda: all("state differs" in cluster.log(it) for it in hosts))
+
+
+def expect_equal_replicas(reader: Reader) -> None:
+    cluster = reader.cluster
+
+    def is_right(host: str) -> bool:
+        is_quarantined = cluster.path(host, f"{DATA_DIR}/raft/quarantine").exists()
+        return not is_quarantined and cluster.ask(f"{PLANTED_KEY}?stale&raw", host) == RIGHT_VALUE
+
+    until("each server has the right value", lambda: all(map(is_right, SERVERS)))
+
+
+@procedure(OUTVOTED)
+def rebuild_outvoted_server(reader: Reader) -> None:
+    form_with_differences(reader, ["n3"])
+    until("the server is in quarantine", reader.cluster.path("n3", f"{DATA_DIR}/raft/quarantine").exists)
+    reader.places |= {"the server that differs": ["n3"], "the new server": ["n3"]}
+    reader.follow(OUTVOTED)
+    reader.cluster.reconfigure(["n3"], {"encrypt": ROTATED_KEY})
+    reader.follow(ADD, before="agent leave")
+    expect_equal_replicas(reader)
+
+
+@procedure(NO_MAJORITY)
+def restore_without_majority(reader: Reader) -> None:
+    form_with_differences(reader, ["n2", "n3"])
+    with reader.workload.announced_loss():
+        time.sleep(0.5)
+        values = set()
+        for host in SERVERS:
+            reader.words["FILE"] = f"{host}.snap"
+            reader.quote(NO_MAJORITY, "agent snapshot save", host)
+            records = reader.quote(NO_MAJORITY, "agent snapshot decode", host).splitlines()
+            values |= {it for it in records if '"planted"' in it}
+        expect(len(values) == len(SERVERS), "the files do not show the difference")
+        reader.shell("n1", "agent snapshot restore n1.snap")
+    expect_equal_replicas(reader)
 
 
 @procedure(EARLIER_VERSION)
