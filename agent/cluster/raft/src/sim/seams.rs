@@ -108,7 +108,10 @@ pub(crate) async fn sync_takes(place: String, is_synced: bool) {
 pub(crate) fn slow(machine: &str, sync_ms: Option<RangeInclusive<u64>>) {
     with(|here| match sync_ms {
         Some(range) => drop(here.slow.insert(machine.to_owned(), range)),
-        None => drop((here.slow.remove(machine), here.hanging.remove(machine))),
+        None => {
+            here.slow.remove(machine);
+            here.hanging.remove(machine);
+        }
     });
 }
 
