@@ -389,7 +389,7 @@ def expect_equal_replicas(reader: Reader) -> None:
 
     def is_right(host: str) -> bool:
         is_quarantined = cluster.path(host, f"{DATA_DIR}/raft/quarantine").exists()
-        return not is_quarantined and cluster.ask(f"{PLANTED_KEY}?stale&raw", host) == RIGHT_VALUE
+        return not is_quarantined and str(cluster.ask(f"{PLANTED_KEY}?stale&raw", host)) == RIGHT_VALUE
 
     until("each server has the right value", lambda: all(map(is_right, SERVERS)))
 
