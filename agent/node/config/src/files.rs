@@ -2,7 +2,7 @@
 //!
 //! `load` parses the texts.
 
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -13,6 +13,7 @@ use super::document::Document;
 
 /// Far above the size of any real configuration, to refuse files that were named by mistake.
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
+const WANTED: &str = "must be .hcl or .json, or config format must be set";
 /// The directory for certificates beside the configuration. The command `secure init` makes it.
 pub const CERTIFICATES_DIR: &str = "tls";
 /// The configuration file that the command `secure init` makes.
@@ -34,7 +35,7 @@ pub(super) fn read(paths: &[String], format: Option<Format>) -> Files {
         match std::fs::metadata(path) {
             Err(error) => files.errors.push(open_error(path, &error)),
             Ok(metadata) if metadata.is_dir() => read_directory(path, format, &mut files),
-            Ok(_) => read_file(path, format, &mut files),
+            Ok(_) => read_named(Path::new(path), format, &mut files),
         }
     }
     files
@@ -52,47 +53,70 @@ fn read_directory(path: &str, format: Option<Format>, files: &mut Files) {
             return files.errors.push(format!("config: Readdir failed on {path}. {}", os::error_text(&error)));
         }
     };
-    let mut names: Vec<_> = entries.iter().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+    let mut names: Vec<_> = entries.iter().map(std::fs::DirEntry::file_name).collect();
     names.sort();
     for name in names {
-        let inner = Path::new(path).join(&name).to_string_lossy().into_owned();
-        match std::fs::metadata(&inner) {
-            Ok(metadata) if metadata.is_file() => read_file(&inner, format, files),
+        let entry = Path::new(path).join(&name);
+        let inner = entry.to_string_lossy();
+        match std::fs::metadata(&entry) {
+            Ok(metadata) if metadata.is_file() => read_entry(&entry, format, files),
+            // Consul would read it, which can block the start for ever.
+            Ok(metadata) if !metadata.is_dir() && format_of_target(&entry).is_some() => {
+                files
+                    .errors
+                    .push(format!("config: {inner} is not a regular file: move it, and name it by -config-file"));
+            }
             // Kubernetes keeps versions of mounted files in hidden directories.
-            Ok(_) if name.starts_with('.') => {}
+            Ok(_) if name.as_encoded_bytes().starts_with(b".") => {}
             Ok(metadata) if metadata.is_dir() && name == CERTIFICATES_DIR => {}
             Ok(metadata) if metadata.is_dir() => {
                 files.skipped.push(format!("skipping directory {inner}, only files of {path} itself are read"));
             }
-            // Reading a named pipe could block the start.
             Ok(_) => files.skipped.push(format!("skipping {inner}, it is not a regular file")),
-            Err(error) if std::fs::symlink_metadata(&inner).is_ok() => files.errors.push(open_error(&inner, &error)),
+            Err(error) if error.kind() != ErrorKind::NotFound || entry.is_symlink() => {
+                files.errors.push(open_error(&inner, &error));
+            }
             // Removed after the directory was listed.
             Err(_) => {}
         }
     }
 }
 
-/// The format by file extension. For a symbolic link, the extension of its target counts, as in Consul's directories.
-fn format_by_extension(path: &str) -> Option<Format> {
-    let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.into());
-    match target.extension().and_then(|extension| extension.to_str()) {
-        Some("json") => Some(Format::Json),
-        Some("hcl") => Some(Format::Hcl),
+fn format_of_name(path: &Path) -> Option<Format> {
+    match path.to_string_lossy().rsplit_once('.')?.1 {
+        "json" => Some(Format::Json),
+        "hcl" => Some(Format::Hcl),
         _ => None,
     }
 }
 
-fn read_file(path: &str, format: Option<Format>, files: &mut Files) {
-    let Some(format) = format.or_else(|| format_by_extension(path)) else {
-        let link = std::fs::read_link(path).map_or(String::new(), |to| format!(", a link to {}", to.display()));
-        let wanted = "extension must be .hcl or .json, or config format must be set";
-        files.skipped.push(format!("skipping file {path}{link}, {wanted}"));
-        return;
-    };
+/// Follows symbolic links.
+fn format_of_target(path: &Path) -> Option<Format> {
+    format_of_name(&std::fs::canonicalize(path).unwrap_or_else(|_| path.into()))
+}
+
+/// A file that was named is never skipped: it may be the one that turns ACLs on.
+fn read_named(path: &Path, format: Option<Format>, files: &mut Files) {
+    match format.or_else(|| format_of_name(path)).or_else(|| format_of_target(path)) {
+        Some(format) => read_file(path, format, files),
+        None => files.errors.push(format!("file {} has unknown extension; {WANTED}", path.display())),
+    }
+}
+
+/// Consul: in a directory, the extension of a link's target counts.
+fn read_entry(path: &Path, format: Option<Format>, files: &mut Files) {
+    if let Some(format) = format.or_else(|| format_of_target(path)) {
+        return read_file(path, format, files);
+    }
+    let link = std::fs::read_link(path).map_or(String::new(), |to| format!(", a link to {}", to.display()));
+    files.skipped.push(format!("skipping file {}{link}, extension {WANTED}", path.display()));
+}
+
+fn read_file(path: &Path, format: Format, files: &mut Files) {
+    let name = path.display().to_string();
     match read_text(path) {
-        Ok(text) => files.documents.push(Document { name: path.to_owned(), format, text }),
-        Err(error) => files.errors.push(format!("config: failed to read {path}: {error}")),
+        Ok(text) => files.documents.push(Document { name, format, text }),
+        Err(error) => files.errors.push(format!("config: failed to read {name}: {error}")),
     }
 }
 
@@ -108,7 +132,7 @@ enum ReadError {
     Encoding(#[from] shared_text::encoding::Error),
 }
 
-fn read_text(path: &str) -> Result<String, ReadError> {
+fn read_text(path: &Path) -> Result<String, ReadError> {
     let size = std::fs::metadata(path).map_err(ReadError::Io)?.len();
     if size > FILE_BYTES_MAX {
         return Err(ReadError::TooLarge { size });
@@ -190,5 +214,37 @@ mod tests {
             errors,
             [format!("config: Open failed on {root}/a.json. open {root}/a.json: no such file or directory")]
         );
+    }
+
+    #[test]
+    fn a_named_file_is_read_or_refused() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for (link, target, expected) in [
+            ("acl.hcl", "secret", Some(Format::Hcl)),
+            ("acl.json", "secret.hcl", Some(Format::Json)),
+            ("current", "secret.hcl", Some(Format::Hcl)),
+            ("acl.conf", "secret", None),
+        ] {
+            let link = dir.path().join(link);
+            std::fs::write(dir.path().join(target), "").expect("written");
+            std::os::unix::fs::symlink(target, &link).expect("linked");
+            let files = read(&[link.display().to_string()], None);
+            assert_eq!(files.documents.first().map(|it| it.format), expected, "{link:?}");
+            assert_eq!(files.errors.is_empty(), expected.is_some(), "{link:?}");
+        }
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn no_file_that_consul_reads_in_a_directory_is_skipped() {
+        use std::os::unix::ffi::OsStrExt;
+
+        let dir = tempfile::tempdir().expect("a directory");
+        for name in [&b".hcl"[..], b"caf\xe9.hcl"] {
+            std::fs::write(dir.path().join(std::ffi::OsStr::from_bytes(name)), "").expect("written");
+        }
+        std::os::unix::net::UnixListener::bind(dir.path().join("special.hcl")).expect("a socket");
+        let files = read(&[dir.path().display().to_string()], None);
+        assert_eq!((files.documents.len(), files.errors.len(), files.skipped.len()), (2, 1, 0));
     }
 }
