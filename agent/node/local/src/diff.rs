@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use agent_store::SERF_HEALTH;
 use agent_store::command::{CheckFields, Command, Deregistration, NodeFields, Registration, ServiceFields};
-use agent_store::query::NodeHealth;
+use agent_store::query::{Check, NodeHealth};
 
 use super::state::{EntryId, LocalState};
 
@@ -42,7 +42,9 @@ pub fn compare(state: &mut LocalState, catalog: Option<&NodeHealth>) {
     for check in checks {
         let remote = catalog.checks.get(&catalog_key(&check.id));
         let ignores_output = state.is_output_deferred(&check.id);
-        let is_same = remote.is_some_and(|remote| is_same_check(&check, remote, ignores_output));
+        let tags = tags_of(state.services().get(&check.service_id));
+        let is_same = remote
+            .is_some_and(|remote| remote.service_tags == tags && is_same_check(&check, &remote.fields, ignores_output));
         mark(state, EntryId::Check(check.id), is_same);
     }
     state.set_orphans(orphans(state, &catalog));
@@ -52,16 +54,16 @@ pub fn compare(state: &mut LocalState, catalog: Option<&NodeHealth>) {
 #[derive(Default)]
 struct CatalogEntries<'a> {
     services: BTreeMap<String, &'a ServiceFields>,
-    checks: BTreeMap<String, &'a CheckFields>,
+    checks: BTreeMap<String, &'a Check>,
 }
 
 impl<'a> CatalogEntries<'a> {
     fn new(catalog: Option<&'a NodeHealth>) -> Self {
         let services = catalog.into_iter().flat_map(|node| &node.services).map(|service| &service.fields);
-        let checks = catalog.into_iter().flat_map(|node| &node.checks).map(|check| &check.fields);
+        let checks = catalog.into_iter().flat_map(|node| &node.checks).map(|check| &**check);
         Self {
             services: services.map(|service| (catalog_key(&service.id), service)).collect(),
-            checks: checks.map(|check| (catalog_key(&check.id), check)).collect(),
+            checks: checks.map(|check| (catalog_key(&check.fields.id), check)).collect(),
         }
     }
 }
@@ -79,9 +81,9 @@ fn orphans(state: &LocalState, catalog: &CatalogEntries<'_>) -> BTreeSet<EntryId
     let registered: BTreeSet<_> = state.services().keys().map(|id| catalog_key(id)).collect();
     let services = catalog.services.iter().filter(|(key, s)| s.id != LEADERS_SERVICE && !registered.contains(*key));
     let registered: BTreeSet<_> = state.checks().keys().map(|id| catalog_key(id)).collect();
-    let checks = catalog.checks.iter().filter(|(key, c)| c.id != SERF_HEALTH && !registered.contains(*key));
+    let checks = catalog.checks.iter().filter(|(key, c)| c.fields.id != SERF_HEALTH && !registered.contains(*key));
     let services = services.map(|(_, service)| EntryId::Service(service.id.clone()));
-    services.chain(checks.map(|(_, check)| EntryId::Check(check.id.clone()))).collect()
+    services.chain(checks.map(|(_, check)| EntryId::Check(check.fields.id.clone()))).collect()
 }
 
 /// The writes that make the catalog match the local state, in order.
@@ -138,8 +140,7 @@ pub fn pending_writes(state: &LocalState) -> Vec<CatalogWrite> {
     pending_writes
 }
 
-/// Splits the pending_writes into batches to be written one after the other. The pending_writes of a batch may be written at once, in
-/// any order.
+/// Splits the writes into batches to be written one after the other. Those of a batch may be written in any order.
 pub fn batches(pending_writes: &[CatalogWrite], len_max: usize) -> impl Iterator<Item = &[CatalogWrite]> {
     let kind = |write: &CatalogWrite| (write.is_removal, write.entries.first().map(std::mem::discriminant));
     pending_writes
@@ -159,12 +160,19 @@ pub fn confirm_write(state: &mut LocalState, write: &CatalogWrite) {
         let is_same = match entry {
             EntryId::Node => written.node == *state.node(),
             EntryId::Service(id) => written.service.as_ref() == state.services().get(id),
-            EntryId::Check(id) => written.checks.iter().find(|check| check.id == *id) == state.checks().get(id),
+            EntryId::Check(id) => state.checks().get(id).is_some_and(|check| {
+                let has_tags = tags_of(written.service.as_ref()) == tags_of(state.services().get(&check.service_id));
+                has_tags && written.checks.contains(check)
+            }),
         };
         if is_same {
             state.mark_written(entry);
         }
     }
+}
+
+fn tags_of(service: Option<&ServiceFields>) -> &[String] {
+    service.map_or(&[], |service| &service.tags)
 }
 
 /// Names and IDs are compared without regard to case, as the catalog looks them up.

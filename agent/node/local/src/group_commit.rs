@@ -198,7 +198,7 @@ impl Registry {
             }
             Change::RegisterCheck(check) => {
                 require_persisted(&check.id)?;
-                self.put_check(*check, Source::Request, InitialStatus::AsDefined);
+                self.put_check(*check, Source::Request, InitialStatus::Inherited);
                 Ok(true)
             }
             Change::DeregisterService(id) => {

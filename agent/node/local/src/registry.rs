@@ -81,8 +81,7 @@ struct Registered<T> {
 /// The status of a check until its first result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum InitialStatus {
-    AsDefined,
-    /// The status of the check that it replaces, if any.
+    /// The status of the check that it replaces, or else that of its definition.
     Inherited,
     /// Critical whatever the definition says: nothing has checked the service while the agent was down.
     Critical,
@@ -184,14 +183,15 @@ impl Registry {
                 return Err(DefinitionError { check: check.name.clone(), cause });
             }
         }
-        self.remove_undefined(&defined, checks);
-        for service in defined.into_values() {
+        for &service in defined.values() {
             self.put_service(service.clone(), Source::File);
         }
         // After the services: they may name one of them.
         for check in checks {
             self.put_check(check.clone(), Source::File, InitialStatus::Inherited);
         }
+        // Last: a check that has moved to another service must not go with its old one.
+        self.remove_undefined(&defined, checks);
         Ok(())
     }
 
@@ -290,7 +290,7 @@ impl Registry {
             match (initial, old) {
                 (InitialStatus::Inherited, Some((status, output))) => (fields.status, fields.output) = (status, output),
                 (InitialStatus::Critical, _) => fields.status = CheckStatus::Critical,
-                _ => {}
+                (InitialStatus::Inherited, None) => {}
             }
             state.put_check(fields, check_info(&check, source), clock::now());
             state.set_token(EntryId::Check(id.clone()), &check.token, source);

@@ -119,6 +119,11 @@ impl LocalState {
         if self.services.get(&service.id) != Some(&service) {
             self.out_of_sync.insert(entry);
         }
+        // The catalog copies a service's tags into a check when the check is written.
+        if self.services.get(&service.id).is_some_and(|old| old.tags != service.tags) {
+            let checks = self.checks.values().filter(|check| check.service_id == service.id);
+            self.out_of_sync.extend(checks.map(|check| EntryId::Check(check.id.clone())));
+        }
         self.services.insert(service.id.clone(), service);
     }
 

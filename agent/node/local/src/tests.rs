@@ -147,3 +147,19 @@ async fn events_beyond_a_full_channel_follow_later_the_latest_of_each() {
     assert!(matches!(soon(received.recv()).await, Some(Body::Service(_))), "sent at once");
     assert!(tasks.end(PATIENCE).await);
 }
+
+#[test]
+fn a_check_keeps_its_status_when_a_reload_replaces_its_service() {
+    let local = Local::new(Settings::default());
+    let reload = |id: &str| {
+        let fields = ServiceFields { id: id.to_owned(), name: id.to_owned(), ..ServiceFields::default() };
+        let ttl = Duration::from_secs(600);
+        let check = Check { id: "c".to_owned(), service_id: id.to_owned(), ttl, ..Check::default() };
+        local.reload(&[ServiceDefinition { fields, ..Default::default() }], &[check]).expect("reloaded");
+    };
+    reload("old");
+    local.update_check("c", CheckStatus::Passing, String::new());
+    reload("new");
+    let (check, _) = local.checks().pop().expect("registered");
+    assert_eq!((check.service_id.as_str(), check.status), ("new", CheckStatus::Passing));
+}

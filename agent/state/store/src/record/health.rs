@@ -1,5 +1,6 @@
 //! Records that health queries return together.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -7,6 +8,7 @@ use shared_api::catalog::{NodeInfo, NodeService};
 use shared_api::health::{HealthCheck, ServiceEntry};
 
 use super::{Check, InvalidRecord, Node, Service};
+use crate::name::fold;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InstanceHealth {
@@ -21,6 +23,22 @@ pub struct NodeHealth {
     pub node: Arc<Node>,
     pub services: Vec<Arc<Service>>,
     pub checks: Vec<Arc<Check>>,
+}
+
+impl NodeHealth {
+    /// The instances on the node, each with the checks of the node and its own.
+    pub fn instances(&self) -> impl Iterator<Item = InstanceHealth> + '_ {
+        let mut by_service: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for check in &self.checks {
+            by_service.entry(fold(&check.fields.service_id)).or_default().push(Arc::clone(check));
+        }
+        let of_node = by_service.remove("").unwrap_or_default();
+        self.services.iter().map(move |service| {
+            let own = by_service.remove(&*fold(&service.fields.id)).unwrap_or_default();
+            let checks = of_node.iter().cloned().chain(own).collect();
+            InstanceHealth { node: Arc::clone(&self.node), service: Arc::clone(service), checks }
+        })
+    }
 }
 
 impl From<&InstanceHealth> for ServiceEntry {
