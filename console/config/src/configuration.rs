@@ -1,5 +1,4 @@
-//! `console.toml`: keys, colours, polling periods and contexts. A bad file is reported with its line, and the defaults
-//! are used.
+//! `console.toml`: keys, colours, polling periods and contexts. A bad file is reported with its line.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -7,7 +6,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use color_eyre::eyre::{Result, bail, eyre};
+use color_eyre::eyre::{Result, WrapErr, bail, eyre};
 use console_client::secret::Secret;
 use console_ui::keymap::{commands, key_name};
 use console_ui::model::mark_colors::MarkColors;
@@ -170,18 +169,27 @@ impl Configuration {
     /// Reads the file at `path`, or the user's. Only a file that was named must exist.
     pub fn load(path: Option<&Path>) -> Result<Self> {
         let Some(place) = path.map(Path::to_owned).or_else(default_path) else { return Ok(Self::default()) };
+        let is_optional = path.is_none() && !place.is_symlink();
         let text = match read_file(&place, SETTINGS_BYTES_MAX) {
             Ok(bytes) => encoding::decode(bytes).map_err(FileError::Encoding),
-            Err(error) if error.kind() == ErrorKind::NotFound && path.is_none() => return Ok(Self::default()),
+            Err(error) if error.kind() == ErrorKind::NotFound && is_optional => return Ok(Self::default()),
             Err(error) if path.is_some() => return Err(eyre!("read {}: {error}", place.display())),
             Err(error) => Err(FileError::Read(error)),
         };
-        Ok(text.and_then(|text| Self::parse(&text)).unwrap_or_else(|why| Self {
-            // The file may have asked for it.
-            read_only: true,
-            fault: Some(format!("{}: {why}; the defaults are used, read-only", place.display())),
-            ..Self::default()
-        }))
+        text.and_then(|text| Self::parse(&text)).wrap_err_with(|| place.display().to_string())
+    }
+
+    /// For the screen, which shows the fault of a file and the cluster that it has opened instead.
+    pub fn load_or_default(path: Option<&Path>) -> Result<Self> {
+        match Self::load(path) {
+            Err(error) if error.is::<FileError>() => Ok(Self {
+                // The file may have asked for it.
+                read_only: true,
+                fault: Some(format!("{error:#}; the defaults are used, read-only")),
+                ..Self::default()
+            }),
+            loaded => loaded,
+        }
     }
 
     pub fn parse(text: &str) -> Result<Self, FileError> {
@@ -333,7 +341,7 @@ mod tests {
         let path = std::env::temp_dir().join(format!("console-{}.toml", std::process::id()));
         let load = |content: &[u8]| {
             std::fs::write(&path, content).expect("write it");
-            Configuration::load(Some(&path)).expect("it is there")
+            Configuration::load_or_default(Some(&path)).expect("it is there")
         };
         let wide: Vec<u8> = "\u{feff}mouse = true".encode_utf16().flat_map(u16::to_le_bytes).collect();
         let refused = load(&wide);
@@ -343,6 +351,6 @@ mod tests {
         let fault = refused.fault.unwrap_or_default();
         assert!(fault.contains("it is UTF-16 text: save it as UTF-8; the defaults are used, read-only"), "{fault}");
         assert!(marked.preferences.mouse && !marked.read_only, "{:?}", marked.fault);
-        assert!(Configuration::load(Some(&path)).is_err(), "a file that was named must exist");
+        assert!(Configuration::load_or_default(Some(&path)).is_err(), "a file that was named must exist");
     }
 }

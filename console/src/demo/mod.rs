@@ -123,7 +123,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         bail!("--{flag} cannot be used with demo, which starts its own cluster; remove the flag, or run console alone");
     }
     terminal::check()?;
-    let configuration = Configuration::load(options.config.as_deref())?;
+    let configuration = Configuration::load_or_default(options.config.as_deref())?;
     let mut demo = Demo::start(options.datacenters.unwrap_or(1))?;
     let mut wanted = options.datacenter.clone();
     let mut fault = configuration.fault.clone();

@@ -463,6 +463,13 @@ fn bad_configuration_is_reported_with_its_line() {
     let file = directory.path().join("console.toml");
     std::fs::write(&file, "[keys]\nF5 = \"fly\"\n").expect("write the configuration");
     let mut console = console(&["--config", &file.to_string_lossy(), "--addr", &fake.address]);
+    let backups = directory.path().join("backups").display().to_string();
+    for verb in [&["status"][..], &["backup", &backups]] {
+        let flags = ["--config", &file.to_string_lossy(), "--addr", &fake.address];
+        let (code, text) = run_without_terminal(&[], &[verb, &flags].concat());
+        assert_eq!((code, text.lines().count()), (Some(1), 1), "{text}");
+        assert!(text.contains("console.toml: line 2"), "{text}");
+    }
     console.wait_for_text("line 2: \"fly\" is no command");
     console.wait_for_text("ro  ");
     console.press("q");

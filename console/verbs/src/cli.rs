@@ -345,9 +345,6 @@ fn target_to_change(options: &Options, verb: &str) -> Result<Target> {
 /// The same, and whether nothing may be changed.
 fn target_with_mode(options: &Options) -> Result<(Target, bool)> {
     let configuration = Configuration::load(options.config.as_deref())?;
-    if let Some(fault) = &configuration.fault {
-        let _ = writeln!(std::io::stderr(), "console: {fault}");
-    }
     let (agents, is_read_only) = cluster(options, &configuration, context_name(options, &configuration))?;
     Ok((Target { agents, discover: options.discover() }, is_read_only || options.read_only || configuration.read_only))
 }
@@ -395,7 +392,7 @@ fn prepare(options: &Options, given: Vec<Settings>) -> Result<Vec<Settings>> {
 }
 
 fn run_screen(options: &Options) -> Result<ExitCode> {
-    let configuration = Configuration::load(options.config.as_deref())?;
+    let configuration = Configuration::load_or_default(options.config.as_deref())?;
     let mut context = context_name(options, &configuration).map(str::to_owned);
     let backup = options.snapshot.as_deref().map(backup_file::read).transpose()?.map(Arc::new);
     let names_cluster = has_address(options) || context.is_some() || options.datacenter.is_some();

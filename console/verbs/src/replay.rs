@@ -54,7 +54,7 @@ pub fn replay(options: &Options) -> Result<ExitCode> {
             (seek, recording.chapter(seek).map_err(failed)?)
         }
     };
-    let configuration = Configuration::load(options.config.as_deref())?;
+    let configuration = Configuration::load_or_default(options.config.as_deref())?;
     let mut launch = Launch::new(Vec::new(), options, &configuration).without_contexts();
     launch.read_only = true;
     launch.recording = RecordingSource::Replay { path, seek, chapter: Box::new(chapter) };
