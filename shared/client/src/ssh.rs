@@ -26,6 +26,19 @@ const LOG_BYTES_MAX: u64 = 64 << 10;
 /// Reads the process ID of each `ssh`. Its input ends when this process does, even by SIGKILL.
 #[cfg(unix)]
 const WATCHDOG: &str = r#"pid=; while read -r line; do pid=$line; done; [ -z "$pid" ] || kill "$pid"; rm -r "$1""#;
+/// Answers the questions of a later login. An empty answer would count as a wrong password, so it ends the asking `ssh`.
+/// Without a passphrase `ssh` tries its next key.
+#[cfg(unix)]
+const ASKPASS: &str = r#"#!/bin/sh
+case $SSH_ASKPASS_PROMPT$1 in none* | *passphrase*) exit 1 ;; esac
+printf 'it asks "%s", and only the first login can ask: use a key, and accept the host key beforehand\n' \
+    "$(printf %s "$1" | head -n 1)" >&2
+kill "$PPID"
+"#;
+/// The end of the last line after a failed `ProxyJump` or `ProxyCommand`.
+const JUMP_FAILED: &str = "UNKNOWN port 65535";
+/// These lines only follow from an earlier one.
+const CONSEQUENCES: [&str; 3] = [JUMP_FAILED, "kex_exchange_identification", "stdio forwarding failed"];
 
 static TUNNELS: Mutex<BTreeMap<Destination, Arc<Tunnel>>> = Mutex::new(BTreeMap::new());
 
@@ -120,7 +133,10 @@ impl Tunnel {
         use std::os::unix::process::CommandExt;
 
         let private = fs::Permissions::from_mode(0o700);
-        let directory = tempfile::Builder::new().prefix("quorate-ssh-").permissions(private).tempdir()?;
+        let directory = tempfile::Builder::new().prefix("quorate-ssh-").permissions(private.clone()).tempdir()?;
+        let askpass = directory.path().join("askpass");
+        fs::write(&askpass, ASKPASS)?;
+        fs::set_permissions(askpass, private)?;
         let mut command = Command::new("/bin/sh");
         command.args(["-c", WATCHDOG, "sh"]).arg(directory.path());
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -162,7 +178,7 @@ impl Tunnel {
             }
             sleep(POLL_PERIOD).await;
         }
-        Err(Failure::Ssh(self.last_line(0).unwrap_or_else(|| "the session has ended".to_owned())))
+        Err(Failure::Ssh(self.cause_since(0).unwrap_or_else(|| "the session has ended".to_owned())))
     }
 
     fn is_running(&self) -> io::Result<bool> {
@@ -200,6 +216,8 @@ impl Tunnel {
         command.args(["-oControlPath=none", "-oLogLevel=INFO", "-oConnectTimeout=10", "-oServerAliveInterval=5"]);
         if prompts == Prompts::Refused {
             command.arg("-oBatchMode=yes");
+            #[cfg(unix)]
+            self.detach(&mut command);
         }
         if let Some(user) = user {
             command.args(["-l", user]);
@@ -211,6 +229,18 @@ impl Tunnel {
         command
     }
 
+    /// The `ssh` of a jump does not inherit `BatchMode`, and a `ProxyCommand` may be any program that opens the terminal.
+    #[cfg(unix)]
+    fn detach(&self, command: &mut Command) {
+        use std::os::unix::process::CommandExt;
+
+        command.env("SSH_ASKPASS", self.directory.join("askpass")).env("SSH_ASKPASS_REQUIRE", "force");
+        #[expect(unsafe_code, reason = "one system call between fork and exec, which allocates nothing")]
+        unsafe {
+            command.pre_exec(|| Ok(rustix::process::setsid().map(drop)?));
+        }
+    }
+
     /// The end of the log before a request, for [`Self::failure_since`].
     pub(super) fn log_position(&self) -> u64 {
         let bytes = fs::metadata(self.log()).map_or(0, |log| log.len());
@@ -219,7 +249,7 @@ impl Tunnel {
 
     /// The cause of a broken connection: only the log of `ssh` says what happened at the other end.
     pub(super) fn failure_since(&self, position: u64) -> Option<Failure> {
-        let line = self.last_line(position)?;
+        let line = self.cause_since(position)?;
         let Destination { host, port, .. } = &self.destination;
         if line.ends_with("connect failed: Connection refused") {
             return Some(Failure::Refused { address: format!("127.0.0.1:{port} on {host}") });
@@ -230,12 +260,21 @@ impl Tunnel {
         Some(Failure::Ssh(line))
     }
 
-    fn last_line(&self, position: u64) -> Option<String> {
+    fn cause_since(&self, position: u64) -> Option<String> {
         let log = fs::read(self.log()).ok()?;
         let text = String::from_utf8_lossy(log.get(usize::try_from(position).ok()?..)?);
-        let line = text.lines().map(str::trim).rfind(|line| !line.is_empty())?;
-        Some(shared_text::format::clean(line.trim_start_matches("ssh: ")).to_string())
+        Some(shared_text::format::clean(&cause(&text)?).to_string())
     }
+}
+
+fn cause(log: &str) -> Option<String> {
+    let mut lines = log.lines().map(|line| line.trim().trim_start_matches("ssh: ")).filter(|line| !line.is_empty());
+    let last = lines.next_back()?;
+    if !last.contains(JUMP_FAILED) {
+        return Some(last.to_owned());
+    }
+    let earlier = lines.rfind(|line| !CONSEQUENCES.iter().any(|it| line.contains(it)));
+    Some(format!("the jump failed: {}", earlier.unwrap_or(last)))
 }
 
 #[cfg(test)]
@@ -271,5 +310,13 @@ mod tests {
             let error = Destination::parse(address, false).expect_err(address).to_string();
             assert!(error.starts_with(&format!("invalid {part} in")), "{address}: {error}");
         }
+    }
+
+    #[test]
+    fn a_failed_jump_names_its_cause() {
+        let log = "me@jump: Permission denied (password).\r\nkex_exchange_identification: Connection closed by remote \
+                   host\r\nConnection closed by UNKNOWN port 65535\r\n";
+        assert_eq!(cause(log).as_deref(), Some("the jump failed: me@jump: Permission denied (password)."));
+        assert_eq!(cause("a warning\nssh: no route\n").as_deref(), Some("no route"));
     }
 }

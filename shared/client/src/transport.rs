@@ -57,9 +57,10 @@ impl Transport {
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         // A URL with an IP address would lead there. The verifier checks that kind of name.
         let name = settings.server_name().filter(|name| is_tls && name.parse::<IpAddr>().is_err());
+        let name = name.map(shared_x509::server_name);
         let alias = match peer {
-            Some(peer) => Some((name.unwrap_or(&host).to_owned(), vec![peer])),
-            None => name.map(|name| (name.to_owned(), resolve(&host, port))),
+            Some(peer) => Some((name.unwrap_or_else(|| host.clone()), vec![peer])),
+            None => name.map(|name| (name, resolve(&host, port))),
         };
         if let Some(path) = settings.unix_socket().filter(|_| cfg!(not(unix))) {
             return Err(Error::Settings(format!("cannot use the Unix socket {path} on this system: give host:port")));

@@ -13,3 +13,11 @@ pub mod verifier;
 pub use self::certificate::{Certificate, valid_until};
 pub use self::signing_request::{AlternativeName, SigningRequest};
 pub use self::tls_failure::{explain_alert, explain_certificate};
+
+/// The name to send and verify for one that a user has given.
+///
+/// rustls takes only valid host names. `_.DOMAIN` selects and matches the certificate of `*.DOMAIN`, and is no host's.
+pub fn server_name(given: &str) -> String {
+    let name = given.trim_end_matches('.');
+    name.strip_prefix("*.").map_or_else(|| name.to_owned(), |domain| format!("_.{domain}"))
+}

@@ -75,12 +75,13 @@ fn a_file_without_services_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("WEB.JSON").display().to_string();
     std::fs::write(&path, r#"{"service":{"name":"web"}}"#).expect("written");
+    let dir = dir.path().display().to_string();
     for command in [&services::REGISTER, &services::DEREGISTER] {
         let err = format!(
-            "Error: no service is defined in {path}\nskipping file {path}, extension must be .hcl or .json, or config \
+            "Error: no service is defined in {dir}\nskipping file {path}, extension must be .hcl or .json, or config \
              format must be set"
         );
-        assert_eq!(run(command, &path), Output::failure(err));
+        assert_eq!(run(command, &dir), Output::failure(err));
     }
 }
 

@@ -52,7 +52,7 @@ impl Clients {
         let mut config = ClientConfig::clone(&self.tls(tls.skip_verify));
         config.alpn_protocols = vec![b"h2".to_vec()];
         let name = server_name(address, tls)?;
-        let stream = connect::open(address).await?;
+        let stream = connect::open_any(address).await?;
         let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await;
         Ok(Box::new(stream.map_err(|error| TlsError::Handshake(Failure::from_handshake(&error)))?))
     }
@@ -106,11 +106,10 @@ impl Clients {
 /// The name that the server must have a certificate for.
 fn server_name(address: &str, tls: &Tls) -> Result<ServerName<'static>, TlsError> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    let host = if host.is_empty() { "localhost" } else { host.split('%').next().unwrap_or(host) };
-    let name = if tls.server_name.is_empty() { host } else { &tls.server_name }.trim_end_matches('.');
-    // rustls sends only valid names. This one selects and matches the wildcard certificate, and is no host's.
-    let sent = name.strip_prefix("*.").map_or_else(|| name.to_owned(), |domain| format!("_.{domain}"));
-    match ServerName::try_from(sent) {
+    let is_local = host.is_empty() || connect::socket_path(address).is_some();
+    let host = if is_local { "localhost" } else { host.split('%').next().unwrap_or(host) };
+    let name = if tls.server_name.is_empty() { host } else { &tls.server_name };
+    match ServerName::try_from(shared_x509::server_name(name)) {
         Ok(name) => Ok(name),
         // For an address, no name is sent.
         Err(_) if tls.skip_verify => Ok(Ipv4Addr::UNSPECIFIED.into()),

@@ -9,10 +9,10 @@ use agent_store::command::CheckStatus::{self, Critical, Passing};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use shared_go::os;
-use tokio::net::{TcpStream, UdpSocket, lookup_host};
+use tokio::net::{TcpStream, UdpSocket, UnixStream, lookup_host};
 use tokio::time::timeout;
 
-use super::clients::Clients;
+use super::clients::{Clients, Stream};
 
 /// How long to wait for an ICMP error. A UDP service need not answer.
 const UDP_ERROR_TIME_MAX: Duration = Duration::from_secs(1);
@@ -30,6 +30,8 @@ pub(super) enum DialError {
     NoSuchHost { network: &'static str, host: String },
     #[error("dial {network} {address}: connect: {}", os::error_text(.cause))]
     Connect { network: &'static str, address: SocketAddr, cause: io::Error },
+    #[error("dial unix {path}: connect: {}", os::error_text(.cause))]
+    Unix { path: String, cause: io::Error },
     #[error("dial {network} {address}: i/o timeout")]
     Timeout { network: &'static str, address: String },
 }
@@ -127,6 +129,20 @@ pub(super) async fn open(address: &str) -> Result<TcpStream, DialError> {
             Err(_) => {}
         }
     }
+}
+
+/// The path in gRPC's `unix:PATH` or `unix://PATH`. `unix:PORT` is a host.
+pub(super) fn socket_path(address: &str) -> Option<&str> {
+    let path = address.strip_prefix("unix://").or_else(|| address.strip_prefix("unix:"))?;
+    path.split('/').next()?.parse::<u16>().is_err().then_some(path)
+}
+
+/// Like [`open`], or connects to a Unix socket.
+pub(super) async fn open_any(address: &str) -> Result<Box<dyn Stream>, DialError> {
+    let Some(path) = socket_path(address) else { return Ok(Box::new(open(address).await?)) };
+    // Go: `@` begins an abstract name.
+    let name = path.strip_prefix('@').map_or_else(|| path.to_owned(), |name| format!("\0{name}"));
+    Ok(Box::new(UnixStream::connect(name).await.map_err(|cause| DialError::Unix { path: path.to_owned(), cause })?))
 }
 
 async fn send_datagram(address: &str, limit: Duration) -> Result<(), DialError> {

@@ -11,7 +11,7 @@ use hyper::{HeaderMap, Request};
 
 use super::clients::Clients;
 use super::go_errors::deadline_exceeded;
-use super::http2;
+use super::{connect, http2};
 
 /// One byte of flags, four of length.
 const FRAME_HEADER: usize = 5;
@@ -34,8 +34,7 @@ struct GrpcError {
 }
 
 pub(crate) async fn run(clients: &Clients, target: &str, tls: Option<&Tls>, limit: Duration) -> (CheckStatus, String) {
-    let (server, service) = target.split_once('/').unwrap_or((target, ""));
-    let called = tokio::time::timeout(limit, call(clients, server, service, tls)).await;
+    let called = tokio::time::timeout(limit, call(clients, target, tls)).await;
     match called.unwrap_or_else(|_| Err(error_status("DeadlineExceeded", &deadline_exceeded(limit)))) {
         Ok(SERVING) => (Passing, format!("gRPC check {target}: success")),
         Ok(status) => {
@@ -58,14 +57,27 @@ fn unavailable(why: impl std::fmt::Display) -> GrpcError {
     error_status("Unavailable", &format!("connection error: desc = {:?}", format!("transport: {why}")))
 }
 
+/// Splits `SERVER/SERVICE`. The path of a socket ends with its first part that is no directory.
+async fn split(target: &str) -> (&str, &str) {
+    let Some(path) = connect::socket_path(target) else { return target.split_once('/').unwrap_or((target, "")) };
+    for (end, _) in path.match_indices('/').filter(|(end, _)| *end > 0) {
+        if !tokio::fs::metadata(&path[..end]).await.is_ok_and(|it| it.is_dir()) {
+            return (&target[..target.len() - path.len() + end], &path[end + 1..]);
+        }
+    }
+    (target, "")
+}
+
 /// Returns the serving status.
-async fn call(clients: &Clients, server: &str, service: &str, tls: Option<&Tls>) -> Result<u64, GrpcError> {
+async fn call(clients: &Clients, target: &str, tls: Option<&Tls>) -> Result<u64, GrpcError> {
+    let (server, service) = split(target).await;
+    let host = if connect::socket_path(server).is_some() { "localhost" } else { server };
     let has_port = server.rsplit(']').next().is_some_and(|end| end.contains(':'));
     let address =
         if has_port { server.to_owned() } else { format!("{server}:{}", if tls.is_some() { 443 } else { 80 }) };
     let stream = http2::dial(clients, &address, tls).await.map_err(unavailable)?;
     let scheme = if tls.is_some() { "https" } else { "http" };
-    let authority = tls.map(|tls| tls.server_name.as_str()).filter(|name| !name.is_empty()).unwrap_or(server);
+    let authority = tls.map(|tls| tls.server_name.as_str()).filter(|name| !name.is_empty()).unwrap_or(host);
     let request = Request::post(format!("{scheme}://{authority}/grpc.health.v1.Health/Check"))
         .header("content-type", "application/grpc")
         .header("te", "trailers")

@@ -40,7 +40,7 @@ pub(crate) async fn ping(
 pub(super) async fn dial(clients: &Clients, address: &str, tls: Option<&Tls>) -> Result<Box<dyn Stream>, TlsError> {
     match tls {
         Some(tls) => clients.connect_h2(address, tls).await,
-        None => Ok(Box::new(connect::open(address).await?)),
+        None => Ok(connect::open_any(address).await?),
     }
 }
 

@@ -219,3 +219,22 @@ async fn a_grpc_check_passes_if_the_service_is_serving() {
     check(&probe(strange.to_string()).await, Critical, "rpc error: code = NotFound");
     assert!(tasks.end(LONG).await);
 }
+
+#[tokio::test]
+async fn a_grpc_check_reaches_a_unix_socket() {
+    let tasks = Tasks::new();
+    let server = health(1, "0", &tasks).await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("health.sock").display().to_string();
+    let listener = tokio::net::UnixListener::bind(&path).expect("a socket");
+    let probe = async |target: &str| grpc::run(&Clients::default(), target, None, LONG).await;
+    for target in [format!("unix:{path}"), format!("unix://{path}"), format!("unix://{path}/web/v1")] {
+        let relay = async {
+            let (mut near, _) = listener.accept().await?;
+            tokio::io::copy_bidirectional(&mut near, &mut tokio::net::TcpStream::connect(server).await?).await
+        };
+        check(&tokio::join!(probe(&target), tokio::time::timeout(LONG, relay)).0, Passing, "success");
+    }
+    check(&probe("unix:gone.sock/web").await, Critical, "dial unix gone.sock: connect: no such file");
+    assert!(tasks.end(LONG).await);
+}

@@ -173,6 +173,8 @@ fn checked_host(host: &str) -> Result<String, UrlError> {
     let name_alone = if name.starts_with('[') { name.replacen('%', "", 1) } else { name.clone() };
     match name_alone.chars().find(|c| !is_fine(*c)) {
         Some(wrong) => Err(UrlError::InvalidHost(wrong)),
+        // Go: the last colon begins the port. Registrator writes IPv6 addresses so.
+        None if name.contains(':') && !name.starts_with('[') => Ok(format!("[{name}]{port}")),
         None => Ok(format!("{name}{port}")),
     }
 }
@@ -246,6 +248,7 @@ mod tests {
         check("http://h/%7Eu/(a)*", "h:80", "/%7Eu/(a)*");
         check("http://:8/x", ":8", "/x");
         check("http://u:p@[::1%25lo]:8/x", "[::1%lo]:8", "/x");
+        check("http://::1:8080/health", "[::1]:8080", "/health");
         check("http://[::1]/x", "[::1]:80", "/x");
         assert_eq!(Url::parse("http://[::1%25lo]:8/x").expect("a zone").host_header(), "[::1]:8");
     }
