@@ -4,6 +4,7 @@
 //! its round of appending, replicating and publishing metrics.
 
 use agent_runtime::tasks::Tasks;
+use futures_util::FutureExt;
 use openraft::alias::WriteResponderOf;
 use openraft::errors::Fatal;
 use openraft::impls::ProgressResponder;
@@ -43,11 +44,20 @@ impl ProposalQueue {
     ) -> Result<ClientWriteResult<Config>, Fatal<Config>> {
         let (responder, result) = ProgressResponder::complete_only();
         if is_concurrent {
-            self.queue.send((proposal, responder)).await.map_err(|_| Fatal::Stopped)?;
+            // A closed queue drops the responder.
+            let _ = self.queue.send((proposal, responder)).await;
         } else {
             self.core.client_write_ff(proposal, Some(responder)).await?;
         }
-        result.await.map_err(|_| Fatal::Stopped)
+        match result.await {
+            Ok(result) => Ok(result),
+            Err(_) => Err(self.cause_of_stop().boxed().await),
+        }
+    }
+
+    /// A dropped responder tells nothing, but openraft fails every later request with the cause.
+    async fn cause_of_stop(&self) -> Fatal<Config> {
+        self.core.with_raft_state(|_| ()).await.err().unwrap_or(Fatal::Stopped)
     }
 }
 

@@ -33,12 +33,21 @@ pub enum FetchError {
     TimedOut,
     #[error("the answer has status {0}")]
     Status(u16),
+    #[error("{0}: {1}")]
+    Of(String, Box<Self>),
     #[error("the answer is longer than {BODY_BYTES_MAX} bytes")]
     TooLong,
     #[error("the answer is no {0}")]
     Unexpected(&'static str),
     #[error("{WAITING_MAX} logins wait for the identity provider, try again later")]
     Busy,
+}
+
+impl FetchError {
+    /// Names the request, where a login makes several.
+    pub(super) fn of(self, request: impl Into<String>) -> Self {
+        Self::Of(request.into(), Box::new(self))
+    }
 }
 
 pub(super) struct Provider {

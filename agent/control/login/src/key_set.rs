@@ -89,7 +89,7 @@ impl KeySet {
         if let Some(issuer) = &self.issuer {
             let url = document["jwks_uri"].as_str().filter(|_| document["issuer"] == **issuer);
             let url = url.ok_or(FetchError::Unexpected("OIDC configuration with exactly this URL as its issuer"))?;
-            document = get(fetch::jwks_url(&self.url, url)?).await?;
+            document = get(fetch::jwks_url(&self.url, url)?).await.map_err(|error| error.of("GET its jwks_uri"))?;
         }
         let keys = document["keys"].as_array().filter(|keys| keys.len() <= KEYS_MAX);
         Ok(keys.ok_or(FetchError::Unexpected("set of up to 256 keys"))?.iter().filter_map(Key::from_jwk).collect())

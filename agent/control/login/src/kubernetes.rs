@@ -73,10 +73,11 @@ impl Kubernetes {
         let mut url = self.host.clone();
         url.path_segments_mut().map_err(|()| FetchError::Url)?.pop_if_empty().extend(path);
         let client = &self.provider.client;
-        let request = match body {
-            Some(body) => client.post(url).json(body),
-            None => client.get(url),
+        let (method, request) = match body {
+            Some(body) => ("POST", client.post(url.clone()).json(body)),
+            None => ("GET", client.get(url.clone())),
         };
-        fetch::json(request.bearer_auth(&self.reviewer)).await
+        let answer = fetch::json(request.bearer_auth(&self.reviewer)).await;
+        answer.map_err(|error| error.of(format!("{method} {} with the method's ServiceAccountJWT", url.path())))
     }
 }

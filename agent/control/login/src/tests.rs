@@ -217,6 +217,8 @@ async fn kubernetes_names_the_service_account() {
     review(json!({"authenticated": true, "user": {"username": "admin"}}));
     assert!(refusal(&validator, &token).await.ends_with("not a service account"));
     review(json!({"authenticated": true, "user": {"username": "system:serviceaccount:shop:app", "uid": "1"}}));
+    let unread = refusal(&validator, &token).await;
+    assert!(unread.contains("GET /api/v1/namespaces/shop/serviceaccounts/app with the method's"), "{unread}");
     let annotations = json!({"metadata": {"annotations": {"consul.hashicorp.com/service-name": "web"}}});
     server.set("/api/v1/namespaces/shop/serviceaccounts/app", annotations);
     let claims = validator.verify(&token).await.expect("verified");
