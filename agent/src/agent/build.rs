@@ -305,7 +305,8 @@ async fn open_pool(
         coordinates: !config.disable_coordinates,
         snapshot: start.serf_dir.as_ref().map(|dir| agent_gossip::snapshot::Options {
             path: dir.join(if wan { "remote.snapshot" } else { "local.snapshot" }),
-            rejoin_after_leave: config.rejoin_after_leave,
+            // The only server stays in the Raft configuration when it leaves, and its clients have no other.
+            rejoin_after_leave: config.rejoin_after_leave || (!wan && raft.is_some_and(Raft::starts_alone)),
         }),
     };
     let role = role(config);

@@ -161,6 +161,10 @@ fn log_notices(loaded: &agent_config::Loaded) {
             _ => tracing::warn!(target: "agent", "{}", warning.message),
         }
     }
+    let about_mesh = loaded.notices.iter().filter(|notice| notice.is_about_mesh()).count();
+    if about_mesh > 0 {
+        metrics::gauge!("quorate.mesh.ignored_settings").set(about_mesh as f64);
+    }
     for notice in &loaded.notices {
         if notice.is_warning {
             tracing::warn!(target: "agent", "{notice}")
@@ -281,7 +285,7 @@ fn start_retry_join(config: &Config, running: &Running) {
         let entries = join.retry.clone();
         let interval_max = join.retry_interval;
         let attempts_max = join.retry_max;
-        let retry_join = RetryJoin { pool, entries, interval_max, attempts_max };
+        let retry_join = RetryJoin { pool, entries, interval_max, attempts_max, is_client: !config.server };
         retry_join.start(gossip.clone(), &running.workers);
     }
 }

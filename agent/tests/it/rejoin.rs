@@ -164,3 +164,26 @@ fn retry_join_goes_on_when_another_agent_has_joined_this_one() {
 fn client_at(address: String, dir: &Path, more: &[&str]) -> Agent {
     Agent::launch_at(address, None, dir, &[&["-data-dir", &*dir.to_string_lossy()], more].concat())
 }
+
+#[test]
+fn a_client_gets_its_only_server_back_after_that_has_left() {
+    // A server with a data directory knows its members; one without is found by `retry_join`.
+    for (flags, has_retry_join) in [(&["-server", "-bootstrap"][..], false), (&["-dev"], true)] {
+        let dirs = [scratch(), scratch()];
+        let [server_data, client_data] = dirs.each_ref().map(|it| format!("-data-dir={}/data", it.path().display()));
+        let mut server = Agent::start(dirs[0].path(), &[flags, &["-node=one", &server_data]].concat());
+        let retry_join = format!("-retry-join={}", server.address);
+        let mut flags = vec!["-node=two", &client_data];
+        flags.extend(has_retry_join.then_some(retry_join.as_str()));
+        let client = Agent::start(dirs[1].path(), &flags);
+        assert_eq!(client.put(&format!("/v1/agent/join/{}", server.address), "").status, 200);
+        let writes = || eventually("a write", || client.put("/v1/kv/a", ""), |answer| answer.status == 200);
+        writes();
+        for _ in 0..2 {
+            server.stop(Signal::INT);
+            sees(&client, 1);
+            server.start_again();
+            writes();
+        }
+    }
+}

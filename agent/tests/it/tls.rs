@@ -383,3 +383,38 @@ fn self_made_certificates_work_between_agents_and_with_the_commands() {
         assert!(!run(dir.path(), &format!("{get} a"), &environment).status.success(), "{what}");
     }
 }
+
+#[test]
+fn https_connections_end_with_close_notify() {
+    use std::io::{Read, Write};
+
+    let dir = scratch();
+    make_certificates(dir.path());
+    let hcl = settings(dir.path(), "server", "ports { https = 8501 } http_config { idle_timeout = \"1s\" }");
+    let agent = Agent::start(dir.path(), &["-dev", "-hcl", &hcl]);
+    agent.wait_for_leader();
+    for path in ["catalog/nodes", "agent/self"] {
+        for connection in ["close", "keep-alive"] {
+            let verifier = std::sync::Arc::new(shared_x509::verifier::Verifier::insecure());
+            let name = "localhost".try_into().expect("a name");
+            let tls = rustls::ClientConnection::new(verifier.into_config().with_no_client_auth().into(), name);
+            let socket = std::net::TcpStream::connect((agent.address.as_str(), 8501)).expect("connected");
+            socket.set_read_timeout(Some(std::time::Duration::from_secs(30))).expect("a limit");
+            let mut stream = rustls::StreamOwned::new(tls.expect("a client"), socket);
+            write!(stream, "GET /v1/{path} HTTP/1.1\r\nHost: a\r\nConnection: {connection}\r\n\r\n").expect("sent");
+            let mut response = String::new();
+            stream.read_to_string(&mut response).expect("an orderly end");
+            assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+        }
+    }
+}
+
+#[test]
+fn a_command_takes_a_wildcard_as_the_server_name() {
+    let dir = scratch();
+    succeeds(dir.path(), "tls ca create", &[]);
+    succeeds(dir.path(), "tls cert create -server -additional-dnsname=*.example.com", &[]);
+    let agent = Agent::start(dir.path(), &["-dev", "-hcl", &settings(dir.path(), "server", "ports { https = 8501 }")]);
+    let flags = "-ca-file=consul-agent-ca.pem -tls-server-name=*.example.com";
+    succeeds(dir.path(), &format!("members -http-addr=https://{}:8501 {flags}", agent.address), &[]);
+}

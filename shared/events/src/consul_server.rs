@@ -114,6 +114,9 @@ pub const IN_MEMORY_TAG: &str = "in_memory";
 /// The message that gossip and Raft log about a server of another cluster. The doctor looks for it.
 pub const STRANGER_MESSAGE: &str = "shut out a server of another cluster";
 
+/// The message about a request for the service mesh. The doctor looks for it.
+pub const MESH_MESSAGE: &str = "the service mesh was asked for, and Quorate does not serve it";
+
 /// The fingerprint of the `bootstrap_snapshot` that a server has started from.
 pub const SNAPSHOT_TAG: &str = "snapshot";
 

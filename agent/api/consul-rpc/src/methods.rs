@@ -1,7 +1,6 @@
 //! The methods of the catalog, keys, sessions, prepared queries and gossip that are no plain reads of the state.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
 use agent_backend::calls::catalog::{NodeDump, NodeInfo};
 use agent_backend::calls::session::SessionGet;
@@ -13,7 +12,7 @@ use agent_filter::INSTANCE;
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_rpc::msgpack::{EMPTY, Json, encode};
 use agent_store::command::{Command, PreparedQueryCommand, SessionCommand, TxnOp, TxnRead};
-use agent_store::query::{Check, InstanceHealth, NodeHealth, Session};
+use agent_store::query::{InstanceHealth, NodeHealth, Session};
 use agent_user_events::payload::serf_name;
 use bytes::Bytes;
 use serde::Deserialize;
@@ -67,21 +66,8 @@ pub(super) async fn service_dump(_: &Context, mut incoming: Incoming) -> Answere
     let filter = incoming.filter(&INSTANCE)?;
     let (meta, nodes) = incoming.read(NodeDump).await?;
     let is_wanted = |found: &InstanceHealth| !use_service_kind || found.service.fields.kind == service_kind;
-    let found = nodes.iter().flat_map(instances).filter(is_wanted);
+    let found = nodes.iter().flat_map(NodeHealth::instances).filter(is_wanted);
     Ok(meta.with("Nodes", &filter.select(found.map(|found| ServiceEntry::from(&found)))))
-}
-
-/// The instances on a node, each with its own checks and those of the node.
-fn instances(of: &NodeHealth) -> impl Iterator<Item = InstanceHealth> + '_ {
-    of.services.iter().map(|service| {
-        let counts =
-            |check: &&Arc<Check>| check.fields.service_id.is_empty() || check.fields.service_id == service.fields.id;
-        InstanceHealth {
-            node: Arc::clone(&of.node),
-            service: Arc::clone(service),
-            checks: of.checks.iter().filter(counts).cloned().collect(),
-        }
-    })
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use prost::{Message, Oneof};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
-use shared_api::health::ServiceEntry;
+use shared_api::catalog::{self, NodeService};
+use shared_api::health::{HealthCheck, ServiceEntry};
+use shared_api::service_options::ServiceOptions;
 
 /// Earlier clients name the service in `key`, later ones in `subject`.
 #[derive(Clone, PartialEq, Message)]
@@ -367,6 +369,25 @@ impl Instance {
         Self::deserialize(&json)
     }
 }
+
+/// Compiles only if each field of a record is in its message, or is listed after the semicolon as having another place.
+/// The conversion by JSON would drop a forgotten one in silence.
+macro_rules! carries {
+    ($message:ident, $record:path: $($field:ident)*; $($elsewhere:ident)*) => {
+        const _: fn($record, $message) = |record, message| {
+            let $record { $($field: _,)* $($elsewhere: _,)* } = record;
+            let $message { $($field: _,)* .. } = message;
+        };
+    };
+}
+
+carries!(Node, catalog::Node: id node address datacenter tagged_addresses meta locality; create_index modify_index);
+carries!(Service, NodeService: kind id service tags address tagged_addresses meta port weights proxy connect;
+    options create_index modify_index);
+// The numbers of unknown fields are unknown too.
+carries!(Service, ServiceOptions: enable_tag_override ports socket_path locality; unknown);
+carries!(Check, HealthCheck: node check_id name status notes output service_id service_name service_tags kind interval
+    timeout definition; create_index modify_index);
 
 /// Protocol buffers have no null.
 fn remove_nulls(value: &mut Value) {

@@ -33,7 +33,7 @@ pub(super) fn service(fields: &Fields) -> Result<ServiceDefinition, Error> {
     let name = service_name(fields)?;
     let address = fields.text("Address");
     if mesh::has_sidecar(fields) {
-        return Err(invalid("Connect.SidecarService is not supported: this agent has no service mesh"));
+        return Err(Error::Sidecar { service: name });
     }
     let weights = match fields.object("Weights") {
         None => (1, 1),

@@ -9,8 +9,8 @@ use super::error::ErrorResponse;
 use super::request::ApiRequest;
 use super::{
     acl, agent, agent_health, agent_register, agent_services, agent_token, autopilot, ca, catalog, catalog_register,
-    coordinate, health, host, keyring, kv, kv_history, metrics, monitor, operator, prepared_query, session, snapshot,
-    status, txn, unsupported, user_event,
+    coordinate, dashboard, health, host, keyring, kv, kv_history, metrics, monitor, operator, prepared_query, session,
+    snapshot, status, txn, unsupported, user_event,
 };
 
 pub(super) struct Endpoint {
@@ -209,6 +209,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/health/service/"                      GET                 : ByRequest     => health::service [FastPath RejectsNs],
     "/v1/health/state/"                        GET                 : ByRequest     => health::state [FastPath RejectsNs],
     "/v1/internal/acl/authorize"               POST                : ByRequest     => acl::authorize [AccessControl],
+    "/v1/internal/ui/catalog-overview"         GET                 : OperatorRead  => dashboard::overview [RejectsNs],
+    "/v1/internal/ui/node/"                    GET                 : ByRequest     => dashboard::node [RejectsNs],
+    "/v1/internal/ui/nodes"                    GET                 : ByRequest     => dashboard::nodes [RejectsNs],
+    "/v1/internal/ui/services"                 GET                 : ByRequest     => dashboard::services [RejectsNs],
     "/v1/kv-history/"                          GET PUT DELETE      : ByRequest     => kv_history::history [OwnDc RejectsNs],
     "/v1/kv-purge/"                            PUT                 : ByRequest     => kv_history::purge [OwnDc RejectsNs],
     "/v1/kv-restore/"                          GET PUT             : ByRequest     => kv_history::restore [OwnDc RejectsNs],

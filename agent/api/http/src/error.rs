@@ -143,6 +143,10 @@ pub(super) enum Error {
     /// A write to a feature of Consul that is out of scope.
     #[error("{0} are not supported by this agent")]
     NotImplemented(&'static str),
+    #[error("{0} are not supported by this agent")]
+    MeshFeature(&'static str),
+    #[error("Connect.SidecarService is not supported: this agent has no service mesh")]
+    Sidecar { service: String },
     #[error("ACL support disabled")]
     AclsDisabled,
     /// The kind and the name of what the token may not change.
@@ -257,7 +261,8 @@ impl Error {
             | Self::TxnBodyTooLarge(_)
             | Self::TxnBody(BodyError::TooManyOperations(_)) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::UserEvent(error) if error.is_too_long() => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::NotImplemented(_) | Self::Peering => StatusCode::NOT_IMPLEMENTED,
+            Self::NotImplemented(_) | Self::MeshFeature(_) | Self::Peering => StatusCode::NOT_IMPLEMENTED,
+            Self::Sidecar { .. } => StatusCode::BAD_REQUEST,
             Self::ShuttingDown | Self::Registration(RegistrationError::ShuttingDown) => StatusCode::SERVICE_UNAVAILABLE,
             Self::NoMemory | Self::Registration(RegistrationError::QueueFull) => StatusCode::TOO_MANY_REQUESTS,
             Self::InvalidNumber(_)
@@ -293,6 +298,15 @@ impl Error {
     pub(super) fn is_logged(&self) -> bool {
         !matches!(self.status(), StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE)
             || matches!(self, Self::UnknownLogLevel(_))
+    }
+
+    /// The part of the service mesh that the request has asked for.
+    pub(super) fn mesh_feature(&self) -> Option<String> {
+        match self {
+            Self::MeshFeature(what) => Some((*what).to_owned()),
+            Self::Sidecar { service } => Some(format!("a sidecar for {service:.128}")),
+            _ => None,
+        }
     }
 }
 

@@ -23,6 +23,7 @@ mod connection;
 mod content_hash;
 mod convert;
 mod coordinate;
+mod dashboard;
 mod encoded_response;
 mod endpoints;
 mod error;

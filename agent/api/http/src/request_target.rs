@@ -1,7 +1,7 @@
 //! Escapes `<`, `>`, `"`, `` ` `` and `#` in request targets, which Go accepts and hyper rejects.
 //!
 //! `server` puts a [`TargetEscaper`] between a socket and hyper. It changes only request lines. To find them, it tracks
-//! heads and `Content-Length`. After a chunked body it passes all further bytes through.
+//! heads, `Content-Length` and chunks.
 //! It also limits the time of a head, since hyper's limit includes the idle time before it.
 
 use std::io;
@@ -22,18 +22,22 @@ enum Position {
     Method,
     /// Between the spaces of a request line.
     Target,
-    /// After the target: the rest of the request line, and the headers.
+    /// After the target: the rest of the request line, and the headers. Also the trailers after the last chunk.
     Head,
-    /// In a body with this many bytes left.
+    /// In a body or a chunk with this many bytes left.
     Body(u64),
-    /// After a chunked body: request lines are no longer detected.
+    /// In the size of a chunk, with the value of the digits so far.
+    ChunkSize(u64),
+    /// In the rest of that line.
+    ChunkExtension(u64),
+    /// After a request that hyper refuses, which ends the connection.
     PassThrough,
 }
 
 #[derive(Debug)]
 struct Scanner {
     position: Position,
-    /// Start of the current header line, in lower case.
+    /// Start of the current header line, in lower case and without blanks.
     line: Vec<u8>,
     body: u64,
     chunked: bool,
@@ -64,7 +68,11 @@ impl Scanner {
                 Position::Body(left) => {
                     let skipped = left.min((bytes.len() - at) as u64);
                     at += usize::try_from(skipped).unwrap_or(usize::MAX);
-                    self.position = if left == skipped { Position::Method } else { Position::Body(left - skipped) };
+                    self.position = match left - skipped {
+                        0 if self.chunked => Position::ChunkSize(0),
+                        0 => Position::Method,
+                        left => Position::Body(left),
+                    };
                 }
                 Position::Target if escape(bytes[at]).is_some() => return Some(at),
                 _ => {
@@ -89,8 +97,21 @@ impl Scanner {
             // A request line without a second space is invalid: hyper will reject it.
             (Position::Target, b'\n') => self.position = Position::PassThrough,
             (Position::Head, b'\n') => self.end_line(),
-            (Position::Head, byte) if byte != b'\r' && self.line.len() < LINE_BYTES_MAX => {
-                self.line.push(byte.to_ascii_lowercase())
+            (Position::Head, b'\r' | b' ' | b'\t') => {}
+            (Position::Head, b'0') if self.line == b"content-length:0" => {}
+            (Position::Head, byte) if self.line.len() < LINE_BYTES_MAX => self.line.push(byte.to_ascii_lowercase()),
+            (&Position::ChunkSize(size), byte) => {
+                self.position = match char::from(byte).to_digit(16) {
+                    Some(digit) => Position::ChunkSize(size.saturating_mul(16).saturating_add(digit.into())),
+                    None => Position::ChunkExtension(size),
+                }
+            }
+            (Position::ChunkExtension(0), b'\n') => {
+                self.chunked = false;
+                self.position = Position::Head;
+            }
+            (&Position::ChunkExtension(size), b'\n') => {
+                self.position = Position::Body(size.saturating_add("\r\n".len() as u64));
             }
             _ => {}
         }
@@ -98,23 +119,19 @@ impl Scanner {
 
     fn end_line(&mut self) {
         if self.line.is_empty() {
-            self.position = match (self.chunked, self.body) {
-                (true, _) => Position::PassThrough,
+            self.position = match (self.chunked, std::mem::take(&mut self.body)) {
+                (true, _) => Position::ChunkSize(0),
                 (false, 0) => Position::Method,
                 (false, length) => Position::Body(length),
             };
-            (self.body, self.chunked) = (0, false);
             self.is_in_head = false;
             self.head_timer = None;
-            return;
-        }
-        if let Some(value) = self.line.strip_prefix(b"content-length:") {
-            match std::str::from_utf8(value).ok().and_then(|text| text.trim().parse().ok()) {
-                Some(length) => self.body = length,
-                None => self.chunked = true,
+        } else if self.is_in_head {
+            if let Some(value) = self.line.strip_prefix(b"content-length:") {
+                self.body = std::str::from_utf8(value).ok().and_then(|text| text.parse().ok()).unwrap_or(u64::MAX);
             }
+            self.chunked |= self.line.starts_with(b"transfer-encoding:");
         }
-        self.chunked |= self.line.starts_with(b"transfer-encoding:");
         self.line.clear();
     }
 }
@@ -293,9 +310,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_is_escaped_after_a_chunked_body() {
-        let sent = "PUT / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nA <>\r\n0\r\n\r\nGET /<> HTTP/1.1\r\n\r\n";
-        check(sent, sent).await;
+    async fn no_body_changes_how_the_next_request_is_read() {
+        let padded = format!("Content-Length:{}{}4\r\n\r\nA <>", " ".repeat(99), "0".repeat(99));
+        let framings = [
+            "\r\n",
+            "Content-Length: 0\r\n\r\n",
+            &padded,
+            "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+            "Transfer-Encoding: chunked\r\n\r\n4;a=\"1\"\r\nA <>\r\n00B \r\n\r\n0\r\n\r\nA <>\r\n0\r\n\r\n",
+            "Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nContent-Length: 9\r\nX: <\r\n\r\n",
+        ];
+        for first in framings {
+            for second in framings {
+                let requests = |at| [first, second, "\r\n"].map(|rest| format!("PUT {at} HTTP/1.1\r\n{rest}")).concat();
+                check(&requests("/<"), &requests("/%3C")).await;
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn nothing_is_escaped_after_an_invalid_length() {
         let sent = "PUT / HTTP/1.1\r\nContent-Length: x\r\n\r\nGET /<> HTTP/1.1\r\n\r\n";
         check(sent, sent).await;
     }

@@ -22,6 +22,7 @@ use axum::{Extension, Router};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use shared_events::consul_server::MESH_MESSAGE;
 use shared_go::network::Network;
 use shared_go::{quote, url};
 use shared_time::Moment;
@@ -405,6 +406,9 @@ async fn call_endpoint(at: usize, request: ApiRequest, log: &RequestLog<'_>) -> 
         Ok(response) => response,
         Err(mut failure) => {
             failure.has_query_meta |= *method == Method::GET && failure.error.is_refused_token() && has_meta(path);
+            if let Some(feature) = failure.error.mesh_feature() {
+                tracing::warn!(target: "agent.http", feature, from = %log.peer, "{MESH_MESSAGE}");
+            }
             if failure.error.is_logged() {
                 tracing::error!(target: "agent.http", method = %method, url = %log.url(), from = %log.peer,
                     error = %redacted_error(&failure.error, path), "Request error");

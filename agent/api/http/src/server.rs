@@ -42,6 +42,8 @@ const HALF_CLOSED_MAX: usize = 256;
 /// Maximum number of connections beyond a client's limit that are being told so. Further ones are only closed.
 const REFUSALS_MAX: usize = 32;
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time for the last TLS alert, which a client that reads nothing holds up.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Shortest time between two log lines about such connections.
 const REFUSAL_LOG_PAUSE: Duration = Duration::from_secs(10);
 /// Consul: the text.
@@ -153,10 +155,9 @@ async fn serve_connection(stream: TcpStream, client: &Client, listener: &Listene
     // Without Nagle's algorithm, small responses do not wait for the acknowledgement of the previous one.
     let _ = stream.set_nodelay(true);
     let stream = Arc::new(stream);
-    if let Some((buffer, Wire::Plain(socket))) =
-        serve_fast_path(Wire::Plain(Arc::clone(&stream)), &stream, client, listener).await
-    {
-        let io = TargetEscaper::after(buffer, SharedStream(socket));
+    let mut wire = Wire::Plain(Arc::clone(&stream));
+    if let Some(buffer) = serve_fast_path(&mut wire, &stream, client, listener).await {
+        let io = TargetEscaper::after(buffer, SharedStream(Arc::clone(&stream)));
         serve_with_hyper(io, &stream, client, listener).boxed().await;
     }
 }
@@ -172,31 +173,29 @@ async fn serve_https(stream: TcpStream, client: &Client, https: &Https, listener
     if accepted.get_ref().1.alpn_protocol() == Some(b"h2") {
         return http2::serve(accepted, client, listener, tasks).boxed().await;
     }
-    if let Some((buffer, Wire::Tls(accepted))) =
-        serve_fast_path(Wire::Tls(Box::new(accepted)), &stream, client, listener).await
-    {
-        serve_with_hyper(TargetEscaper::after(buffer, *accepted), &stream, client, listener).boxed().await;
+    let mut wire = Wire::Tls(Box::new(accepted));
+    let unserved = serve_fast_path(&mut wire, &stream, client, listener).await;
+    let Wire::Tls(mut accepted) = wire else { return };
+    if let Some(buffer) = unserved {
+        serve_with_hyper(TargetEscaper::after(buffer, &mut *accepted), &stream, client, listener).boxed().await;
     }
+    // Without `close_notify`, OpenSSL takes the end of the connection for an attack.
+    let _ = timeout(CLOSE_TIMEOUT, accepted.shutdown()).await;
 }
 
-/// Returns the connection and the bytes read so far when a request needs hyper.
-async fn serve_fast_path(
-    mut wire: Wire,
-    stream: &TcpStream,
-    client: &Client,
-    listener: &Listener,
-) -> Option<(Vec<u8>, Wire)> {
+/// Returns the bytes read so far when a request needs hyper.
+async fn serve_fast_path(wire: &mut Wire, stream: &TcpStream, client: &Client, listener: &Listener) -> Option<Vec<u8>> {
     // Biased: a write that arrives together with the end of its connection is read first.
     let result = tokio::select! {
         biased;
-        result = fast_path::serve(&mut wire, client, listener) => result,
+        result = fast_path::serve(wire, client, listener) => result,
         () = abandoned(stream, client, listener) => return None,
         () = shutdown_timeout(&client.stop) => return None,
     };
     if let Err(error) = &result {
         tracing::trace!(target: "agent.http", from = %client.peer, error = %error, "connection ended");
     }
-    Some((result.ok()??, wire))
+    result.ok()?
 }
 
 async fn shutdown_timeout(stop: &CancellationToken) {

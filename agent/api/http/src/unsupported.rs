@@ -21,7 +21,7 @@ pub(super) async fn discovery_chain(request: ApiRequest) -> Result<Response, Err
 }
 
 pub(super) async fn authorize(_: ApiRequest) -> Result<Response, ErrorResponse> {
-    Err(Error::NotImplemented("Connect authorizations").into())
+    Err(Error::MeshFeature("Connect authorizations").into())
 }
 
 /// Responds to a read of an empty table: index 1, and a blocking query waits until its timeout.
@@ -55,7 +55,7 @@ async fn meta(request: &ApiRequest, params: ReadParams, of_catalog: bool) -> Res
 }
 
 pub(super) async fn config_put(_: ApiRequest) -> Result<Response, ErrorResponse> {
-    Err(Error::NotImplemented("config entries").into())
+    Err(Error::MeshFeature("config entries").into())
 }
 
 /// Kinds of config entries in Consul 1.22.
@@ -83,7 +83,7 @@ const KINDS: &[&str] = &[
 
 pub(super) async fn config(request: ApiRequest) -> Result<Response, ErrorResponse> {
     if request.method != Method::GET {
-        return Err(Error::NotImplemented("config entries").into());
+        return Err(Error::MeshFeature("config entries").into());
     }
     let params = request.read_params()?;
     let (kind, name) = request.tail.split_once('/').unwrap_or((request.tail.as_str(), ""));
@@ -106,14 +106,14 @@ pub(super) async fn config(request: ApiRequest) -> Result<Response, ErrorRespons
 
 pub(super) async fn intentions(request: ApiRequest) -> Result<Response, ErrorResponse> {
     if request.method != Method::GET {
-        return Err(Error::NotImplemented("intentions").into());
+        return Err(Error::MeshFeature("intentions").into());
     }
     empty_table(&request, &[(); 0]).await
 }
 
 pub(super) async fn intention(request: ApiRequest) -> Result<Response, ErrorResponse> {
     if request.method != Method::GET {
-        return Err(Error::NotImplemented("intentions").into());
+        return Err(Error::MeshFeature("intentions").into());
     }
     let params = request.read_params()?;
     meta(&request, ReadParams { index: 0, ..params }, false).await?;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use agent_tls::settings::TlsInterface;
 
 use super::Config;
+use super::table::NO_MESH;
 use super::values::Values;
 
 /// Consul's minimum.
@@ -18,7 +19,7 @@ const KEEPALIVE_MIN: Duration = Duration::from_secs(1);
 pub(super) fn port(v: &mut Values<'_>, key: &str) -> Option<u16> {
     let port = v.port(key).filter(|port| *port != 0)?;
     if !v.bool("server") {
-        v.warn(key, "has no effect on a client, where gRPC serves the service mesh, which is not supported");
+        v.warn(key, &format!("has no effect on a client, and Nomad places no job with a sidecar here: {NO_MESH}"));
         return None;
     }
     Some(port)

@@ -43,6 +43,13 @@ pub struct Notice {
     pub text: String,
 }
 
+impl Notice {
+    /// Whether the configuration has asked for the service mesh.
+    pub fn is_about_mesh(&self) -> bool {
+        self.is_warning && self.text.contains(super::table::NO_MESH)
+    }
+}
+
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)

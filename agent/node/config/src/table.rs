@@ -342,7 +342,7 @@ pub(super) const KEYS: &[Key] = &[
     enterprise("reporting", Block),
     works("retry_interval", Duration, "30s", "Longest pause between two attempts of retry_join."),
     works("retry_interval_wan", Duration, "30s", "Longest pause between two attempts of retry_join_wan."),
-    works("retry_join", Hosts, "", "Members to join on start, retried until one answers."),
+    works("retry_join", Hosts, "", "Members to join until one answers: on start, and if a client has no server."),
     works("retry_join_wan", Hosts, "", "Servers of other datacenters to join on start, retried until one answers."),
     works("retry_max", Int, "0", "Maximum attempts of retry_join; 0 for no limit."),
     works("retry_max_wan", Int, "0", "Maximum attempts of retry_join_wan; 0 for no limit."),

@@ -1,5 +1,5 @@
-//! Joins a gossip pool after the start: `retry_join` until it succeeds, and the
-//! members from before a restart. The root starts it for each pool.
+//! Joins a gossip pool: `retry_join` at the start and whenever all servers are lost, and the members from before a
+//! restart. The root starts it for each pool.
 //!
 //! The command `login` shares the credentials and signatures of the provider for AWS, through [`AwsLogin`].
 
@@ -12,12 +12,17 @@ use std::time::Duration;
 use agent_config::JoinTarget;
 use agent_gossip::{Gossip, JoinOutcome};
 use agent_runtime::tasks::Tasks;
-use shared_events::Pool;
+use shared_events::consul_server::ConsulServer;
+use shared_events::{MemberState, Pool};
+use tokio::time::timeout;
 
 use self::backoff::{Backoff, NextAttempt};
 use self::providers::Finder;
 pub use self::providers::{AwsLogin, AwsLoginError};
 pub use self::rejoin::rejoin;
+
+/// All clients lose their servers at the same time.
+const SEARCH_PAUSE_MIN: Duration = Duration::from_secs(2);
 
 /// Why this agent did not join its pool, in Consul's words. Each of them stops the agent.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +43,7 @@ pub struct RetryJoin {
     pub interval_max: Duration,
     /// 0: no limit.
     pub attempts_max: u32,
+    pub is_client: bool,
 }
 
 impl RetryJoin {
@@ -49,13 +55,37 @@ impl RetryJoin {
             if let Some(Err(error)) = token.run_until_cancelled(self.run(&gossip)).await {
                 tracing::error!(target: "agent", error = %error, "Retry join failed");
                 failing.fail(error.to_string());
+            } else if self.is_client {
+                token.run_until_cancelled(self.replace_lost_servers(&gossip)).await;
             }
         });
     }
 
+    /// Gossip reconnects only to failed members at their old addresses. Servers that left or were replaced would never
+    /// be found.
+    async fn replace_lost_servers(&self, gossip: &Gossip) {
+        let cluster = cluster(self.pool);
+        let mut members = gossip.members();
+        let mut finder = Finder::new(self.entries.clone());
+        while members.wait_for(|all| has_server(all)).await.is_ok()
+            && members.wait_for(|all| !has_server(all)).await.is_ok()
+        {
+            tracing::info!(target: "agent", cluster, "no server is alive: retry_join starts again");
+            let mut backoff = Backoff::new(self.interval_max, 0);
+            while let NextAttempt::Pause(pause) = backoff.next()
+                && timeout(pause.max(SEARCH_PAUSE_MIN), members.wait_for(|all| has_server(all))).await.is_err()
+            {
+                let addresses = finder.addresses(cluster).await;
+                if !addresses.is_empty() {
+                    gossip.join(addresses).await;
+                }
+            }
+        }
+    }
+
     /// Returns when an address has answered and another member is known. Neither is enough: this agent may be in its own
     /// list, and a member that joined it may not know the pool either.
-    async fn run(self, gossip: &Gossip) -> Result<(), JoinError> {
+    async fn run(&self, gossip: &Gossip) -> Result<(), JoinError> {
         let cluster = cluster(self.pool);
         tracing::info!(
             target: "agent", cluster, discovery_methods = JoinTarget::provider_names(),
@@ -102,6 +132,10 @@ impl RetryJoin {
             }
         }
     }
+}
+
+fn has_server(members: &[MemberState]) -> bool {
+    members.iter().filter_map(ConsulServer::from_member).any(|server| server.is_alive())
 }
 
 fn cluster(pool: Pool) -> &'static str {

@@ -204,6 +204,7 @@ pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> (Agent
     let ((), registrations, events) =
         tokio::join!(read_leader(contact, &mut facts), registrations(contact, here), events);
     facts.backups = resources.backups;
+    facts.has_mesh_settings = resources.has_mesh_settings;
     facts.audit = resources.audit;
     let AgentFacts { sync_ms, descriptors, disk, certificates, dns, is_log_read, symptoms, .. } = resources;
     (
@@ -291,6 +292,7 @@ async fn read_resources(contact: &Contact<'_>, is_here: bool, facts: &mut AgentF
         gauge("process_open_fds").zip(gauge("process_max_fds")).map(|(open, limit)| (open as u64, limit as u64));
     let is_set = |name| gauge(name).is_some_and(|value| value > 0.0);
     let micros = |name| gauge(name).map(|seconds| (seconds * 1e6) as u64);
+    facts.has_mesh_settings = is_set("_mesh_ignored_settings");
     facts.audit =
         Audit { dropped: gauge("_audit_dropped").unwrap_or(0.0) as u64, is_failing: is_set("_audit_failing") };
     facts.backups = (is_server && prometheus.is_some()).then(|| Backups {

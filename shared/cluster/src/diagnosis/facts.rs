@@ -139,6 +139,8 @@ pub struct AgentFacts {
     pub protection: Option<Protection>,
     /// Its HTTP API takes script checks from other hosts, without a token.
     pub has_open_script_checks: bool,
+    /// A Quorate agent ignores settings of the service mesh.
+    pub has_mesh_settings: bool,
     pub certificates: Vec<CertificateExpiry>,
     /// Its clock minus that of the console.
     pub clock_offset_ms: Option<i64>,

@@ -162,6 +162,7 @@ pub const RULES: &[Rule] = &[
     transient("service-down", catalog::services_down),
     lasting("dns-denied", troubles::dns_denied),
     lasting("dns-recursor-failing", |facts| troubles::find(facts, Trouble::Recursor)),
+    lasting("mesh-requested", troubles::mesh_requested),
     transient("service-not-synced", catalog::service_not_synced),
     transient("node-not-synced", catalog::node_not_synced),
     transient("orphaned-catalog-entry", catalog::orphans),

@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-use shared_events::consul_server::STRANGER_MESSAGE;
+use shared_events::consul_server::{MESH_MESSAGE, STRANGER_MESSAGE};
 use shared_time::WallTime;
 
 use self::Trouble::{
-    AgentToken, ConnectionLimit, Descriptors, DiskFull, DnsDenied, GossipKey, JoinFailed, NodeId, NodeName, RateLimit,
-    Recursor, Stranger, Tls, UdpBlocked, WrongAddress, WrongDatacenter,
+    AgentToken, ConnectionLimit, Descriptors, DiskFull, DnsDenied, GossipKey, JoinFailed, Mesh, NodeId, NodeName,
+    RateLimit, Recursor, Stranger, Tls, UdpBlocked, WrongAddress, WrongDatacenter,
 };
 
 /// Symptoms that are kept of one trouble at one agent: the newest ones.
@@ -36,6 +36,7 @@ pub enum Trouble {
     DnsDenied,
     GossipKey,
     JoinFailed,
+    Mesh,
     NodeId,
     NodeName,
     RateLimit,
@@ -109,6 +110,7 @@ const LINES: &[Line] = &[
     line(ConnectionLimit, "connection refused: limits.http_max_conns_per_client", ANY, ""),
     line(ConnectionLimit, "rejecting RPC conn", &["rpc_max_conns_per_client"], ""),
     line(DnsDenied, "ACLs hide all instances", ANY, ""),
+    line(Mesh, MESH_MESSAGE, ANY, ""),
     line(Recursor, "recurse failed", ANY, ""),
     line(Recursor, "a recursor sent the query back", ANY, ""),
     line(Descriptors, "cannot accept connections", NO_FILES, ""),

@@ -97,6 +97,16 @@ pub(super) fn dns_denied(facts: &Facts<'_>) -> Vec<Finding> {
     besides(facts, Trouble::DnsDenied, facts.survey.agents.iter().filter_map(finding).collect())
 }
 
+pub(super) fn mesh_requested(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |agent: &AgentFacts| {
+        let evidence = t!(
+            "its configuration asks for the service mesh, which Quorate does not serve: jobs with a sidecar stay pending"
+        );
+        Finding::new(Advice, &agent.node, evidence, explain(facts, Trouble::Mesh).1).about(&agent.node)
+    };
+    besides(facts, Trouble::Mesh, facts.survey.agents.iter().filter(|it| it.has_mesh_settings).map(finding).collect())
+}
+
 /// The clients that have measured no round trip. A server also reports that while it is alone.
 fn unanswered<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a MemberState> {
     let members = || facts.members.iter().map(|member| member.state);
@@ -198,6 +208,12 @@ fn explain(facts: &Facts<'_>, trouble: Trouble) -> (&'static str, String) {
         Trouble::JoinFailed => {
             (t!("it cannot join"), t!("check the addresses in its `retry_join`, and open port 8301 for TCP and UDP"))
         }
+        Trouble::Mesh => (
+            t!("a program asks it for the service mesh, which Quorate does not serve"),
+            t!(
+                "remove `connect` from the job or service and the mesh's settings from the agent, or run them on Consul"
+            ),
+        ),
         Trouble::NodeId => (
             t!("two agents have one node ID"),
             t!("on the copy, stop the agent and move aside its data directory, which holds `node-id`"),

@@ -5,6 +5,7 @@ mod acl;
 mod agent_register;
 mod connections;
 mod coordinate;
+mod dashboard;
 mod operator;
 mod prepared_queries;
 mod replacement;

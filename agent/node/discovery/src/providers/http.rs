@@ -151,7 +151,7 @@ impl Tls {
             None => Verifier::system(),
             Some(pem) => Verifier::with_roots(CertificateDer::pem_slice_iter(pem).flatten()),
         };
-        let verifier = match self.server_name.clone().map(ServerName::try_from) {
+        let verifier = match self.server_name.as_deref().map(shared_x509::server_name).map(ServerName::try_from) {
             Some(name) => verifier.for_name(name.map_err(|_| HttpError::InvalidServerName)?),
             None => verifier,
         };

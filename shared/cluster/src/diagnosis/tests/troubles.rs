@@ -48,6 +48,7 @@ fn known_lines_name_their_cause_and_its_node() {
     check_log(&["failed to accept RPC conn: error=\"accept4: too many open files\""], "descriptors-near-limit srv-1");
     check_log(&["serf: Failed to update snapshot: write: no space left on device"], "disk-nearly-full srv-1");
     check_log(&[NO_TOKEN], "agent-token-refused srv-1");
+    check_log(&[shared_events::consul_server::MESH_MESSAGE], "mesh-requested srv-1");
     let refusal = |node| format!("refused the certificate request of a client: node={node} error=\"ACL not found\"");
     check_log(&[&refusal("web-1"), &refusal("stranger")], "agent-token-refused web-1");
 }
