@@ -3,17 +3,47 @@
 #   cargo build --release        # on this machine; the lab uses these programs
 #   vagrant up                   # all five, or: vagrant up n1 n2
 #   vagrant ssh n1               # `agent`, `consul` (a link to it) and `console` are on the PATH
+#   vagrant rsync && vagrant provision      # after a new build
 #
 # No agent is started, so that a cluster can be set up by hand. To run them as services:
 #   vagrant ssh n1 -c 'sudo systemctl start quorate'
 
+require "ipaddr"
+
 MACHINES = { "n1" => "server", "n2" => "server", "n3" => "server", "n4" => "client", "n5" => "client" }
 
+NETWORK = "172.20.20.0/24"
+# VirtualBox allows only 192.168.56.0/21 on Linux and macOS, unless this file lists the ranges.
+ALLOWED_RANGES = "/etc/vbox/networks.conf"
+
+def network_allowed?
+  return true if Vagrant::Util::Platform.windows? || !Vagrant::Util::Which.which("VBoxManage")
+  return false unless File.readable?(ALLOWED_RANGES)
+
+  ranges = File.readlines(ALLOWED_RANGES).grep(/^\s*\*/).flat_map { |line| line.scan(%r{\d+(?:\.\d+){3}/\d+}) }
+  ranges.any? { |range| IPAddr.new(range).include?(IPAddr.new(NETWORK)) }
+end
+
+if ARGV.include?("up") && !network_allowed?
+  warn "VirtualBox does not allow #{NETWORK} yet. Run this, then vagrant up again:"
+  warn "  sudo mkdir -p /etc/vbox && echo '* #{NETWORK} 192.168.56.0/21' | sudo tee -a #{ALLOWED_RANGES}"
+end
+
 Vagrant.configure("2") do |config|
-  config.vm.box = "debian/bookworm64"
+  # From the distribution itself, since HashiCorp is closing its catalog of boxes. It runs programs that were built
+  # with glibc 2.39 or older.
+  config.vm.box = "rocky-10"
+  { "virtualbox" => "Vbox", "libvirt" => "Libvirt" }.each do |provider, variant|
+    config.vm.provider provider do |box, override|
+      box.memory = 1024
+      file = "Rocky-10-Vagrant-#{variant}.latest.x86_64.vagrant.#{provider}.box"
+      override.vm.box_url = "https://dl.rockylinux.org/pub/rocky/10/images/x86_64/#{file}"
+    end
+  end
+  # Copied, since the box has no guest additions.
   config.vm.synced_folder ".", "/vagrant", disabled: true
-  config.vm.synced_folder "target/release", "/opt/quorate", create: true
-  config.vm.synced_folder "assets", "/opt/quorate-assets"
+  config.vm.synced_folder "target/release", "/opt/quorate", create: true, type: "rsync", rsync__exclude: ["*/"]
+  config.vm.synced_folder "assets", "/opt/quorate-assets", type: "rsync"
 
   MACHINES.each_with_index do |(name, role), at|
     config.vm.define name do |machine|
@@ -21,7 +51,6 @@ Vagrant.configure("2") do |config|
       machine.vm.hostname = name
       machine.vm.network "private_network", ip: address
       machine.vm.provision "shell", path: "assets/lab/provision", args: [role, address]
-      machine.vm.provider("virtualbox") { |box| box.memory = 512 }
     end
   end
 end
