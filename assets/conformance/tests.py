@@ -9,6 +9,8 @@ from unittest import mock
 
 from conformance import later, normalise
 from conformance.compare import Known, StaleEntryError, Verdict, judge, known_steps
+from conformance.sequence import generate
+from conformance.sequence.shrink import shrink
 from conformance.side import Side
 from conformance.steps import Answer, Scenario, Step
 
@@ -175,3 +177,22 @@ class Running(unittest.TestCase):
         argv = [str(Path(__file__).with_name("run")), "--agent", "false", "--out", str(self.directory), "tls"]
         done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=60)
         self.assertIn("is not from an earlier run", done.stderr)
+
+
+class Sequences(unittest.TestCase):
+    def test_a_seed_decides_the_case(self) -> None:
+        self.assertEqual(generate.draw_case(7, 50), generate.draw_case(7, 50))
+        self.assertNotEqual(generate.draw_case(7, 50), generate.draw_case(9, 50))
+
+    def test_shrinking_leaves_the_steps_and_fields_that_matter(self) -> None:
+        def fails(case: generate.Case) -> bool:
+            return any(step.target == "cause" and "needed" in step.body for step in case.steps)
+
+        cause = generate.Step("server", "PUT", "cause", {"needed": 1, "other": 2})
+        effect = generate.Step("client", "PUT", "effect")
+        for seed in range(20):
+            noise = generate.draw_case(seed, 30).steps
+            case = generate.Case(True, (*noise[:seed], cause, *noise[seed:], effect))
+            small = shrink(case, lambda cases: next(filter(fails, cases), None), 3, 200)
+            self.assertEqual(list(map(str, small.steps)), ['server: PUT cause {"needed": 1}', "client: PUT effect"])
+            self.assertFalse(small.has_acls)

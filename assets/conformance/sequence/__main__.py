@@ -1,0 +1,118 @@
+"""Sends random sequences of everyday steps to Consul 1.8.7 and to Quorate, and shrinks those on which they differ."""
+
+import argparse
+import itertools
+import re
+import signal
+import sys
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+from conformance.sequence import lockstep
+from conformance.sequence.generate import Case, draw_case
+from conformance.sequence.judge import Judge
+from conformance.sequence.lockstep import Outcome
+from conformance.sequence.shrink import shrink
+from lab import programs
+from lab.isolation import isolate
+
+# A difference must show this often in a row: Consul has races of its own.
+SIGHTINGS_MIN = 3
+LINES_MAX = 8
+INTERRUPTED = threading.Event()
+
+Run = Callable[[Case], Outcome]
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(
+        "assets/conformance/sequences", description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter
+    )
+    parser.add_argument("--agent", type=programs.executable, help="another program than the release build")
+    parser.add_argument("--seconds", type=float, default=60, help="begin no sequence after this time")
+    parser.add_argument("--seed", type=int, default=0, help="of the first sequence; the next ones count up")
+    parser.add_argument("--count", type=int, help="the most sequences")
+    parser.add_argument("--steps", type=int, default=50, help="of a sequence")
+    parser.add_argument("--jobs", type=int, default=6, help="sequences at a time")
+    parser.add_argument("--shrink", type=int, default=100, help="the most runs to shrink each kind of difference")
+    return parser.parse_args()
+
+
+def kind_of(outcome: Outcome) -> str:
+    """The name of the first field that differs."""
+    return re.sub(r"\[\d+]", "", outcome.lines[0].partition(": ")[0]).rpartition(".")[2] if outcome.lines else ""
+
+
+def describe(title: str, outcome: Outcome) -> str:
+    steps = [f"  {step}" for step in outcome.case.steps]
+    lines = [f"    {line}" for line in outcome.lines[:LINES_MAX]]
+    return "\n".join([f"{title}, {'with' if outcome.case.has_acls else 'without'} ACLs", *steps, *lines])
+
+
+def explore(run: Run, args: argparse.Namespace) -> tuple[dict[int, Outcome], list[int]]:
+    """Returns the outcomes by seed, and the seeds whose difference repeats."""
+    seeds = itertools.islice(itertools.count(args.seed), args.count)
+    deadline = time.monotonic() + args.seconds
+    outcomes = {}
+    failing = []
+
+    def work(_job: int) -> None:
+        for seed in itertools.takewhile(lambda _: time.monotonic() < deadline and not INTERRUPTED.is_set(), seeds):
+            outcomes[seed] = outcome = run(draw_case(seed, args.steps))
+            if not outcome.lines or INTERRUPTED.is_set():
+                continue
+            repeats = all(kind_of(run(outcome.case)) == kind_of(outcome) for _ in range(SIGHTINGS_MIN - 1))
+            if repeats:
+                failing.append(seed)
+            last = outcome.case.steps[-1] if outcome.case.steps else "the start"
+            verdict = "differs" if repeats else "is unsteady"
+            print(f"seed {seed} {verdict} at {last}\n    {outcome.lines[0]}", flush=True)
+
+    with ThreadPoolExecutor(args.jobs) as pool:
+        list(pool.map(work, range(args.jobs)))
+    return outcomes, failing
+
+
+def smallest(found: Outcome, run: Run, args: argparse.Namespace) -> Outcome:
+    def find_failure(cases: Sequence[Case]) -> Case | None:
+        nonlocal found
+        with ThreadPoolExecutor(args.jobs) as pool:
+            outcomes = [] if INTERRUPTED.is_set() else list(pool.map(run, cases))
+        alike = [it for it in outcomes if it.case.steps and kind_of(it) == kind_of(found)]
+        found = min(alike, key=lambda it: len(repr(it.case)), default=found)
+        return found.case if alike else None
+
+    if found.case.steps:
+        shrink(found.case, find_failure, args.jobs, args.shrink)
+    return found
+
+
+def main() -> int:
+    args = parse()
+    programs.require("ip", "dig")
+    agent, consul = args.agent or programs.built("agent"), programs.real_consul()
+    isolate()
+    for number in signal.SIGINT, signal.SIGTERM:
+        signal.signal(number, lambda *_: INTERRUPTED.set())
+    run = partial(lockstep.run, consul=consul, agent=agent, judge=Judge())
+    outcomes, failing = explore(run, args)
+    longest_first = sorted(failing, key=lambda seed: -len(outcomes[seed].case.steps))
+    for seed in {kind_of(outcomes[seed]): seed for seed in longest_first}.values():
+        print(describe(f"DIFF seed {seed}", smallest(outcomes[seed], run, args)), flush=True)
+    for name, count in sum((it.known for it in outcomes.values()), Counter[str]()).most_common():
+        print(f"{count:>6} known: {name}")
+    steps = sum(len(it.case.steps) for it in outcomes.values())
+    passed = sum(not it.lines for it in outcomes.values())
+    print(f"{len(outcomes)} sequences, {steps} steps, {len(outcomes) - passed - len(failing)} unsteady")
+    print(f"{passed} passed, {len(failing)} failed")
+    if INTERRUPTED.is_set():
+        return 130
+    return 1 if failing or 2 * passed <= len(outcomes) else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,170 @@
+"""A server and a client of one program on a loopback of their own: performs steps, and reads what they have left."""
+
+import contextlib
+import http.client
+import json
+import os
+import re
+import signal
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from conformance import normalise
+from conformance.sequence.generate import EXTERNAL_NODES, HOSTS, SECRETS, SERVICE_NAMES, TAGS, Step
+from lab.launcher import Launcher, Settings, wait_for
+
+ADDRESSES = {"server": "127.0.0.1", "client": "127.0.0.2"}
+DATACENTER = "fra"
+UNKNOWN_ID = "cccccccc-0000-4000-8000-000000000001"
+LIMIT_S = 40
+SETTINGS: Settings = {
+    "datacenter": DATACENTER,
+    "primary_datacenter": DATACENTER,
+    "check_update_interval": "0s",
+    "retry_interval": "1s",
+    "performance": {"raft_multiplier": 1},
+    "gossip_lan": {"probe_interval": "500ms", "probe_timeout": "400ms"},
+}
+ACL: Settings = {
+    "enabled": True,
+    "default_policy": "deny",
+    "token_ttl": "1ns",
+    "policy_ttl": "1ns",
+    "tokens": dict.fromkeys(["master", "agent", "default"], SECRETS["root"]),
+}
+AGENT_READS = ("agent/services", "agent/checks")
+STATE_READS = (
+    "catalog/services",
+    "health/state/any",
+    "session/list",
+    "kv/?recurse",
+    *(f"catalog/node/{it}" for it in (*HOSTS, *EXTERNAL_NODES)),
+    *(f"health/service/{it}?passing" for it in SERVICE_NAMES),
+)
+APP_READS = ("acl/token/self", "catalog/service/web", "session/list", "kv/?keys")
+QUESTIONS = (
+    *((f"{it}.service.consul", "SRV") for it in SERVICE_NAMES),
+    (f"{TAGS[0]}.{SERVICE_NAMES[0]}.service.consul", "A"),
+    (f"{EXTERNAL_NODES[0]}.node.consul", "A"),
+)
+
+Observation = dict[str, Any]
+
+
+class Cluster:
+    """All methods but `close` must be called in the thread that has the loopback."""
+
+    def __init__(self, program: str, directory: Path, has_acls: bool) -> None:
+        directory.mkdir()
+        self.program = program
+        self.has_acls = has_acls
+        self.launcher = Launcher(directory, {"PATH": os.environ["PATH"]})
+        self.connections = {it: http.client.HTTPConnection(ADDRESSES[it], 8500, timeout=LIMIT_S) for it in HOSTS}
+        # The IDs that the servers have chosen: the latest for each name, and a label for each that both sides share.
+        self.ids: dict[str, str] = {}
+        self.labels: dict[str, str] = {}
+        self.starts = dict.fromkeys(HOSTS, 0)
+
+    def form(self) -> None:
+        for host in HOSTS:
+            self.definitions(host).write_text("{}")
+            self.start(host)
+
+    def close(self) -> None:
+        self.launcher.__exit__()
+        for connection in self.connections.values():
+            connection.close()
+
+    def definitions(self, host: str) -> Path:
+        return self.launcher.directory / f"{host}-definitions.json"
+
+    def start(self, host: str) -> None:
+        """Returns once the new process has written its node, and the running agents reach the server."""
+        self.starts[host] += 1
+        settings = self.launcher.agent_settings(host, ADDRESSES[host], [ADDRESSES["server"]]) | SETTINGS
+        settings["node_meta"] = {"start": str(self.starts[host])}
+        self.launcher.write_config(host, settings | ({"acl": ACL} if self.has_acls else {}))
+        self.launcher.start_agent(host, self.program, "-config-file", str(self.definitions(host)))
+
+        def is_ready(name: str) -> bool:
+            self.launcher.check_running()
+            status, nodes = self.ask(name, "GET", f"catalog/nodes?node-meta=start:{self.starts[name]}")
+            is_written = status == 200 and any(it["Node"] == name for it in nodes)
+            has_acls = self.ask(name, "GET", "acl/token/self")[0] == 200
+            return is_written and has_acls == self.has_acls and self.is_healthy(name)
+
+        wait_for(f"{host} is back", lambda: all(map(is_ready, self.launcher.processes)), LIMIT_S, 0.1, (OSError,))
+
+    def is_healthy(self, host: str) -> bool:
+        status, checks = self.ask("server", "GET", f"health/node/{host}")
+        return status == 200 and any((it["CheckID"], it["Status"]) == ("serfHealth", "passing") for it in checks)
+
+    def restart(self, host: str, how: signal.Signals) -> None:
+        self.launcher.stop(host, how)
+        self.connections[host].close()
+        if host == "client":
+            # Otherwise the speed of failure detection would decide about its sessions.
+            wait_for("the server misses the client", lambda: not self.is_healthy(host), LIMIT_S, 0.1)
+        self.start(host)
+
+    def ask(self, host: str, method: str, target: str, body: str | None = None, token: str = "root") -> tuple[int, Any]:
+        connection = self.connections[host]
+        try:
+            connection.request(method, f"/v1/{target}", body, {"X-Consul-Token": SECRETS[token]})
+            response = connection.getresponse()
+            text = response.read().decode()
+        except OSError:
+            connection.close()
+            raise
+        text = normalise.UUID.sub(lambda it: self.labels.get(it[0], it[0]), text)
+        with contextlib.suppress(ValueError):
+            return response.status, json.loads(text)
+        return response.status, text
+
+    def fill(self, text: str) -> str:
+        if "{index}" in text:
+            status, found = self.ask("server", "GET", text.partition("?")[0])
+            text = text.replace("{index}", str(found[0]["ModifyIndex"] if status == 200 else 1))
+        return re.sub(r"\{(\w+)\}", lambda it: self.ids.get(it[1], UNKNOWN_ID), text)
+
+    def perform(self, step: Step) -> Observation:
+        if step.verb == "RESTART":
+            self.restart(step.host, signal.Signals[step.target])
+            return {}
+        if step.verb == "RELOAD":
+            self.definitions(step.host).write_text(json.dumps(step.body))
+            return self.perform(Step(step.host, "PUT", "agent/reload"))
+        body = None if step.body is None else self.fill(json.dumps(step.body))
+        status, answer = self.ask(step.host, step.verb, self.fill(step.target), body, step.token)
+        if status == 200 and step.target in ("session/create", "acl/policy"):
+            name = step.body.get("Name", "")
+            self.ids[name] = answer["ID"]
+            self.labels[answer["ID"]] = f"<{name} #{len(self.labels) + 1}>"
+        return {"answer": {"status": status, "body": normalise.body(answer)}}
+
+    def observe(self, host: str) -> Observation:
+        """Reads the view of each agent, and the catalog and DNS through one of them."""
+
+        def read(at: str, path: str, token: str = "root") -> dict[str, Any]:
+            status, body = self.ask(at, "GET", path, token=token)
+            if status == 200 and path == "session/list":
+                body.sort(key=lambda session: session["ID"])
+            if status == 200 and path.endswith("?passing"):
+                # The filter of Consul 1.8.7 disturbs the order.
+                body.sort(key=lambda it: (it["Node"]["Node"], it["Service"]["ID"]))
+            return {"status": status, "body": normalise.body(body, unordered=path == "catalog/services")}
+
+        seen = {f"{at} {path}": read(at, path) for at in HOSTS for path in AGENT_READS}
+        seen |= {path: read(host, path) for path in STATE_READS}
+        seen |= {f"{path} as app": read(host, path, "app") for path in APP_READS if self.has_acls}
+        return seen | self.resolve(host)
+
+    def resolve(self, host: str) -> Observation:
+        dig = ["dig", f"@{ADDRESSES[host]}", "-p", "8600", "+nocookie", "+bufsize=4096"]
+        words = [word for question in QUESTIONS for word in question]
+        output = subprocess.run([*dig, *words], capture_output=True, text=True, timeout=2 * LIMIT_S).stdout
+        responses = output.split(";; Got answer:")[1:]
+        if len(responses) != len(QUESTIONS):
+            raise TimeoutError(f"no DNS response from {host}")
+        return {f"DNS {name}": normalise.dig(it, False) for (name, _), it in zip(QUESTIONS, responses, strict=True)}

@@ -1,0 +1,52 @@
+"""Reduces a case that fails to one that still does: fewer steps first, then fewer fields."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from itertools import islice
+from typing import Any
+
+from conformance.sequence.generate import Case
+
+# Tries some cases side by side, and returns one that fails, up to its failing step.
+FindFailure = Callable[[Sequence[Case]], Case | None]
+
+
+def with_fewer_steps(case: Case) -> Iterator[Case]:
+    """The last step is the one that fails, and stays."""
+    *before, last = case.steps
+    if case.has_acls:
+        yield Case(False, tuple(replace(it, token="root") for it in case.steps if not it.target.startswith("acl/")))
+    family = last.target.partition("/")[0]
+    yield replace(case, steps=tuple(it for it in case.steps if it.target.startswith(family) and it.host == last.host))
+    size = len(before)
+    while size:
+        for start in range(0, len(before), size):
+            yield replace(case, steps=(*before[:start], *before[start + size :], last))
+        size //= 2
+
+
+def smaller(value: Any) -> Iterator[Any]:
+    if isinstance(value, dict):
+        yield from ({name: it for name, it in value.items() if name != dropped} for dropped in value)
+        yield from (value | {name: less} for name, it in value.items() for less in smaller(it))
+    elif isinstance(value, list):
+        yield from (value[:at] + value[at + 1 :] for at in range(len(value)))
+        yield from ([*value[:at], less, *value[at + 1 :]] for at, it in enumerate(value) for less in smaller(it))
+
+
+def with_fewer_fields(case: Case) -> Iterator[Case]:
+    for at, step in enumerate(case.steps):
+        for body in smaller(step.body):
+            yield replace(case, steps=(*case.steps[:at], replace(step, body=body), *case.steps[at + 1 :]))
+
+
+def shrink(case: Case, find_failure: FindFailure, batch: int, runs_max: int) -> Case:
+    tried = {repr(case)}
+    for simplify in with_fewer_steps, with_fewer_fields:
+        while len(tried) <= runs_max:
+            candidates = list(islice((it for it in simplify(case) if repr(it) not in tried), batch))
+            if not candidates:
+                break
+            tried.update(map(repr, candidates))
+            case = find_failure(candidates) or case
+    return case
