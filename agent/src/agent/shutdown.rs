@@ -26,7 +26,8 @@ const PARTS_END: Duration = Duration::from_secs(5);
 const LAST_EVENT_MAX: Duration = Duration::from_secs(1);
 /// Time for the removal from the Raft configuration. Same as in Consul.
 const REMOVAL_MAX: Duration = Duration::from_secs(5);
-const TRANSFER_MAX: Duration = Duration::from_secs(1);
+/// Only bounds the stop. Raft has its own limit for a transfer, which follows the network and the disk.
+const TRANSFER_MAX: Duration = Duration::from_secs(5);
 /// Shortest duration of a client's leave, even if it knows no other member: others may still know it, and a second
 /// signal must find it leaving. Consul's clients take 4 s.
 const CLIENT_LEAVE_MIN: Duration = Duration::from_secs(1);
