@@ -18,7 +18,8 @@ fn find<'a>(findings: &'a [Value], id: &str) -> &'a Value {
 
 #[test]
 fn a_healthy_agent_gets_advice_at_most() {
-    let (code, findings) = findings(DevAgent::start("").run(&["doctor", "--json"]));
+    let agent = DevAgent::start(&format!(r#"acl {{ tokens {{ agent = "{TOKEN}" }} }}"#));
+    let (code, findings) = findings(agent.run(&["doctor", "--json"]));
     let problems: Vec<&Value> = findings.iter().filter(|it| it["severity"] != "advice").collect();
     // The agent reports the disk of the machine that runs this test.
     assert!(problems.iter().all(|it| it["id"] == "disk-nearly-full"), "{problems:#?}");

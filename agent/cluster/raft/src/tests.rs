@@ -351,6 +351,17 @@ async fn the_agent_stops_when_raft_stops_by_itself() {
 }
 
 #[tokio::test]
+async fn a_write_in_flight_learns_why_raft_has_failed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (raft, tasks, _notices) = open_in(dir.path(), |_| {}).await;
+    raft.write(set("before", "x")).await.expect("written");
+    raft.core().external_request(|_| panic!("planted")).await.expect("queued");
+    let error = raft.write(set("during", "x")).await.expect_err("Raft has failed").to_string();
+    assert!(error.contains("panicked"), "{error}");
+    end(raft, tasks).await;
+}
+
+#[tokio::test]
 async fn stopping_raft_on_purpose_is_no_failure() {
     let (raft, tasks, _notices) = open_in(tempfile::tempdir().expect("a directory").path(), |_| {}).await;
     raft.shutdown().await;

@@ -32,7 +32,7 @@ async fn refusal(validator: &Validator, token: &str) -> String {
     validator.verify(token).await.err().map(|error| error.to_string()).unwrap_or_default()
 }
 
-/// Answers each path with its text, and never if that is `hang`.
+/// Answers each path with its text; never if that is `hang`, and with 403 if it is `forbid`.
 #[derive(Clone, Default)]
 struct Server {
     answers: Arc<Mutex<Value>>,
@@ -51,8 +51,9 @@ impl Server {
             let answer = shared.answers.lock()[request.uri().path()].clone();
             match answer {
                 Value::String(text) if text == "hang" => std::future::pending().await,
-                Value::String(text) => text,
-                other => other.to_string(),
+                Value::String(text) if text == "forbid" => Err(axum::http::StatusCode::FORBIDDEN),
+                Value::String(text) => Ok(text),
+                other => Ok(other.to_string()),
             }
         };
         let serving = axum::serve(listener, axum::Router::new().fallback(answer)).into_future();
@@ -217,8 +218,10 @@ async fn kubernetes_names_the_service_account() {
     review(json!({"authenticated": true, "user": {"username": "admin"}}));
     assert!(refusal(&validator, &token).await.ends_with("not a service account"));
     review(json!({"authenticated": true, "user": {"username": "system:serviceaccount:shop:app", "uid": "1"}}));
+    server.set("/api/v1/namespaces/shop/serviceaccounts/app", json!("forbid"));
     let unread = refusal(&validator, &token).await;
     assert!(unread.contains("GET /api/v1/namespaces/shop/serviceaccounts/app with the method's"), "{unread}");
+    assert!(unread.ends_with("status 403"), "{unread}");
     let annotations = json!({"metadata": {"annotations": {"consul.hashicorp.com/service-name": "web"}}});
     server.set("/api/v1/namespaces/shop/serviceaccounts/app", annotations);
     let claims = validator.verify(&token).await.expect("verified");

@@ -374,8 +374,9 @@ mod tests {
         let registration =
             Registration { node: node(), skip_node_update: true, service: Some(service), checks: Vec::new() };
         catalog.write(registration.into());
-        assert_eq!(catalog.sync(&mut state), [""; 0]);
+        assert_eq!(catalog.sync(&mut state), ["+service:w:1", "+service:w:2"], "the checks get them too");
         assert_eq!(state.services()["w"].tags, ["theirs"]);
+        assert_eq!(catalog.sync(&mut state), [""; 0]);
     }
 
     #[test]
