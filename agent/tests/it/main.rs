@@ -52,7 +52,7 @@ mod recovery;
 mod rejoin;
 mod replica_check;
 mod request_forwarding;
-mod second_step;
+mod reregistration;
 mod server;
 mod services;
 mod session_renewal;
