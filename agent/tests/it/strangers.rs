@@ -90,15 +90,18 @@ fn servers_and_clients_shut_strangers_out_and_both_sides_keep_their_keys() {
 fn a_stranger_in_the_place_of_a_server_gets_no_request() {
     let (mut server, dir) = start("-node=a -server -bootstrap");
     let (client, client_dir) = start(&format!("-node=client -join={}", server.address));
-    cluster_id(&client_dir);
-    let (other, _other_dir) = start(&format!("-node=b -server -join={}", server.address));
+    let id = cluster_id(&client_dir);
     write(&client, "ours", 1);
-    has(&other, "ours", 1, "&stale");
-    eventually("both servers", || seen_by(&client).len(), |count| *count == 3);
+    let (other, _other_dir) = start(&format!("-node=b -server -join={}", server.address));
+    // A read would not show that the other server has the state: until then it asks the leader.
+    let voters = || other.get("/v1/status/peers").body.matches(":8300").count();
+    eventually("the second voter", voters, |count| *count == 2);
+    let announcements = || client.get("/v1/agent/members").body.matches(id.trim()).count();
+    eventually("the cluster ID of both servers", announcements, |count| *count == 2);
     server.stop(Signal::KILL);
     fs::remove_dir_all(dir.path().join("data")).unwrap();
     server.restart();
-    assert_ne!(cluster_id(&dir), cluster_id(&client_dir));
+    assert_ne!(cluster_id(&dir), id);
     assert_eq!(client.get("/v1/kv/ours/0?stale&raw").body, "ours-0");
 }
 
