@@ -149,7 +149,8 @@ class Cluster:
         def read(at: str, path: str, token: str = "root") -> dict[str, Any]:
             status, body = self.ask(at, "GET", path, token=token)
             if status == 200 and path == "session/list":
-                body.sort(key=lambda session: session["ID"])
+                # In a list, one missing session would make all later ones differ.
+                body = {session["ID"]: session for session in body}
             if status == 200 and path.endswith("?passing"):
                 # The filter of Consul 1.8.7 disturbs the order.
                 body.sort(key=lambda it: (it["Node"]["Node"], it["Service"]["ID"]))
