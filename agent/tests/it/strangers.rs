@@ -92,12 +92,13 @@ fn a_stranger_in_the_place_of_a_server_gets_no_request() {
     let (client, client_dir) = start(&format!("-node=client -join={}", server.address));
     let id = cluster_id(&client_dir);
     write(&client, "ours", 1);
-    let (other, _other_dir) = start(&format!("-node=b -server -join={}", server.address));
+    let (other, other_dir) = start(&format!("-node=b -server -join={}", server.address));
     // A read would not show that the other server has the state: until then it asks the leader.
     let voters = || other.get("/v1/status/peers").body.matches(":8300").count();
     eventually("the second voter", voters, |count| *count == 2);
-    let announcements = || client.get("/v1/agent/members").body.matches(id.trim()).count();
-    eventually("the cluster ID of both servers", announcements, |count| *count == 2);
+    assert_eq!(cluster_id(&other_dir), id);
+    // The join gives the client that news at once.
+    assert_eq!(client.put(&format!("/v1/agent/join/{}", other.address), "").status, 200);
     server.stop(Signal::KILL);
     fs::remove_dir_all(dir.path().join("data")).unwrap();
     server.restart();
