@@ -14,7 +14,7 @@ use console_platform::{Termination, clock};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use shared_api::address;
-use shared_backup::{Archive, Cause, Error, INTERVAL_MIN, Schedule, Source};
+use shared_backup::{Archive, Cause, Error, INTERVAL_MIN, Schedule, Source, Writer};
 use shared_client::{Answer, Client, Settings};
 use shared_text::{error, format};
 
@@ -49,7 +49,6 @@ fn settings(options: &Options) -> Result<shared_backup::Settings> {
     if options.interval.is_some_and(|interval| interval < INTERVAL_MIN) {
         bail!("--interval must be at least {INTERVAL_MIN:?}");
     }
-    // A single backup may go into the directory of a schedule that keeps more.
     let retain = options.retain.unwrap_or(if options.interval.is_some() { RETAIN_DEFAULT } else { usize::MAX });
     let interval = options.interval.unwrap_or_default();
     Ok(shared_backup::Settings { directory: directory.into(), interval, retain, command: options.exec.clone() })
@@ -61,7 +60,8 @@ async fn follow_schedule(
     options: &Options,
 ) -> Result<ExitCode> {
     let cluster = Cluster::find(agents, options.timeout()).await?;
-    let mut schedule = Schedule::new(settings, &cluster.datacenter)?;
+    let writer = if options.interval.is_some() { Writer::Schedule } else { Writer::Single };
+    let mut schedule = Schedule::new(settings, &cluster.datacenter, writer)?;
     loop {
         let result = schedule.step(&cluster, clock::now()).await;
         // A closed pipe does not end the backups.

@@ -16,7 +16,7 @@ use shared_time::WallTime;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::{Error, Source};
+use crate::{Error, Source, Writer};
 
 /// The limit of one operation, for a network file system that hangs. Verifying gigabytes fits in it.
 const DISK_TIMEOUT: Duration = Duration::from_secs(600);
@@ -34,21 +34,49 @@ pub(crate) enum Kind {
 pub(crate) struct Directory {
     path: PathBuf,
     datacenter: String,
+    writer: Writer,
+    /// Another kind of writer has the plain names.
+    is_guest: bool,
+}
+
+impl Writer {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Servers => "servers",
+            Self::Schedule => "schedule",
+            Self::Single => "single",
+        }
+    }
 }
 
 impl Directory {
-    pub(crate) fn new(path: &Path, datacenter: &str) -> Result<Self, Error> {
+    pub(crate) fn new(path: &Path, datacenter: &str, writer: Writer) -> Result<Self, Error> {
         if !datacenter.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c)) {
             return Err(Error::Datacenter(datacenter.to_owned()));
         }
         // The command may change its working directory.
         let path = std::path::absolute(path).map_err(failed("resolve", path))?;
-        Ok(Self { path, datacenter: datacenter.to_owned() })
+        Ok(Self { path, datacenter: datacenter.to_owned(), writer, is_guest: false })
+    }
+
+    /// Marks the directory as used by this kind of writer, and reads the marks of the others.
+    pub(crate) async fn claim(&mut self) {
+        let Self { datacenter, writer: own, .. } = self.clone();
+        let claim = move |path: &Path| {
+            let mark = |writer: Writer| path.join(format!(".quorate-{datacenter}.{}", writer.name()));
+            if own != Writer::Single && !mark(own).exists() {
+                // A backup fails for the same cause, and reports it.
+                let _ = create_private_directory(path).and_then(|()| create_locked(&mark(own)));
+            }
+            Ok([Writer::Servers, Writer::Schedule].into_iter().any(|other| other < own && mark(other).exists()))
+        };
+        self.is_guest = on_disk("claim", &self.path, Box::new(claim)).await.unwrap_or(self.is_guest);
     }
 
     pub(crate) fn file(&self, at: WallTime, kind: Kind) -> PathBuf {
         let time = at.to_string().replace(['-', ':'], "");
-        let stem = format!("quorate-{}-{time}", self.datacenter);
+        let writer = if self.is_guest { format!(".{}", self.writer.name()) } else { String::new() };
+        let stem = format!("quorate-{}{writer}-{time}", self.datacenter);
         self.path.join(match kind {
             Kind::Backup => format!("{stem}.snap"),
             Kind::Partial => format!(".{stem}.partial"),

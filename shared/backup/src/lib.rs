@@ -48,6 +48,18 @@ pub struct Settings {
     pub command: Option<String>,
 }
 
+/// The kind of program that saves. Each kind counts, ships and removes only its own files.
+///
+/// Where several share a directory, the one that is listed first has the plain names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Writer {
+    Servers,
+    /// `console backup --interval`
+    Schedule,
+    /// `console backup`
+    Single,
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("the datacenter {0:?} cannot be part of a file name")]
@@ -63,6 +75,13 @@ pub enum Error {
     Ship { path: PathBuf, source: Cause },
 }
 
+impl Error {
+    fn is_disk_full(&self) -> bool {
+        let Self::File { source, .. } = self else { return false };
+        matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    }
+}
+
 /// The backups of one datacenter. Those with a time in the future neither count nor are removed.
 pub struct Schedule {
     settings: Settings,
@@ -76,8 +95,8 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    pub fn new(settings: Settings, datacenter: &str) -> Result<Self, Error> {
-        let directory = Directory::new(&settings.directory, datacenter)?;
+    pub fn new(settings: Settings, datacenter: &str, writer: Writer) -> Result<Self, Error> {
+        let directory = Directory::new(&settings.directory, datacenter, writer)?;
         Ok(Self { settings, directory, saved: None, newest: None, last_good: None, failures: 0 })
     }
 
@@ -86,9 +105,10 @@ impl Schedule {
         self.last_good
     }
 
-    /// Reads the directory, and changes nothing in it.
+    /// Reads the directory, and changes no backup in it.
     pub fn refresh(&mut self, now: WallTime) -> BoxFuture<'_, Result<(), Error>> {
         async move {
+            self.directory.claim().await;
             let files = self.directory.list().await?;
             let is_past = |at: &WallTime| *at <= now;
             let is_good = |at: &WallTime| self.settings.command.is_none() || !files.contains(&(*at, Kind::Unshipped));
@@ -131,7 +151,7 @@ impl Schedule {
     async fn try_step(&mut self, source: &dyn Source, now: WallTime) -> Result<Option<PathBuf>, Error> {
         self.refresh(now).await?;
         if self.until_due(now).is_zero() {
-            self.directory.save(source, now, self.settings.command.is_some()).await?;
+            self.save(source, now).await?;
             self.saved = Some(now);
             self.newest = self.saved;
         }
@@ -142,6 +162,15 @@ impl Schedule {
             None => Ok(()),
         };
         shipped.and_then(|file| pruned.map(|()| file))
+    }
+
+    /// On a full disk it removes the backups beyond `retain`, so that the next attempt has room.
+    async fn save(&self, source: &dyn Source, now: WallTime) -> Result<(), Error> {
+        let saved = self.directory.save(source, now, self.settings.command.is_some()).await;
+        if let Some(newest) = self.newest.filter(|_| saved.as_ref().is_err_and(Error::is_disk_full)) {
+            self.directory.prune(newest, self.settings.retain).await?;
+        }
+        saved
     }
 
     async fn ship_newest(&mut self, source: &dyn Source) -> Result<Option<PathBuf>, Error> {

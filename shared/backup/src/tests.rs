@@ -54,8 +54,12 @@ fn at(seconds: i64) -> WallTime {
 
 fn start(directory: &Path, retain: usize) -> Schedule {
     let interval = Duration::from_secs(100);
-    Schedule::new(Settings { directory: directory.into(), interval, retain, command: Some("ship".into()) }, "fra")
-        .unwrap()
+    Schedule::new(
+        Settings { directory: directory.into(), interval, retain, command: Some("ship".into()) },
+        "fra",
+        Writer::Servers,
+    )
+    .unwrap()
 }
 
 /// Takes a step, and compares its result and the files after it.
@@ -161,5 +165,23 @@ async fn only_its_own_files_are_removed() {
 
 #[test]
 fn the_name_of_a_datacenter_cannot_leave_the_directory() {
-    assert!(matches!(Directory::new(Path::new("d"), "a/../../b"), Err(Error::Datacenter(_))));
+    assert!(matches!(Directory::new(Path::new("d"), "a/../../b", Writer::Single), Err(Error::Datacenter(_))));
+}
+
+#[tokio::test]
+async fn other_writers_neither_postpone_the_servers_nor_share_their_retention() {
+    let dir = tempdir().unwrap();
+    let mut servers = start(dir.path(), 1);
+    check(&mut servers, Fake::Good, 0, "good: 0").await;
+    let settings = Settings { command: None, ..servers.settings.clone() };
+    let mut guests = [Writer::Schedule, Writer::Single].map(|it| Schedule::new(settings.clone(), "fra", it).unwrap());
+    for guest in &mut guests {
+        check(guest, Fake::Good, 90, "good: 90").await;
+    }
+    check(&mut servers, Fake::Good, 95, "idle: 0").await;
+    assert_eq!(servers.last_good(), Some(at(0)));
+    check(&mut servers, Fake::Good, 100, "good: 100").await;
+    for guest in &mut guests {
+        check(guest, Fake::Good, 110, "idle: 90").await;
+    }
 }

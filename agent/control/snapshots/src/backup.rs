@@ -11,7 +11,7 @@ use agent_runtime::tasks::Tasks;
 use futures_util::future::{BoxFuture, join};
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
-use shared_backup::{Archive, Cause, POLL_INTERVAL, Schedule, Settings, Source};
+use shared_backup::{Archive, Cause, POLL_INTERVAL, Schedule, Settings, Source, Writer};
 use shared_time::WallTime;
 use tokio::time::{sleep, timeout};
 
@@ -51,7 +51,7 @@ impl Backups {
     }
 
     async fn run(&self, last_good: &Mutex<Option<WallTime>>) {
-        let mut schedule = match Schedule::new(self.settings.clone(), &self.datacenter) {
+        let mut schedule = match Schedule::new(self.settings.clone(), &self.datacenter, Writer::Servers) {
             Ok(schedule) => schedule,
             Err(error) => return report(Err(error)),
         };
