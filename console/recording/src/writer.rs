@@ -314,7 +314,7 @@ impl Writer {
 
     /// Compresses segments that an earlier recorder could not finish.
     fn finish_old_segments(&mut self) -> io::Result<()> {
-        for path in segment_files(&self.directory)? {
+        for path in own_files(&self.directory)? {
             let name = path.to_string_lossy();
             if name.ends_with(TEMPORARY_EXTENSION) {
                 fs::remove_file(&path)?;
@@ -331,7 +331,7 @@ impl Writer {
 
     fn remove_old(&self, now: WallTime) -> io::Result<()> {
         let mut files = Vec::new();
-        for path in segment_files(&self.directory)? {
+        for path in own_files(&self.directory)? {
             let metadata = fs::metadata(&path)?;
             files.push((path, metadata.len(), metadata.modified()?));
         }
@@ -359,6 +359,16 @@ impl Segment {
         self.bytes += u64::try_from(lines.len()).unwrap_or(0);
         Ok(())
     }
+}
+
+/// The segments with exactly the names that a recorder gives. Other files are neither packed nor removed.
+fn own_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let is_own = |path: &PathBuf| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy().replace(|c: char| c.is_ascii_digit(), "0");
+        let rest = name.strip_prefix("0000-00-00T00-00-00.000000Z").unwrap_or_default();
+        [EXTENSION, PACKED_EXTENSION].contains(&rest.trim_end_matches(TEMPORARY_EXTENSION))
+    };
+    Ok(segment_files(directory)?.into_iter().filter(is_own).collect())
 }
 
 fn after(at: WallTime, us: u64) -> WallTime {

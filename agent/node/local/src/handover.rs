@@ -62,7 +62,10 @@ fn remove_all(dir: &Path, extension: Option<&str>) -> io::Result<()> {
     }
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        if path.is_file() && path.extension() == extension.map(OsStr::new) {
+        // Both programs name these files by a hash.
+        let stem = path.file_stem().unwrap_or_default().as_encoded_bytes();
+        let is_hash = stem.len() >= 32 && stem.iter().all(u8::is_ascii_hexdigit);
+        if is_hash && path.is_file() && path.extension() == extension.map(OsStr::new) {
             fs::remove_file(path)?;
         }
     }

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
+use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,6 +11,8 @@ use agent_runtime::clock;
 use shared_time::Moment;
 
 const NAME: &str = "consul.log";
+/// Of the nanoseconds in the name of an older file.
+const TIME_DIGITS: usize = 19;
 const AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 #[derive(Clone, Debug)]
@@ -39,6 +42,8 @@ pub struct LogFile {
     age_when_opened: Duration,
     /// A device, a pipe, or a link such as `/dev/stdout`, which a rotation must not rename.
     is_stream: bool,
+    /// Standard output or error, which the log shares.
+    is_standard: bool,
 }
 
 impl LogFile {
@@ -47,12 +52,15 @@ impl LogFile {
         let names_folder = is_folder(&settings.path) || settings.path.is_dir();
         let current =
             if names_folder { directory.join(format!("{}.{}", name.0, name.1)) } else { settings.path.clone() };
-        let file = create(&current, settings.mode)?;
+        let standard = standard_stream(&current);
+        let is_standard = standard.is_some();
+        let file = standard.map_or_else(|| create(&current, settings.mode), Ok)?;
         let metadata = file.metadata()?;
         let age_when_opened = metadata.created().ok().and_then(|time| time.elapsed().ok()).unwrap_or_default();
         let is_device_link = current.is_symlink() && current.starts_with("/dev");
         let log = Self {
-            is_stream: is_device_link || !metadata.is_file(),
+            is_standard,
+            is_stream: is_standard || is_device_link || !metadata.is_file(),
             settings,
             directory,
             name,
@@ -78,6 +86,8 @@ impl LogFile {
             self.remove_oldest();
         }
         let line = format!("{line}\n");
+        // A pipe would mix the parts of long lines.
+        let _turn = self.is_standard.then(|| io::stdout().lock());
         let written = self.file.write_all(line.as_bytes());
         match written {
             Ok(()) => self.bytes += line.len() as u64,
@@ -100,7 +110,7 @@ impl LogFile {
     /// Gives the current file its time, and returns the next.
     fn rotate(&self) -> io::Result<File> {
         let (stem, extension) = &self.name;
-        let older = self.directory.join(format!("{stem}-{}.{extension}", clock::wall().micros() * 1_000));
+        let older = self.directory.join(format!("{stem}-{:0TIME_DIGITS$}.{extension}", clock::wall().micros() * 1_000));
         match fs::rename(&self.current, older) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => create(&self.current, self.settings.mode),
@@ -114,12 +124,12 @@ impl LogFile {
     }
 
     fn remove_oldest(&self) {
-        if self.settings.archives_max == 0 {
+        if self.settings.archives_max == 0 || self.is_stream {
             return;
         }
         let before = format!("{}-", self.name.0);
         let after = format!(".{}", self.name.1);
-        let time = |name: &str| name.strip_prefix(&before)?.strip_suffix(&after)?.parse::<u64>().ok();
+        let time = |name: &str| rotation_time(name.strip_prefix(&before)?.strip_suffix(&after)?);
         let files = fs::read_dir(&self.directory).into_iter().flatten().flatten();
         let mut files: Vec<(u64, PathBuf)> =
             files.filter_map(|file| Some((time(file.file_name().to_str()?)?, file.path()))).collect();
@@ -130,6 +140,19 @@ impl LogFile {
             let _ = fs::remove_file(path);
         }
     }
+}
+
+/// Takes only what a rotation writes, whole microseconds: `audit-2025.json` is an operator's file.
+fn rotation_time(digits: &str) -> Option<u64> {
+    digits.parse().ok().filter(|nanos| digits.len() == TIME_DIGITS && nanos % 1_000 == 0)
+}
+
+/// The open descriptor that a link such as `/dev/stdout` leads to. A socket or another user's pipe cannot be opened again.
+fn standard_stream(path: &Path) -> Option<File> {
+    let target = path.metadata().ok().filter(|_| path.is_symlink())?;
+    let is_target = |file: &File| file.metadata().is_ok_and(|it| (it.dev(), it.ino()) == (target.dev(), target.ino()));
+    let streams = [io::stdout().as_fd().try_clone_to_owned(), io::stderr().as_fd().try_clone_to_owned()];
+    streams.into_iter().flatten().map(File::from).find(is_target)
 }
 
 /// The folder of the log files, and the stem and the extension of their names.
@@ -196,14 +219,16 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_files_are_removed_at_the_start() {
+    fn only_its_own_oldest_files_are_removed_at_the_start() {
         let folder = tempfile::tempdir().expect("a folder");
-        (1..=3).for_each(|time| fs::write(folder.path().join(format!("x-{time}.log")), "").expect("an old file"));
+        let kept = ["x-1700000000000000123.log", "x-1700000003000000000.log", "x-2025.log", "x-20251231.log", "x.log"];
+        for name in kept.iter().chain(&["x-1700000001000000000.log", "x-1700000002000000000.log"]) {
+            fs::write(folder.path().join(name), "").expect("an old file");
+        }
         let path = folder.path().join("x.log");
         LogFile::open(FileSettings { path, bytes_max: 0, age_max: Duration::ZERO, archives_max: 1, mode: 0o640 })
             .expect("opened");
-        let names = names(folder.path());
-        assert!(names.len() == 2 && names.contains(&"x-3.log".to_owned()), "{names:?}");
+        assert_eq!(names(folder.path()), kept);
     }
 
     #[test]
