@@ -159,3 +159,49 @@ fn a_sink_that_cannot_be_obeyed_is_refused() {
         assert!(error.contains(expected), "{sinks}: {error}");
     }
 }
+
+#[test]
+fn the_leader_names_what_its_own_callers_change() {
+    let dir = scratch();
+    let Secured { server, client: _client } = Secured::start(dir.path(), config);
+    let home = dir.path().join("server");
+    for (path, body, name) in [
+        ("txn", r#"[{"KV":{"Verb":"delete-tree","Key":"doomed/"}}]"#, "doomed/"),
+        ("catalog/deregister", r#"{"Node":"ghost"}"#, "ghost"),
+        ("acl/policy", r#"{"Name":"new-policy"}"#, "new-policy"),
+        ("agent/service/register", r#"{"Name":"new-service"}"#, "new-service"),
+        ("agent/check/register", r#"{"Name":"new-check","TTL":"1h"}"#, "new-check"),
+    ] {
+        assert_eq!(server.put(&format!("/v1/{path}?token={ROOT}"), body).status, 200, "{path}");
+        assert_eq!(completed(&home, name)["request"]["endpoint"], format!("/v1/{path}"));
+    }
+    server.get("/v1/kv/mistyped?dc=fra?token=hush&node=%C2%9B");
+    let last = completed(&home, "mistyped");
+    let text = text(&home);
+    assert!(text.is_ascii() && !text.contains("hush") && !server.log().contains("hush"), "{text}{}", server.log());
+    assert_eq!(["id", "request_id"].map(|name| text.matches(&last[name].to_string()).count()), [1, 2]);
+}
+
+#[test]
+fn a_sink_on_standard_output_works_when_that_is_a_socket() {
+    use std::io::BufRead;
+
+    let (journal, output) = std::os::unix::net::UnixStream::pair().expect("a pair");
+    journal.set_read_timeout(Some(Duration::from_secs(30))).expect("a limit");
+    let address = crate::support::own_address();
+    let sink = r#"audit { enabled = true sink "out" { path = "/dev/stdout" } }"#;
+    let mut agent = std::process::Command::new(env!("CARGO_BIN_EXE_agent"))
+        .args(["-dev", "-log-level=err", "-bind", &address, "-client", &address, "-hcl", sink])
+        .stdout(std::os::fd::OwnedFd::from(output))
+        .spawn()
+        .expect("started");
+    let lines = std::io::BufReader::new(journal).lines().map_while(Result::ok);
+    let is_logged = lines.take(100).any(|line| {
+        if line.contains("agent running") {
+            let _ = command(&format!("{address}:8500"), "", "members");
+        }
+        line.contains("OperationComplete")
+    });
+    agent.kill().and_then(|()| agent.wait()).expect("stopped");
+    assert!(is_logged);
+}

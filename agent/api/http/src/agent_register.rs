@@ -1,9 +1,10 @@
 //! `/v1/agent/service/…`, `/v1/agent/check/…` and `/v1/agent/maintenance`: registers and deregisters services and
 //! checks of this agent, updates TTL checks and switches maintenance mode. `agent_definition` parses the bodies.
 
+use agent_config::check_definition::Check;
 use agent_definitions::service_schema::{AGENT_CHECK, AGENT_SERVICE};
 use agent_local::Change;
-use agent_store::command::CheckStatus;
+use agent_store::command::{CheckStatus, Registration, ServiceFields};
 use axum::response::Response;
 use shared_acl::{Access, Resource};
 use shared_go::unmarshal::{Decoding, Struct, TEXT, field};
@@ -28,6 +29,7 @@ pub(super) async fn register_service(mut request: ApiRequest) -> Result<Response
     // Consul: an unknown token is refused before the rest is validated.
     request.authorizer().await?;
     let service = agent_definition::service(&fields)?;
+    note_registration(&request, Some(&service.fields), &service.checks);
     request.check_new_service(&service).await?;
     let service = Box::new(service.with_token(&request.own_token()));
     let replace_existing_checks =
@@ -93,6 +95,7 @@ pub(super) async fn register_check(mut request: ApiRequest) -> Result<Response, 
     // Consul: as for a service.
     request.authorizer().await?;
     let mut check = agent_definition::standalone_check(&fields)?;
+    note_registration(&request, None, std::slice::from_ref(&check));
     request.check_new_check(&check.id, &check.service_id).await?;
     check.token = request.own_token();
     request.context.local.change(Change::RegisterCheck(Box::new(check))).await?;
@@ -143,6 +146,15 @@ async fn update_ttl(request: &ApiRequest, status: CheckStatus, output: String) -
         _ => error.into(),
     })?;
     synced(request).await
+}
+
+/// For the audit log: the names are in the body, and anti-entropy makes the write.
+fn note_registration(request: &ApiRequest, service: Option<&ServiceFields>, checks: &[Check]) {
+    agent_backend::note_change(|| {
+        let checks = checks.iter().map(Check::fields).collect();
+        Registration { node: request.context.local.node(), skip_node_update: true, service: service.cloned(), checks }
+            .into()
+    });
 }
 
 /// Answers once the catalog has the change, so that the client's next read finds it.

@@ -289,7 +289,10 @@ async fn serve_endpoint(
         stop,
         shared_watch,
     };
-    let response = call_endpoint(at, request, &log).await;
+    let response = match &audited {
+        Some(audited) => audited.observe(call_endpoint(at, request, &log).boxed()).await,
+        None => call_endpoint(at, request, &log).await,
+    };
     drop(log);
     if let Some(audited) = audited {
         audited.complete(response.status().as_u16());
@@ -337,7 +340,7 @@ struct RequestLog<'p> {
 
 impl RequestLog<'_> {
     fn url(&self) -> String {
-        redacted_url(&self.uri, self.path)
+        agent_audit::hide_tokens(&redacted_url(&self.uri, self.path))
     }
 }
 
@@ -477,7 +480,7 @@ pub(super) fn secret_in(path: &str) -> Option<&str> {
 
 /// The text of an error for the log, without the secret that the path may have.
 fn redacted_error(error: &Error, path: &str) -> String {
-    let text = error.to_string();
+    let text = agent_audit::hide_tokens(&error.to_string());
     match secret_in(path) {
         Some(secret) => text.replace(secret, "<hidden>").replace(&secret.to_lowercase(), "<hidden>"),
         None => text,

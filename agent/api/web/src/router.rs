@@ -105,7 +105,11 @@ async fn page(web: Arc<Web>, api: Caller, parts: Parts, submission: Submission) 
     let reader = Arc::new(Reader::of(&web, &parts.headers).await);
     let path = web.agent.path.clone();
     let audited = api.audit(&reader.backend, &parts).await;
-    let response = match answer(reader, api, segments, query, submission, language).await {
+    let mut answering = futures_util::FutureExt::boxed(answer(reader, api, segments, query, submission, language));
+    if let Some(audited) = &audited {
+        answering = audited.observe(answering);
+    }
+    let response = match answering.await {
         Answered::Page(response) => response,
         Answered::SeeOther(to) => see_other(&to),
         Answered::Token { to, secret } => {

@@ -54,6 +54,7 @@ pub use self::server::request_limits::RequestLimits;
 pub use self::server::watches::{WAITING_MAX, WatchCounts, Watches};
 pub use self::wire::expected::Expected;
 pub use self::wire::sent_change::SentChange;
+pub use self::writes::observer::{note_change, observe_changes};
 
 /// Consul adds a random part of a wait, up to this fraction of it, so that equal queries do not return together.
 const JITTER_FRACTION: u32 = 16;
@@ -82,6 +83,7 @@ impl Backend {
     pub fn server(raft: Raft, watches: Watches, servers: ServerPool, options: Options, access: AccessControl) -> Self {
         let server = Arc::new(LocalServer::new(raft, watches, servers.clone(), options));
         Arc::clone(&server).start_read_gate(access.tasks());
+        Arc::clone(&server).start_clock_watch(access.tasks());
         Self { local: Some(server), ..Self::client(servers, options, access) }
     }
 

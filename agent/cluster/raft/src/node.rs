@@ -458,7 +458,8 @@ impl Raft {
         self.inner.observed.elections.is_copy()
     }
 
-    fn entry_time(&self) -> WallTime {
+    /// The time that an entry would get now. Only for a leader, whose term it anchors at the wall clock.
+    pub fn entry_time(&self) -> WallTime {
         let term = self.inner.state.borrow().term;
         let mut entry_clock = self.inner.entry_clock.lock();
         entry_clock.next(term, clock::now(), clock::wall(), self.inner.published.times())

@@ -4,20 +4,23 @@ use std::time::Duration;
 
 use agent_backend::Backend;
 use agent_runtime::clock;
-use agent_store::history::HistoryCommand;
 
-/// A version outlives its age limit by this much at most.
+/// A version outlives its age limit by this much while the servers run.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs while this server leads.
 pub(super) async fn expire_versions(backend: &Backend) {
+    let Some(server) = backend.local_server() else { return };
+    let mut counted_until = clock::now();
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let expiry = backend.local_server().and_then(|server| server.store().history_expiry());
-        if expiry.is_some_and(|expiry| expiry <= clock::wall())
-            && let Err(error) = backend.apply(HistoryCommand::Expire).await
-        {
-            tracing::warn!(target: "agent.server", %error, "failed to drop old versions of keys, trying again");
+        let now = clock::now();
+        match server.tick_history(now.since(counted_until)).await {
+            Ok(true) => counted_until = now,
+            Ok(false) => {}
+            Err(failure) => {
+                tracing::warn!(target: "agent.server", error = %failure.error(), "failed to drop old versions of keys, trying again");
+            }
         }
     }
 }

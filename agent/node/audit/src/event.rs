@@ -9,6 +9,8 @@ use shared_acl::Authorizer;
 use shared_time::WallTime;
 use uuid::Uuid;
 
+use crate::text::{escape_controls, hide_tokens};
+
 /// Of each text that the caller chose.
 const TEXT_BYTES_MAX: usize = 2_048;
 /// Enough for the largest transaction.
@@ -21,7 +23,7 @@ pub struct Request {
     /// The HTTP method, or [`RPC`].
     operation: String,
     endpoint: String,
-    remote_addr: SocketAddr,
+    pub(crate) remote_addr: SocketAddr,
     #[serde(skip_serializing_if = "String::is_empty")]
     user_agent: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -57,14 +59,27 @@ impl Request {
     }
 }
 
+/// A change that an HTTP request has asked the servers for, named as its RPC is.
+#[derive(Serialize)]
+pub(crate) struct Change {
+    method: String,
+    names: Map<String, Value>,
+}
+
+impl From<Request> for Change {
+    fn from(call: Request) -> Self {
+        Self { method: call.endpoint, names: call.query_params }
+    }
+}
+
 #[derive(Serialize)]
 pub(crate) struct Event {
-    id: Uuid,
+    /// The same in both lines.
+    request_id: Uuid,
     version: &'static str,
     r#type: &'static str,
-    timestamp: WallTime,
     auth: Auth,
-    request: Request,
+    pub(crate) request: Request,
 }
 
 #[derive(Default, Serialize)]
@@ -84,8 +99,12 @@ struct Line<'a> {
 
 #[derive(Serialize)]
 struct Payload<'a> {
+    id: Uuid,
+    timestamp: WallTime,
     #[serde(flatten)]
     event: &'a Event,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    changes: &'a [Change],
     #[serde(skip_serializing_if = "Option::is_none")]
     response: Option<Response>,
     stage: &'static str,
@@ -110,21 +129,23 @@ impl Event {
             Some(None) => unnamed("ACLs are disabled"),
             None => unnamed("unknown token"),
         };
-        Self { id: Uuid::new_v4(), version: "1", r#type: request.kind, timestamp: clock::wall(), auth, request }
+        Self { request_id: Uuid::new_v4(), version: "1", r#type: request.kind, auth, request }
     }
 
-    /// The first line has no status.
-    pub(crate) fn line(&self, status: Option<u16>) -> String {
+    /// The first line has no status and no changes.
+    pub(crate) fn line(&self, status: Option<u16>, changes: &[Change]) -> String {
         let response = status.map(|status| Response { status: status.to_string() });
         let stage = if response.is_some() { "OperationComplete" } else { "OperationStart" };
-        let payload = Payload { event: self, response, stage };
-        let line = Line { created_at: clock::wall(), event_type: "audit", payload };
+        let timestamp = clock::wall();
+        let payload = Payload { id: Uuid::new_v4(), timestamp, event: self, changes, response, stage };
+        let line = Line { created_at: timestamp, event_type: "audit", payload };
         // serde_json fails only for a map whose keys are no texts.
-        serde_json::to_string(&line).expect("all keys are texts")
+        escape_controls(&serde_json::to_string(&line).expect("all keys are texts"))
     }
 }
 
 fn cut(text: &str) -> String {
     let end = text.floor_char_boundary(TEXT_BYTES_MAX);
-    if end < text.len() { format!("{}...", &text[..end]) } else { text.to_owned() }
+    let shown = hide_tokens(&text[..end]);
+    if end < text.len() { shown + "..." } else { shown }
 }

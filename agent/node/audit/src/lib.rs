@@ -5,21 +5,24 @@
 mod event;
 mod rpc;
 mod sink;
+mod text;
 
 use std::io;
 use std::sync::Arc;
 
 use agent_backend::calls::acl::TokenRead;
-use agent_backend::{Backend, ReadOptions};
+use agent_backend::{Backend, ReadOptions, observe_changes};
 use agent_config::audit::Settings;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use uuid::Uuid;
 
-use self::event::Event;
 pub use self::event::Request;
+use self::event::{Change, Event};
 pub use self::rpc::{RpcResult, rpc_handler};
 use self::sink::Sink;
+pub use self::text::hide_tokens;
 
 pub const HIDDEN: &str = "<hidden>";
 /// nginx's status for a client that left before the response. The request may have taken effect.
@@ -37,6 +40,7 @@ pub struct Pending {
     audit: Audit,
     event: Box<Event>,
     status: u16,
+    changes: Arc<Mutex<Vec<Change>>>,
 }
 
 impl Audit {
@@ -55,8 +59,8 @@ impl Audit {
         async move {
             let authorizer = caller.authorizer().await;
             let event = Box::new(Event::new(authorizer.as_deref().ok(), caller.has_access_control(), request));
-            self.write(event.line(None));
-            Pending { audit: self.clone(), event, status: ABANDONED }
+            self.write(event.line(None, &[]));
+            Pending { audit: self.clone(), event, status: ABANDONED, changes: Arc::default() }
         }
         .boxed()
     }
@@ -83,6 +87,14 @@ impl Audit {
 }
 
 impl Pending {
+    /// Runs the work of an HTTP request, and notes its changes for the second line. A request makes one or two.
+    pub fn observe<'a, T: 'a>(&self, work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
+        let changes = Arc::clone(&self.changes);
+        let peer = self.event.request.remote_addr;
+        let note = move |method, arguments: &[u8]| changes.lock().push(rpc::describe(peer, method, arguments).into());
+        observe_changes(Box::new(note), work)
+    }
+
     pub fn complete(mut self, status: u16) {
         self.status = status;
     }
@@ -90,7 +102,7 @@ impl Pending {
 
 impl Drop for Pending {
     fn drop(&mut self) {
-        self.audit.write(self.event.line(Some(self.status)));
+        self.audit.write(self.event.line(Some(self.status), &self.changes.lock()));
     }
 }
 

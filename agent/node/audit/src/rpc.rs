@@ -12,10 +12,11 @@ use futures_util::future::BoxFuture;
 use crate::{Audit, HIDDEN, Pending, Request, is_accessor};
 
 #[rustfmt::skip]
-const NAMES: [&str; 22] = [
+const NAMES: [&str; 24] = [
     "Datacenter", "Op", "Operation", "DirEnt.Key", "Node", "Address", "Service.ID", "ServiceID", "Check.CheckID",
     "CheckID", "Session.Node", "Query.Name", "Policy.Name", "PolicyID", "Role.Name", "RoleID", "Auth.AuthMethod",
-    "AuthMethod.Name", "AuthMethodName", "BindingRule.AuthMethod", "BindingRuleID", "Name",
+    "AuthMethod.Name", "AuthMethodName", "BindingRule.AuthMethod", "BindingRuleID", "Name", "Service.Service",
+    "ACLToken.Description",
 ];
 /// These count only for the methods with this prefix: the `Key` of a keyring operation is a secret.
 const NAMES_BY_METHOD: [(&str, &str); 2] = [("KeyHistory.", "Key"), ("Operator.Raft", "ID")];
@@ -98,12 +99,17 @@ async fn audited(audit: Audit, backend: Backend, change: SentChange, call: Call)
     response
 }
 
-fn describe(peer: SocketAddr, method: &str, arguments: &[u8]) -> Request {
+pub(crate) fn describe(peer: SocketAddr, method: &str, arguments: &[u8]) -> Request {
     let mut request = Request::rpc(method, peer);
     let own = NAMES_BY_METHOD.into_iter().filter(|(prefix, _)| method.starts_with(prefix)).map(|(_, path)| path);
     for path in NAMES.into_iter().chain(own) {
         if let Some(name) = text_at(arguments, path) {
             request.add_param(path, &name);
+        }
+    }
+    for (number, check) in field(arguments, "Checks").and_then(items).into_iter().flatten().enumerate() {
+        if let Some(id) = text_at(check, "CheckID") {
+            request.add_param(&format!("Checks.{number}.CheckID"), &id);
         }
     }
     for (number, operation) in field(arguments, "Ops").and_then(items).into_iter().flatten().enumerate() {

@@ -7,7 +7,8 @@ use std::collections::HashSet;
 use std::io::Read;
 
 use agent_state_file::{Record, RecordError, StateError, StateReader, TableIndex, kind};
-use agent_store::command::HISTORY_FORMAT;
+use agent_store::command::{HISTORY_FORMAT, TIMELINE_FORMAT};
+use agent_store::history::HistoryRecord;
 use agent_store::query::{AclPolicy, Check, KvEntry, Node, PreparedQuery, Service, Session};
 use agent_store::{InvalidRecord, PieceWriter};
 use bytes::Bytes;
@@ -161,7 +162,8 @@ impl Import<'_> {
             Record::Registration(registration) => self.register(*registration)?,
             Record::Key(entry) => self.add_key(entry, value)?,
             Record::History(encoded) => {
-                let record = agent_codec::decode(&encoded)?;
+                let record: HistoryRecord = agent_codec::decode(&encoded)?;
+                let record = record.without_timeline().filter(|_| !self.use_format(TIMELINE_FORMAT)).unwrap_or(record);
                 // Otherwise the history is dropped: kept for later, it would lack the writes in between.
                 if self.use_format(HISTORY_FORMAT) {
                     self.pieces.history(record);

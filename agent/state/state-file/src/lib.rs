@@ -5,6 +5,8 @@
 //! uses. The others stay bytes, which [`StateWriter`] writes back. Nothing here knows the store, so the console reads
 //! a backup without compiling it.
 
+mod history;
+
 use std::io::{self, BufRead, BufReader, Read, Write};
 
 use bytes::Bytes;
@@ -65,7 +67,7 @@ pub enum Record {
     Session(Session),
     /// A deleted key: only its name and its modify index are set.
     Tombstone(KvPair<ByteString>),
-    /// A record of the history of keys, still encoded: only the store knows its form.
+    /// A record of the history of keys, valid and still encoded.
     History(Bytes),
     PreparedQuery(Box<PreparedQuery>),
     Autopilot(AutopilotConfiguration),
@@ -195,7 +197,7 @@ pub fn decode_record(kind: u8, value: &[u8]) -> Result<Record, RecordError> {
         kind::REGISTRATION => Record::Registration(decode(value)?),
         kind::KEY => Record::Key(decode(value)?),
         kind::SESSION => Record::Session(decode(value)?),
-        kind::TOMBSTONE => tombstone_or_history(decode(value)?),
+        kind::TOMBSTONE => tombstone_or_history(decode(value)?)?,
         kind::PREPARED_QUERY => Record::PreparedQuery(decode(value)?),
         kind::AUTOPILOT => Record::Autopilot(decode(value)?),
         kind::TABLE_INDEX => Record::TableIndex(decode(value)?),
@@ -211,9 +213,13 @@ pub fn decode_record(kind: u8, value: &[u8]) -> Result<Record, RecordError> {
     })
 }
 
-fn tombstone_or_history(tombstone: KvPair<ByteString>) -> Record {
+fn tombstone_or_history(tombstone: KvPair<ByteString>) -> Result<Record, agent_codec::DecodeError> {
     let has_history = tombstone.key.0 == HISTORY_KEY.as_bytes() && !tombstone.value.is_empty();
-    if has_history { Record::History(tombstone.value) } else { Record::Tombstone(tombstone) }
+    if !has_history {
+        return Ok(Record::Tombstone(tombstone));
+    }
+    agent_codec::decode::<history::HistoryRecord>(&tombstone.value)?;
+    Ok(Record::History(tombstone.value))
 }
 
 fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, RecordError> {

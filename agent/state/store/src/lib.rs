@@ -161,6 +161,8 @@ impl Store {
             }
             Command::AssignClusterId(AssignClusterId(id)) => {
                 self.cluster_id.get_or_insert(id);
+                // It is the first command of its format.
+                self.begin_timelines();
                 Outcome::Done
             }
             Command::Authored(authored) => {

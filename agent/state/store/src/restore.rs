@@ -148,6 +148,7 @@ impl Store {
             return Err(RestoreError::Checksum);
         }
         store.keep_registrations(self);
+        let untimed_through = self.kv.history.untimed_through();
         let in_log = at.index - self.restored.offset;
         let offset = self.restored.offset.max((last_index + 1).saturating_sub(in_log));
         // Without a configuration of its own, the cluster would run without one until the next election.
@@ -161,6 +162,7 @@ impl Store {
             staged: None,
             ..store
         };
+        self.add_history_gap(last_index, untimed_through);
         changes.everything = true;
         Ok(())
     }

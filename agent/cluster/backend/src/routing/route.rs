@@ -128,7 +128,7 @@ impl AttemptError {
         Self::Permanent(Error::Refused(reason.to_string()))
     }
 
-    pub(crate) fn error(&self) -> &Error {
+    pub fn error(&self) -> &Error {
         match self {
             Self::NotApplied(error) | Self::MaybeApplied(error) | Self::Permanent(error) => error,
         }

@@ -1,18 +1,22 @@
 //! The leader's part in the history of keys: it names the authors, and knows the wall clock.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
 use agent_store::command::Command;
-use agent_store::history::{Authored, HistoryCommand, Point, RestoreTarget};
+use agent_store::history::{Authored, HistoryCommand, Point, RestoreTarget, Tick};
 use shared_acl::TokenInfo;
 use shared_api::kv_history::Author;
+use shared_events::Role;
 
 use super::LocalServer;
 use crate::AttemptError;
 
-/// Above the usual difference between the clocks of servers, and the time of a write.
-const DRIFT_SECONDS_MAX: u64 = 10;
+const WATCH_INTERVAL: Duration = Duration::from_millis(250);
+/// A change of the leader delays the ageing of versions by up to this time.
+const TICK_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 pub(super) fn authored(token: &TokenInfo, command: Command) -> Command {
     let author = Author { accessor_id: token.accessor.clone(), description: token.description.clone() };
@@ -25,13 +29,53 @@ pub(super) fn restores_by_time(command: &Command) -> bool {
 }
 
 impl LocalServer {
-    /// Versions have the log's time, which does not follow a clock that was set. Only a new entry shows that time.
+    pub(crate) fn start_clock_watch(self: Arc<Self>, tasks: &Tasks) {
+        let end = tasks.token();
+        tasks.spawn("clock watch", async move {
+            while end.run_until_cancelled(tokio::time::sleep(WATCH_INTERVAL)).await.is_some() {
+                self.watch_clock();
+            }
+        });
+    }
+
+    /// Returns whether a jump has yet to be reported.
+    fn watch_clock(&self) -> bool {
+        let store = self.store();
+        let mut watch = self.clock_watch.lock();
+        if store.history_prefixes().next().is_none() {
+            *watch = Default::default();
+        } else if self.state.borrow().role == Role::Leader {
+            watch.lead(self.raft.entry_time(), clock::wall());
+        } else {
+            let is_current = self.freshness().age.is_zero();
+            watch.follow(self.state.borrow().term, is_current.then(|| store.time()), clock::wall());
+        }
+        watch.has_time_jumped
+    }
+
+    /// Tells the histories of a jump of the time, and lets their versions age by `elapsed`. False: that can wait.
+    pub async fn tick_history(&self, elapsed: Duration) -> Result<bool, AttemptError> {
+        let has_time_jumped = self.watch_clock();
+        let micros = i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX);
+        let tick = Tick { wall: clock::wall(), elapsed: micros, has_time_jumped };
+        let store = self.store();
+        let has_versions = store.history_prefixes().any(|prefix| prefix.versions > 0);
+        let has_news = has_time_jumped || (has_versions && elapsed >= TICK_INTERVAL_MAX);
+        let is_due = store.expires_versions(tick);
+        if store.has_timelines() && (is_due || has_news) {
+            self.write(HistoryCommand::Tick(tick).into()).await?;
+            self.clock_watch.lock().has_time_jumped &= !has_time_jumped;
+        } else if is_due {
+            self.write(HistoryCommand::Expire.into()).await?;
+        }
+        Ok(is_due || has_news || !has_versions)
+    }
+
+    /// Precedes a restore by time, so that the history knows of the latest jump.
     pub(super) async fn check_log_time(&self) -> Result<(), AttemptError> {
-        self.write(HistoryCommand::Expire.into()).await?;
-        let drift = self.store().time().micros().abs_diff(clock::wall().micros()) / 1_000_000;
-        if drift > DRIFT_SECONDS_MAX {
-            let reason = format!("the history's time differs from the leader's clock by {drift} s: restore by index");
-            return Err(AttemptError::refused(reason));
+        self.tick_history(Duration::ZERO).await?;
+        if self.watch_clock() {
+            return Err(AttemptError::refused("the history's time differs from the leader's clock: restore by index"));
         }
         Ok(())
     }

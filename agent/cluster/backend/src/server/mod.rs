@@ -3,6 +3,7 @@
 //! Only the leader executes writes and reads that are not stale; `route` makes sure of that.
 
 mod bootstrap;
+mod clock_watch;
 pub(crate) mod freshness;
 mod handlers;
 mod kv_history;
@@ -54,6 +55,7 @@ pub struct LocalServer {
     state: watch::Receiver<RaftState>,
     watches: Watches,
     gate: ReadGate,
+    clock_watch: Mutex<clock_watch::ClockWatch>,
     servers: crate::ServerPool,
     options: Options,
     /// The last term that this server led in and in which it applied everything acknowledged before.
@@ -82,6 +84,7 @@ impl LocalServer {
         let is_restored = !store.is_new() && !raft.has_only_seed();
         let server = Self {
             gate: ReadGate::new(is_restored.then_some(&store)),
+            clock_watch: Mutex::default(),
             raft,
             state,
             watches,

@@ -58,7 +58,7 @@ impl SentChange {
     }
 }
 
-fn of_command(command: &Command) -> Option<MethodCall> {
+pub(crate) fn of_command(command: &Command) -> Option<MethodCall> {
     Some(match command {
         Command::Restore(RestoreCommand::Piece { .. } | RestoreCommand::Abort { .. }) => return None,
         Command::Restore(RestoreCommand::Begin { .. } | RestoreCommand::BeginFormat { .. }) => bare("Snapshot.Begin"),
@@ -68,7 +68,7 @@ fn of_command(command: &Command) -> Option<MethodCall> {
             HistoryCommand::Disable { prefix } => with("KeyHistory.Disable", "Key", prefix),
             HistoryCommand::Purge(keys) => with("KeyHistory.Purge", "Key", keys.name()),
             HistoryCommand::Restore { target, .. } => with("KeyHistory.Restore", "Key", target.keys.name()),
-            HistoryCommand::Expire => bare("KeyHistory.Expire"),
+            HistoryCommand::Expire | HistoryCommand::Tick(_) => bare("KeyHistory.Expire"),
         },
         _ => {
             change(command).consul_call(Caller { datacenter: "", token: "" }).unwrap_or_else(|_| bare("Internal.Write"))

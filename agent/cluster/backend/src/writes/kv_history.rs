@@ -31,7 +31,7 @@ impl Change for HistoryCommand {
             }
             Self::Purge(keys) => operates.and(writes(keys)).into(),
             Self::Restore { target, .. } => writes(&target.keys).into(),
-            Self::Expire => Decision::internal(),
+            Self::Expire | Self::Tick(_) => Decision::internal(),
         }
     }
 

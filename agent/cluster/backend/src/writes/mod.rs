@@ -9,6 +9,7 @@ pub mod catalog;
 pub mod kv;
 mod kv_history;
 pub mod login;
+pub(crate) mod observer;
 pub mod operator;
 pub mod prepared_query;
 pub mod session;

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use shared_time::{Moment, WallTime};
 
-/// How far entry times may be ahead of a wall clock that was set back or runs slow.
-const AHEAD_OF_WALL_MAX: Duration = Duration::from_secs(1);
+/// A wall clock that gains more than this between two entries has jumped.
+const JITTER_MAX: Duration = Duration::from_secs(1);
 
 /// The times of the state that this server has applied.
 #[derive(Clone, Copy, Debug)]
@@ -35,12 +35,14 @@ pub(crate) struct EntryClock {
 impl EntryClock {
     /// The time of an entry that is proposed now in `term`.
     pub(crate) fn next(&mut self, term: u64, now: Moment, wall: WallTime, log: Applied) -> WallTime {
+        let continued = later(self.last, now.since(self.last_at));
         let run = if self.term == Some(term) {
-            later(self.last, now.since(self.last_at))
+            // The two clocks are read one after the other, and that jitter must not add up.
+            if wall <= later(continued, JITTER_MAX) { wall.max(continued) } else { continued }
         } else {
             wall.max(later(log.time, now.since(log.at)).min(log.deadline))
         };
-        let limit = later(wall, AHEAD_OF_WALL_MAX).max(log.deadline);
+        let limit = wall.max(log.deadline);
         *self = Self { term: Some(term), last: run.min(limit).max(self.last).max(log.time), last_at: now };
         self.last
     }
@@ -75,7 +77,7 @@ mod tests {
     #[test]
     fn a_log_that_is_ahead_of_the_wall_clock_runs_until_its_deadline() {
         check_with_deadline(515, &[(1, 0, 100, 500, 500), (1, 14, 114, 500, 514), (1, 60, 160, 514, 515)]);
-        check_with_deadline(515, &[(2, 9, 109, 500, 509), (2, 15, 115, 509, 515), (2, 500, 600, 515, 601)]);
+        check_with_deadline(515, &[(2, 9, 109, 500, 509), (2, 15, 115, 509, 515), (2, 500, 600, 515, 600)]);
     }
 
     #[test]
@@ -84,8 +86,8 @@ mod tests {
     }
 
     #[test]
-    fn entry_times_stay_within_a_second_of_a_wall_clock_that_was_set_back() {
-        check(&[(1, 0, 100, 0, 100), (1, 1, 50, 0, 100), (1, 60, 110, 0, 111), (1, 61, 111, 0, 112)]);
+    fn entry_times_wait_for_a_wall_clock_that_was_set_back() {
+        check(&[(1, 0, 100, 0, 100), (1, 1, 50, 0, 100), (1, 60, 110, 0, 110), (1, 61, 111, 0, 111)]);
     }
 
     #[test]

@@ -63,7 +63,7 @@ pub enum Command {
 ///    The locality of a node, checks that follow a session, and the failover targets of a prepared query.
 ///    Tokens that have a name or last more than a day, policies with a slash, and roles with long names.
 ///    The history of keys.
-/// 6. The cluster ID.
+/// 6. The cluster ID, and the timelines of histories.
 pub const FORMAT: u32 = 6;
 
 /// The format with the cluster ID.
@@ -71,6 +71,9 @@ pub const CLUSTER_ID_FORMAT: u32 = 6;
 
 /// The format with the history of keys.
 pub const HISTORY_FORMAT: u32 = 5;
+
+/// The format in which a history knows the periods that it can answer for.
+pub const TIMELINE_FORMAT: u32 = 6;
 
 impl Command {
     /// The format that a server must read to apply this command. The state keeps the highest one, so the number of a
@@ -101,6 +104,7 @@ impl Command {
             Self::Session(_) | Self::PreparedQuery(_) | Self::Restore(_) => 2,
             Self::Acl(command) => of_acl(command),
             Self::Ca(_) => 4,
+            Self::History(command) if matches!(**command, HistoryCommand::Tick(_)) => TIMELINE_FORMAT,
             Self::History(_) => HISTORY_FORMAT,
             Self::AssignClusterId(_) => CLUSTER_ID_FORMAT,
             Self::Authored(authored) => authored.command.format().max(HISTORY_FORMAT),

@@ -5,19 +5,21 @@
 
 mod list;
 mod restore;
+mod timeline;
 mod undo_log;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use shared_api::kv_history::{Author, Limits, Operation};
+use shared_api::kv_history::{Author, Limits, Operation, Prefix};
 use shared_time::WallTime;
 
 pub use self::list::HistoryQuery;
 pub use self::restore::{Point, RestoreTarget};
+pub use self::timeline::Tick;
 pub use self::undo_log::HistoryRecord;
 use self::undo_log::{Head, Replaced, Undo, UndoLog};
-use crate::command::{Command, KvCommand, Outcome};
+use crate::command::{Command, KvCommand, Outcome, TIMELINE_FORMAT};
 use crate::log_position::LogPosition;
 use crate::record::KvEntry;
 use crate::{Changes, Damage, Store, Topic};
@@ -35,8 +37,10 @@ pub enum HistoryCommand {
     Purge(Selection),
     /// Refused if a selected key has changed after `preview_index`.
     Restore { target: RestoreTarget, preview_index: Option<u64> },
-    /// Advances the time of an idle log, by which old versions go. Proposed by the leader.
+    /// Advances the time of an idle log, by which old versions go. Proposed by the leader while there are no timelines.
     Expire,
+    /// Proposed by the leader.
+    Tick(Tick),
 }
 
 /// A command with the token that wrote it. Only the leader makes one.
@@ -83,6 +87,18 @@ pub enum HistoryError {
     Locked(String),
     #[error("{0:?} has changed since the preview: preview the restore again")]
     Changed(String),
+    #[error(
+        "a server's clock was set or is wrong, so the history cannot find moments before {0} by their time: restore by index, which `kv history` lists"
+    )]
+    ClockWasSet(WallTime),
+    #[error(
+        "the history does not know that moment, since a snapshot was restored by {restored_at}: choose index {last_index}, at which the snapshot ends, or open a later backup"
+    )]
+    InGap { last_index: u64, restored_at: WallTime },
+    #[error(
+        "this restore could not be undone, since it makes {versions} versions of {bytes} bytes: raise -max-versions and -max-bytes with `kv history -enable`"
+    )]
+    Irreversible { versions: u64, bytes: u64 },
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -131,6 +147,10 @@ impl Histories {
         Ok(())
     }
 
+    pub(crate) fn untimed_through(&self) -> i64 {
+        self.logs.iter().filter_map(|log| Some(log.head.timeline.as_ref()?.untimed_through)).max().unwrap_or(0)
+    }
+
     fn touch(&mut self, at: LogPosition, changes: &mut Changes) {
         self.index = at.index;
         changes.touch(Topic::KvHistory);
@@ -150,7 +170,9 @@ impl Histories {
         match self.position(&prefix) {
             Ok(position) => Arc::make_mut(&mut self.logs[position]).head.limits = limits,
             Err(_) if self.logs.len() >= PREFIXES_MAX => return Err(HistoryError::TooManyPrefixes),
-            Err(position) => self.logs.insert(position, Arc::new(UndoLog::new(Head { prefix, limits, since: at }))),
+            Err(position) => {
+                self.logs.insert(position, Arc::new(UndoLog::new(Head { prefix, limits, since: at, timeline: None })))
+            }
         }
         Ok(())
     }
@@ -185,9 +207,37 @@ impl Store {
         }
     }
 
-    /// The time at which the next version is too old.
-    pub fn history_expiry(&self) -> Option<WallTime> {
-        self.kv.history.logs.iter().filter_map(|log| log.expiry()).min().map(WallTime::from_micros)
+    pub fn history_prefixes(&self) -> impl Iterator<Item = Prefix> {
+        self.kv.history.logs.iter().map(|log| log.status())
+    }
+
+    /// Whether a version is too old after this tick.
+    pub fn expires_versions(&self, tick: Tick) -> bool {
+        self.kv.history.logs.iter().any(|log| log.expiry().is_some_and(|expiry| expiry <= log.aged_by(tick)))
+    }
+
+    /// Whether all servers keep timelines. Until then, every server must apply the log as earlier versions do.
+    pub fn has_timelines(&self) -> bool {
+        self.format() >= TIMELINE_FORMAT
+    }
+
+    pub(crate) fn begin_timelines(&mut self) {
+        if self.has_timelines() {
+            for log in &mut self.kv.history.logs {
+                Arc::make_mut(log).begin_timeline(self.restored.index, self.time);
+            }
+        }
+    }
+
+    /// Follows the restore of a snapshot that ends at `last_index`. Its clock may have proved wrong since it was saved.
+    pub(crate) fn add_history_gap(&mut self, last_index: u64, untimed_through: i64) {
+        if self.has_timelines() {
+            let restore = LogPosition { index: self.restored.index, time: self.time };
+            for log in self.kv.history.logs.iter_mut().map(Arc::make_mut) {
+                log.add_gap(last_index, restore);
+                log.timeline().distrust_times_through(untimed_through);
+            }
+        }
     }
 
     /// For snapshots and archives. Nothing if no history was ever enabled.
@@ -203,12 +253,16 @@ impl Store {
         command: HistoryCommand,
         changes: &mut Changes,
     ) -> Result<Outcome, HistoryError> {
+        let is_visible = !matches!(command, HistoryCommand::Tick(tick) if !self.expires_versions(tick));
         let history = &mut self.kv.history;
         match command {
             HistoryCommand::Enable { prefix, limits } => history.enable(at, prefix, limits)?,
             HistoryCommand::Disable { prefix } => history.disable(prefix)?,
             HistoryCommand::Purge(keys) => history.purge(&keys)?,
             HistoryCommand::Expire => {}
+            HistoryCommand::Tick(tick) => {
+                history.logs.iter_mut().for_each(|log| Arc::make_mut(log).tick(tick, at.time))
+            }
             HistoryCommand::Restore { target, preview_index } => {
                 let plan = self.restore_keys(at, &target, preview_index, changes)?;
                 return Ok(Outcome::KeysRestored(Box::new(plan)));
@@ -217,7 +271,10 @@ impl Store {
         for log in &mut history.logs {
             Arc::make_mut(log).trim(at.time);
         }
-        history.touch(at, changes);
+        if is_visible {
+            history.touch(at, changes);
+        }
+        self.begin_timelines();
         Ok(Outcome::Done)
     }
 }

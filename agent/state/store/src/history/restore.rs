@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use shared_api::kv_history::{Action, Operation, PlannedChange, RestorePlan};
 use shared_time::WallTime;
 
-use super::undo_log::{Replaced, UndoLog};
+use super::undo_log::{Replaced, UndoLog, version_bytes};
 use super::{HistoryError, Selection};
 use crate::log_position::LogPosition;
 use crate::record::KvEntry;
@@ -97,6 +97,9 @@ impl Store {
         if matches!(*point, Point::Index(index) if index > self.last_key_change()) {
             return Err(HistoryError::FutureIndex(self.last_key_change()));
         }
+        if let Some(timeline) = &log.head.timeline {
+            timeline.check(*point)?;
+        }
         let states = states_at(log, keys, *point);
         // A key is known from the write of its oldest entry on, even if that is older than the log.
         let is_key_known = match (keys, point) {
@@ -110,7 +113,23 @@ impl Store {
         if !point.includes(since) && !is_key_known {
             return Err(HistoryError::OutOfReach { index: since.index, time: WallTime::from_micros(since.time) });
         }
-        states.into_iter().filter_map(|(key, state)| self.step(key, state).transpose()).collect()
+        let steps = states.into_iter().filter_map(|(key, state)| self.step(key, state).transpose());
+        let steps: Vec<Step> = steps.collect::<Result<_, _>>()?;
+        if self.has_timelines() {
+            self.check_reversible(keys, &steps)?;
+        }
+        Ok(steps)
+    }
+
+    /// One history must have room for all the values that a restore replaces.
+    fn check_reversible(&self, keys: &Selection, steps: &[Step]) -> Result<(), HistoryError> {
+        let history = &self.kv.history;
+        let size = |(_, entry): &Step| version_bytes(&entry.key, self.kv.entry(&entry.key), history.author.as_deref());
+        let bytes = steps.iter().map(size).sum();
+        let versions = steps.len() as u64;
+        let mut limits = history.logs.iter().filter(|log| log.covers(keys.name())).map(|log| log.head.limits);
+        let has_room = limits.any(|limits| versions <= limits.versions && bytes <= limits.bytes);
+        if has_room { Ok(()) } else { Err(HistoryError::Irreversible { versions, bytes }) }
     }
 
     fn step(&self, key: &str, then: &Replaced) -> Result<Option<Step>, HistoryError> {

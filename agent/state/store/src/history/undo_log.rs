@@ -8,6 +8,7 @@ use shared_api::kv_history::{Author, Limits, Operation, Prefix};
 use shared_time::WallTime;
 
 use super::Selection;
+use super::timeline::{Gap, Tick, Timeline};
 use crate::log_position::LogPosition;
 use crate::record::KvEntry;
 
@@ -29,6 +30,23 @@ pub struct Head {
     pub(super) limits: Limits,
     /// The log has every later change.
     pub(super) since: LogPosition,
+    /// None until all servers read [`crate::command::TIMELINE_FORMAT`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) timeline: Option<Timeline>,
+}
+
+impl HistoryRecord {
+    /// The form for servers that read no timelines. None if it is the same.
+    pub fn without_timeline(&self) -> Option<Self> {
+        let Self::Head(head @ Head { timeline: Some(_), .. }) = self else { return None };
+        Some(Self::Head(Head { timeline: None, ..head.clone() }))
+    }
+}
+
+/// The size of a version, for the limits.
+pub(super) fn version_bytes(key: &str, replaced: Option<&Arc<KvEntry>>, author: Option<&Author>) -> u64 {
+    let value = replaced.map_or(0, |entry| entry.value.len());
+    (OVERHEAD_BYTES + key.len() + value + author.map_or(0, |author| author.description.len())) as u64
 }
 
 /// One change of one key.
@@ -72,9 +90,7 @@ impl Undo {
     }
 
     fn bytes(&self) -> u64 {
-        let value = self.before.entry().map_or(0, |entry| entry.value.len());
-        let author = self.author.as_ref().map_or(0, |author| author.description.len());
-        (OVERHEAD_BYTES + self.key().len() + value + author) as u64
+        version_bytes(self.key(), self.before.entry(), self.author.as_deref())
     }
 }
 
@@ -107,8 +123,47 @@ impl UndoLog {
         self.changes.push_back(undo);
     }
 
+    /// The last position up to `index` at which the state is known.
+    fn last_known(&self, index: u64) -> LogPosition {
+        self.newest_first().map(|undo| undo.at).find(|at| at.index <= index).unwrap_or(self.head.since)
+    }
+
+    pub(super) fn timeline(&mut self) -> &mut Timeline {
+        let newest = self.last_known(u64::MAX);
+        self.head.timeline.get_or_insert(Timeline::aged_to(newest.time))
+    }
+
+    /// Gives a timeline to the log of an earlier version, which has kept only the index of its last restore.
+    pub(super) fn begin_timeline(&mut self, restore_index: u64, now: i64) {
+        if self.head.timeline.is_none() && self.head.since.index < restore_index {
+            let later = self.changes.iter().find(|undo| undo.at.index > restore_index);
+            let restore = LogPosition { index: restore_index, time: later.map_or(now, |undo| undo.at.time) };
+            self.add_gap(self.last_known(restore_index).index, restore);
+        }
+        self.timeline();
+    }
+
+    /// Records that a snapshot which ends at `last_index` was restored.
+    pub(super) fn add_gap(&mut self, last_index: u64, restore: LogPosition) {
+        let after = LogPosition { index: last_index, ..self.last_known(last_index) };
+        self.timeline().add_gap(Gap { after, before: restore });
+    }
+
+    pub(super) fn tick(&mut self, tick: Tick, now: i64) {
+        self.timeline().aged_to = self.aged_by(tick);
+        if tick.has_time_jumped {
+            self.timeline().distrust_times_through(now.max(tick.wall.micros()));
+        }
+    }
+
+    pub(super) fn aged_by(&self, tick: Tick) -> i64 {
+        let oldest = self.changes.front().map(|undo| undo.at.time);
+        self.head.timeline.as_ref().map_or(tick.wall.micros(), |timeline| timeline.aged_by(tick, oldest))
+    }
+
     /// Drops the oldest changes until all limits hold.
     pub(super) fn trim(&mut self, now: i64) {
+        let now = self.head.timeline.as_ref().map_or(now, |timeline| timeline.aged_to);
         while self.exceeds_limits(now)
             && let Some(oldest) = self.changes.pop_front()
         {

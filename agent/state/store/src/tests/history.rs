@@ -9,13 +9,13 @@ use uuid::Uuid;
 
 use super::*;
 use crate::command::{LockFields, SessionBehavior, SessionCommand, SessionFields, TxnOp, TxnRead};
-use crate::history::{HistoryCommand, HistoryError, HistoryQuery, Point, RestoreTarget, Selection};
+use crate::history::{HistoryCommand, HistoryError, HistoryQuery, Point, RestoreTarget, Selection, Tick};
 
 const KEYS: [&str; 5] = ["a/1", "a/2", "a/b/1", "a/b/2", "z"];
 
-type State = BTreeMap<String, (Bytes, u64)>;
+pub(super) type State = BTreeMap<String, (Bytes, u64)>;
 
-fn enable(prefix: &str, limits: Limits) -> Command {
+pub(super) fn enable(prefix: &str, limits: Limits) -> Command {
     HistoryCommand::Enable { prefix: prefix.to_owned(), limits }.into()
 }
 
@@ -24,13 +24,13 @@ fn selection(name: &str) -> Selection {
 }
 
 impl Replica {
-    fn after(commands: impl IntoIterator<Item = Command>) -> Self {
+    pub(super) fn after(commands: impl IntoIterator<Item = Command>) -> Self {
         let mut replica = Self::default();
         commands.into_iter().for_each(|command| drop(replica.apply(command)));
         replica
     }
 
-    fn state(&self) -> State {
+    pub(super) fn state(&self) -> State {
         self.store.kv_entries("").iter().map(|it| (it.key.clone(), (it.value.clone(), it.flags))).collect()
     }
 
@@ -46,7 +46,7 @@ impl Replica {
             .collect()
     }
 
-    fn restore_to(&mut self, name: &str, point: Point, preview_index: Option<u64>) -> Outcome {
+    pub(super) fn restore_to(&mut self, name: &str, point: Point, preview_index: Option<u64>) -> Outcome {
         let target = RestoreTarget { keys: selection(name), point };
         self.apply(HistoryCommand::Restore { target, preview_index }.into()).0
     }
@@ -59,7 +59,7 @@ impl Replica {
     }
 }
 
-fn write() -> impl Strategy<Value = KvCommand> {
+pub(super) fn write() -> impl Strategy<Value = KvCommand> {
     let key = || prop::sample::select(&KEYS[..]).prop_map(str::to_owned);
     prop_oneof![
         4 => (key(), 0..3_usize, 0..2_u64).prop_map(|(key, length, flags)| {
@@ -192,7 +192,8 @@ fn overlapping_prefixes_list_a_version_once_and_are_purged_together() {
 fn versions_expire_by_the_time_of_the_log() {
     let limits = Limits { age: 10_000_000, ..Limits::DEFAULT };
     let mut replica = Replica::after([enable("", limits), set("k", "1"), set("k", "2")]);
-    assert_eq!(replica.store.history_expiry(), Some(WallTime::from_micros(12_000)));
+    let tick = |wall| Tick { wall: WallTime::from_micros(wall), elapsed: 0, has_time_jumped: false };
+    assert_eq!([11_999, 12_000].map(|wall| replica.store.expires_versions(tick(wall))), [false, true]);
     replica.index = 11;
     replica.apply(HistoryCommand::Expire.into());
     assert_eq!(replica.rows("k", View::Versions), ["3 set k=2", "2 earlier k=1"]);

@@ -6,6 +6,7 @@ mod digest;
 mod expansion;
 mod formats;
 mod history;
+mod history_timeline;
 mod lists;
 mod lock_properties;
 mod login;
