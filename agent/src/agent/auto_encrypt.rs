@@ -42,6 +42,10 @@ pub(super) fn start(start: &StartContext, pool: &agent_rpc::Pool, lan: &Gossip, 
     let backend = backend.clone();
     let settings = &config.tls.auto_encrypt;
     if settings.allow_tls {
+        // Clients call before a cluster that starts from a snapshot has a leader. `trust_roots` reports a failure.
+        if let Some(roots) = agent_ca::stored_roots(&backend) {
+            let _ = certificates.trust(&roots);
+        }
         tasks.spawn("trust the CA", async move {
             end.run_until_cancelled(trust_roots(&backend, &certificates)).await;
         });

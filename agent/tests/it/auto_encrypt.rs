@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::support::real_consul::{RealConsul, program};
 use crate::support::{Agent, eventually, http_request, scratch, within};
-use crate::tls::{EndsWriter, STRICT, make_certificates, settings, start_client, start_servers, write};
+use crate::tls::{EndsWriter, STRICT, make_certificates, settings, start_client, start_servers, succeeds, write};
 
 /// Certificates begin a minute in the past, so these have 12 seconds.
 const SHORT_LIVES: &str = r#"connect { enabled = true ca_config { leaf_cert_ttl = "72s" SkipValidate = true } }"#;
@@ -286,4 +286,25 @@ fn an_rsa_root_signs_for_a_client_with_a_wildcard() {
     let client = start_client(dir.path(), "ours", &servers[0], &of_client);
     wait_until_served(&client.http());
     assert_eq!(ask(&client.http(), "GET /v1/connect/ca/roots", "")["Roots"][0]["PrivateKeyType"], "rsa");
+}
+
+#[test]
+fn a_server_that_waits_for_its_cluster_trusts_the_ca_of_its_snapshot() {
+    let dir = scratch();
+    let (config, of_client) = configure(dir.path(), "");
+    let servers = start_servers(dir.path(), &config);
+    let client = start_client(dir.path(), "ours", &servers[0], &of_client);
+    wait_until_served(&client.http());
+    succeeds(dir.path(), "snapshot save last.snap", &[("CONSUL_HTTP_ADDR", &servers[0].http())]);
+    drop(servers);
+    let home = dir.path().display();
+    let flags = format!(
+        "-server -node=new -bootstrap-expect=3 -data-dir={home}/new -bootstrap-snapshot={home}/last.snap \
+         -config-file={} -retry-join={}",
+        config.display(),
+        client.address
+    );
+    let server = Agent::start(dir.path(), &flags.split(' ').collect::<Vec<_>>());
+    eventually("the answer of the new server", || client.get("/v1/status/leader").status, |status| *status == 200);
+    assert!(!server.log().contains("TLS handshake failed"), "{}", server.log());
 }

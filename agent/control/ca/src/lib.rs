@@ -33,6 +33,13 @@ pub fn roots(backend: &Backend, options: ReadOptions) -> BoxFuture<'_, Result<Re
     Box::pin(async move { Ok(read_or_create(backend, RootList, options).await?.map(Roots::public)) })
 }
 
+/// The roots in the state that this server has started with, which it may not serve yet.
+pub fn stored_roots(backend: &Backend) -> Option<Roots> {
+    let store = backend.local_server()?.store();
+    let own = store.authority().1.map(|authority| authority.public_roots());
+    own.or_else(|| Some(agent_archive::restored_authority(&store)?.public_roots()))
+}
+
 /// The end of the active root in this server's state. Creates no CA.
 pub fn root_expiry(backend: &Backend) -> Option<WallTime> {
     let store = backend.local_server()?.store();
