@@ -21,6 +21,7 @@ from . import (
     manual,
     migration,
     migration_faults,
+    migration_locks,
     rehearsal,
     statements,
     strangers,
@@ -180,6 +181,8 @@ def migrations(agents: dict[str, str], console: str, args: argparse.Namespace) -
                 return dependents.round_trip(site, args.verbose)
             if name in counts:
                 migration.round_trips(site, args.times, args.verbose)
+            elif name == "locks":
+                migration_locks.round_trips(site, args.times)
             else:
                 migration_faults.run(site, *cases[name])
         except (ProcedureError, TimeoutError) as error:
@@ -189,7 +192,7 @@ def migrations(agents: dict[str, str], console: str, args: argparse.Namespace) -
 
     if args.kind:
         sys.exit("migrate takes no --kind: it uses both programs")
-    known = [*counts, *cases]
+    known = [*counts, "locks", *cases]
     if unknown := set(args.names) - {*known, "dependents"}:
         sys.exit(f"no such drill: {', '.join(unknown)}; there are: {', '.join(known)}, dependents")
     with ThreadPoolExecutor(args.jobs) as pool:

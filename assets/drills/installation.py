@@ -24,6 +24,14 @@ root={directory}/$(hostname)
 exec unshare --mount sh -ec 'mount --bind $0/var/lib /var/lib; mount --bind $0/etc /etc; exec "$@"' "$root" "$@"
 """,
     "systemctl": """
+# The trial of a migration, beside the running Consul.
+if [ "$*" = 'start quorate' ] && [ "$(cat /etc/unit)" = consul ]; then
+    setting() {{ sed -n "s/^$1=//p" /etc/systemd/system/quorate.service.d/*.conf; }}
+    program=$(readlink -f {directory}/bin/agent)
+    cd "${{program%/*}}"
+    exec setpriv --reuid="$(setting User)" --regid="$(setting Group)" --clear-groups \\
+        "./${{program##*/}}" $(setting ExecStart)
+fi
 case $* in
     'enable --now '*) set -- start "$3" ;;
     'disable --now '*) set -- stop "$3" ;;

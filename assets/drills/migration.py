@@ -1,5 +1,6 @@
 """Runs `console migrate` there and back, under writers, lock holders and DNS queries."""
 
+import shlex
 import statistics
 import subprocess
 import time
@@ -86,7 +87,9 @@ class Site(Cluster):
         start = f"{self.directory}/node start {{node}}"
         unpack = f"{self.programs['quorate']} snapshot unpack -data-dir {data_dir}"
         is_back = to == "consul"
-        return {
+        on_host = shlex.join(self.lab.command("HOST", [self.programs["quorate"]])).replace("HOST", "{node}")
+        trial = f"{on_host} -config-file={data_dir}.json -bootstrap-snapshot={data_dir}.snap"
+        return ({} if is_back else {"--trial": trial}) | {
             "--stop": stop,
             "--copy": f"cp {{file}} {data_dir}.snap",
             "--start": f"{unpack} {data_dir}.snap && " * is_back + f"echo {to} >{data_dir}.unit && {start}",

@@ -81,7 +81,7 @@ def failing_commands(site: Site, to: str) -> None:
     for flag, position in itertools.product(("--stop", "--start"), range(3)):
         attempt(site, to, f"{flag} fails at server {position + 1}", failing(flag, at(position)), failed)
     attempt(site, to, "--copy always fails", failing("--copy", "true"), "no server was stopped")
-    attempt(site, to, "--copy fails in the pause", failing("--copy", "[ -s {file} ]"), failed)
+    attempt(site, to, "--copy fails in the pause", failing("--copy", "[ -s {file} ] && gzip -qt <{file}"), failed)
     fails_late = {"--start": f"{site.commands(to)['--start'].rsplit('&&', 1)[0]}; exit 1"}
     for flag in ("--undo-start", "--undo-stop"):
         attempt(site, to, f"{flag} fails", fails_late | failing(flag, at(0)), failed)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use agent_config::Config;
-use agent_datadir::BootstrapSnapshot;
+use agent_datadir::Origin;
 use agent_gossip::{ForeignServerError, Gossip};
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
@@ -14,23 +14,37 @@ use super::build::Running;
 const REJOIN_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Expects the servers of the snapshot, unless the configuration has a number.
-pub(super) fn complete_config(config: &mut Config, snapshot: Option<&BootstrapSnapshot>) {
-    match snapshot.and_then(|snapshot| snapshot.implied_expect) {
-        Some(1) => config.bootstrap = true,
-        Some(count) => config.bootstrap_expect = count,
-        None => {}
+pub(super) fn complete_config(config: &mut Config, origin: &Origin) {
+    match origin {
+        Origin::Snapshot(snapshot) => match snapshot.implied_expect {
+            Some(1) => config.bootstrap = true,
+            Some(count) => config.bootstrap_expect = count,
+            None => {}
+        },
+        // Several such servers must not form an empty cluster.
+        Origin::Leader => config.bootstrap_expect = 0,
+        Origin::Directory => {}
     }
 }
 
-pub(super) fn log(config: &Config, snapshot: Option<&BootstrapSnapshot>) {
+pub(super) fn log(config: &Config, origin: &Origin) {
     let Some(file) = config.bootstrap_snapshot.as_ref().map(|file| file.display()) else { return };
-    let Some(BootstrapSnapshot { fingerprint, index, unused, .. }) = snapshot else {
-        tracing::warn!(target: "agent.server", %file, "ignoring bootstrap_snapshot: this server has Raft state");
-        return;
-    };
-    tracing::info!(target: "agent.server", %file, index, sha256 = fingerprint, "starting from bootstrap_snapshot");
-    if let Some(warning) = unused.warning() {
-        tracing::warn!(target: "agent.server", "bootstrap_snapshot: {warning}");
+    match origin {
+        Origin::Directory => {
+            tracing::warn!(target: "agent.server", %file, "ignoring bootstrap_snapshot: this server has Raft state");
+        }
+        Origin::Leader => {
+            let text =
+                "bootstrap_snapshot does not exist: this server forms no cluster, and waits for a leader to add it";
+            tracing::warn!(target: "agent.server", %file, "{text}");
+        }
+        Origin::Snapshot(snapshot) => {
+            let sha256 = &snapshot.fingerprint;
+            tracing::info!(target: "agent.server", %file, index = snapshot.index, sha256, "starting from bootstrap_snapshot");
+            for warning in &snapshot.warnings {
+                tracing::warn!(target: "agent.server", "bootstrap_snapshot: {warning}");
+            }
+        }
     }
 }
 

@@ -197,7 +197,7 @@ fn start_http(
 }
 
 /// Parses `http_config.response_headers`. An invalid header prevents the start.
-fn response_headers(config: &Config) -> Result<Vec<(HeaderName, HeaderValue)>, StartError> {
+pub(super) fn response_headers(config: &Config) -> Result<Vec<(HeaderName, HeaderValue)>, StartError> {
     let policy = HeaderValue::from_static(if config.acl.default_policy == "deny" { "deny" } else { "allow" });
     let mut headers = vec![(HeaderName::from_static(shared_api::query::DEFAULT_ACL_POLICY), policy)];
     if config.translate_wan_addrs {

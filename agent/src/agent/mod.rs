@@ -27,9 +27,11 @@ mod shutdown;
 mod start_context;
 mod systemd;
 mod tags;
+mod trial;
 mod watch_api;
 mod web_view;
 
+use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -77,18 +79,21 @@ pub fn run(arguments: &[String]) -> Result<ExitCode, Refusal> {
 
 fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
     let loaded = agent_config::load(arguments, &agent_config::host())
-        .map_err(|errors| Refusal { code: systemd::refusal_code(&errors), text: errors.to_string() })?;
+        .map_err(|errors| Refusal { code: systemd::refusal_code(errors.is_temporary()), text: errors.to_string() })?;
     let mut config = loaded.config.clone();
     let certificates = Certificates::open(&config.tls).map_err(|error| format!("==> {error}"))?;
     let telemetry = Telemetry::install(&config, &agent_config::host().hostname)
         .map_err(|error| format!("==> failed to initialize telemetry: {}", shared_text::error::chain(&error)))?;
+    if let Some(trial) = trial::requested(&config) {
+        return end_trial(&trial::obstacles(&trial, &config, &certificates));
+    }
     let mut data = None;
     if let Some(path) = &config.data_dir {
         data =
             Some(DataDir::open(path, &config).map_err(|error| format!("==> {}", shared_text::error::chain(&error)))?);
     }
-    let snapshot = data.as_mut().and_then(DataDir::take_bootstrap_snapshot);
-    bootstrap_snapshot::complete_config(&mut config, snapshot.as_ref());
+    let origin = data.as_mut().map(DataDir::take_origin).unwrap_or_default();
+    bootstrap_snapshot::complete_config(&mut config, &origin);
     last_seen::check(&config).map_err(|error| format!("==> {error}"))?;
     let node_id = match &data {
         Some(data) => data.node_id(),
@@ -100,7 +105,8 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
     logs.print_banner("");
     logs.flush_buffered();
     log_notices(&loaded);
-    bootstrap_snapshot::log(&config, snapshot.as_ref());
+    bootstrap_snapshot::log(&config, &origin);
+    let snapshot = origin.into_snapshot();
     if let Some(previous) = data.as_ref().and_then(DataDir::previous_datacenter) {
         let text = "the data directory is from another datacenter, with its services, tokens and gossip keys: \
                     unless this agent is meant to move, correct datacenter in its configuration";
@@ -143,6 +149,17 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
     log.finish();
     drop(data);
     Ok(code)
+}
+
+fn end_trial(obstacles: &[trial::Obstacle]) -> Result<u8, Refusal> {
+    if !obstacles.is_empty() {
+        let lines: Vec<String> = obstacles.iter().map(|it| format!("==> The trial start has failed: {it}")).collect();
+        return Err(Refusal { code: systemd::refusal_code(false), text: lines.join("\n") });
+    }
+    let _ =
+        writeln!(std::io::stdout(), "==> The trial start has passed. This server starts when it gets the snapshot.");
+    Systemd::from_environment().ready();
+    Ok(0)
 }
 
 /// The tokens of the configuration, or those that requests have set and that are kept.

@@ -28,9 +28,9 @@ const INVALID_CONFIGURATION: u8 = 78;
 
 /// The exit code for an invalid configuration: 1 as in Consul, but a unique code under systemd, so that a unit can
 /// disable restarts that would fail again.
-pub(super) fn refusal_code(errors: &agent_config::Errors) -> u8 {
+pub(super) fn refusal_code(is_temporary: bool) -> u8 {
     let is_managed = std::env::var_os(SOCKET).is_some();
-    if is_managed && !errors.is_temporary() { INVALID_CONFIGURATION } else { 1 }
+    if is_managed && !is_temporary { INVALID_CONFIGURATION } else { 1 }
 }
 
 /// Whether standard output is systemd's journal, as systemd.exec(5) tells it apart.
@@ -99,7 +99,7 @@ impl Systemd {
         });
     }
 
-    fn ready(&self) {
+    pub(super) fn ready(&self) {
         if let Some(inner) = &self.0 {
             inner.is_ready.store(true, Ordering::Relaxed);
             inner.send("READY=1");

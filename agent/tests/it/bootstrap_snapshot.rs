@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use rustix::process::Signal;
+use serde_json::json;
 
 use crate::support::{Agent, eventually, own_address, scratch};
 use crate::tls::{run, succeeds};
@@ -272,4 +273,56 @@ fn a_leader_without_a_quorum_steps_down_and_saves_what_it_has_committed() {
     for name in ["commit_index", "applied_index"] {
         assert!(saved.ends_with(&format!("index {}\n", raft_stat(last, name))), "{saved}");
     }
+}
+
+#[test]
+fn an_emptied_server_joins_although_its_file_is_deleted() {
+    let backups = Backups::new();
+    let _one = backups.launch("one", "-bootstrap");
+    let two = backups.launch("two", "-bootstrap-expect=3 gone.snap");
+    logs(&two, "bootstrap_snapshot does not exist");
+    assert_eq!(first_value(&two), "new");
+    assert!(two.get("/v1/agent/self").json()["Member"]["Tags"]["expect"].is_null());
+}
+
+#[test]
+fn a_check_keeps_its_status_until_its_first_run() {
+    let backups = Backups::new();
+    let mut one = backups.launch("one", "-bootstrap");
+    first_value(&one);
+    // The check gets no answer, so it has no result whenever it runs.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let check = json!({"Name": "db", "HTTP": url, "Interval": "1h", "Timeout": "1h", "Status": "passing"});
+    one.put("/v1/agent/check/register", &check.to_string());
+    let session = || one.put("/v1/session/create", r#"{"Name": "tied", "Checks": ["db"]}"#).status;
+    eventually("a session", session, |status| *status == 200);
+    backups.succeeds(&format!("snapshot save -http-addr={} last.snap", one.http()));
+    one.stop(Signal::TERM);
+    fs::remove_dir_all(backups.path("one/raft")).unwrap();
+    let one = backups.launch("one", "-bootstrap last.snap");
+    first_value(&one);
+    assert_eq!(one.get("/v1/agent/checks").json()["db"]["Status"], "passing");
+    assert_eq!(one.get("/v1/session/list").json()[0]["Name"], "tied");
+}
+
+#[test]
+fn a_trial_start_names_what_would_stop_the_server_and_leaves_no_file() {
+    let backups = Backups::new();
+    let predecessors = ["one", "two", "three"].map(|node| json!({"node": node, "expect": 3}));
+    fs::write(backups.path("trial"), json!({"datacenter": "dc1", "predecessors": predecessors}).to_string()).unwrap();
+    let missing = backups.path("missing/file").display().to_string();
+    for (name, flags, expected) in [
+        ("two", "-bootstrap-expect=5", "set bootstrap_expect = 3"),
+        ("two", "-datacenter=fra", "none of the running servers"),
+        ("two", &format!("-log-file={missing}"), "missing (log_file)"),
+        ("two", &format!("-pid-file={missing}"), "missing (pid_file)"),
+        ("two", &format!(r#"-hcl=addresses{{http="unix://{missing}"}}"#), "missing (addresses)"),
+        ("one", "", "the snapshot would be ignored"),
+    ] {
+        backups.refuses_start(name, &format!("{flags} trial"), expected);
+    }
+    let ended = backups.launch("two", "-bootstrap-expect=3 trial").ended();
+    assert!(ended.code == Some(0) && ended.output.contains("has passed"), "{ended:?}");
+    assert!(!backups.path("two").exists());
 }

@@ -168,11 +168,14 @@ fn move_there_and_back(servers: usize, rounds: usize) {
     let _clients = (datacenter.consul(THEIR_CLIENT), datacenter.ours(OUR_CLIENT));
     datacenter.fill();
     datacenter.register("first");
-    for _ in 0..rounds {
+    for round in 0..rounds {
         datacenter.fence(theirs);
         let ours = datacenter.start_all(Datacenter::ours);
         datacenter.check_state();
         datacenter.replace_service("first", "second");
+        let history = datacenter.answer(SERVER, "GET /v1/kv-history/written", "").json();
+        assert_eq!(history["Prefixes"][0]["Prefix"] == "written", round > 0, "{history}");
+        datacenter.command(SERVER, "kv history -enable written");
         datacenter.fence(ours);
         datacenter.start_all(Datacenter::unpack);
         theirs = datacenter.start_all(Datacenter::consul);
@@ -203,10 +206,10 @@ fn consul_keeps_its_data_until_the_cluster_forms() {
     let mut theirs = datacenter.start_all(Datacenter::consul);
     datacenter.answer(SERVER, "PUT /v1/kv/written", "1");
     datacenter.register("first");
-    datacenter.command(SERVER, "snapshot save last.snap");
     let last = SERVER + 2;
     assert!(datacenter.ours(last).ended().output.contains("in use by a running HashiCorp Consul server"));
     theirs.pop();
+    datacenter.command(SERVER, "snapshot save last.snap");
     assert!(datacenter.ours(last).ended().output.contains("is a HashiCorp Consul server of datacenter"));
     theirs.push(datacenter.consul(last));
 
@@ -228,4 +231,23 @@ fn consul_keeps_its_data_until_the_cluster_forms() {
     datacenter.check_state();
     assert_eq!(datacenter.answer(THEIR_CLIENT, "GET /v1/kv/after?raw", "").body, "the undo");
     datacenter.replace_service("second", "first");
+}
+
+#[test]
+#[ignore = "needs a real Consul"]
+fn a_snapshot_after_which_consul_took_writes_is_refused() {
+    reserve_core();
+    let datacenter = Datacenter::new(3);
+    let theirs = datacenter.start_all(Datacenter::consul);
+    datacenter.answer(SERVER, "PUT /v1/kv/written", "1");
+    datacenter.command(SERVER, "snapshot save -stale last.snap");
+    for number in 1..=50 {
+        datacenter.answer(SERVER, &format!("PUT /v1/kv/later/{number}"), "1");
+    }
+    let last_write = || datacenter.answer(SERVER + 1, "GET /v1/kv/later/50?stale", "").status;
+    eventually("the last write", last_write, |status| *status == 200);
+    drop(theirs);
+    let output = datacenter.ours(SERVER + 1).ended().output;
+    let lacking = output.split_once("last.snap lacks ").and_then(|(_, rest)| rest.split(' ').next()?.parse().ok());
+    assert!(lacking >= Some(50), "{output}");
 }

@@ -333,6 +333,10 @@ pub const FLAGS: &[Flag] = &[
         Ok(())
     })
     .only(MIGRATING),
+    flag("trial", "COMMAND", "migrate: tries the start on {node} while the old server runs", |options, value| {
+        options.set_command(Command::Trial, value)
+    })
+    .only(MIGRATING),
     flag("stop", "COMMAND", "migrate: stops the old server {node} at {address}, without a leave", |options, value| {
         options.set_command(Command::Stop, value)
     })

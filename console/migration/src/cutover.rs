@@ -17,8 +17,8 @@ use crate::{Command, Ending, Program};
 const CANARY: usize = 0;
 
 impl<H: Hosts> Watch<'_, H> {
-    pub(crate) async fn migrate(&mut self) -> Ending {
-        if let Err(fault) = self.try_copy().await {
+    pub(crate) async fn migrate(&mut self, has_trial: bool) -> Ending {
+        if let Err(fault) = self.try_commands(has_trial).await {
             self.report(&fault);
             self.drain().await;
             self.operator.report(Mark::Warning, t!("no server was stopped").to_owned());
@@ -64,12 +64,15 @@ impl<H: Hosts> Watch<'_, H> {
         self.operator.report(Mark::Failed, fault.to_string());
     }
 
-    /// Tests `--copy` before the pause. The empty file also replaces a snapshot of an earlier attempt on each host.
-    async fn try_copy(&mut self) -> Result<(), Fault> {
-        self.operator.report(Mark::Quiet, t!("trying --copy with an empty file").to_owned());
-        self.journal.truncate_snapshot()?;
+    /// Precedes the pause. The journal's placeholder also replaces a snapshot of an earlier attempt on each host.
+    async fn try_commands(&mut self, has_trial: bool) -> Result<(), Fault> {
+        self.operator.report(Mark::Quiet, t!("trying --copy with a placeholder").to_owned());
         self.journal.save(&self.record)?;
         self.copy().await?;
+        if has_trial {
+            self.run(Command::Trial, &self.all());
+            self.until(t!("the commands end"), Self::is_idle).await?;
+        }
         Ok(self.journal.remove_snapshot()?)
     }
 

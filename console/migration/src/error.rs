@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use console_client::jobs::JobError;
 use console_platform::executor::StartError;
+use console_rehearsal::succession::Unfit;
 use console_ui::model::rollout::PlanError;
 use shared_text::t;
 
@@ -27,12 +28,10 @@ pub enum Error {
     Plan(#[from] PlanError),
     #[error("{}", t!("a single server cannot lose its quorum, so its writes cannot be fenced: add two servers first"))]
     SingleServer,
-    #[error("{}", t!("{node} is no voter that follows the leader: wait for it, or remove it from Raft", node = .0))]
-    Unhealthy(String),
+    #[error(transparent)]
+    Unfit(#[from] Unfit),
     #[error("{}", t!("{node} is out of sight: {cause}. Connect to each server, with --send-token or with --addr ssh://HOST --ssh-servers", node = .node, cause = .cause))]
     OutOfSight { node: String, cause: String },
-    #[error("{}", t!("{node} has leave_on_terminate, so the leader would write on without it: set it to false, and run console restart", node = .0))]
-    LeavesOnTerminate(String),
     #[error("{}", t!("{node} runs an earlier version of Quorate: upgrade it first", node = .0))]
     EarlierVersion(String),
     #[error("{}", t!("cannot rehearse: {cause}; --skip-check begins without", cause = shared_text::error::chain(.0)))]

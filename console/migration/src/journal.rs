@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use console_platform::{create_private_directory, secret_file};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use shared_snapshot::trial::Trial;
 
 use crate::Program;
 use crate::error::JournalError;
-use crate::inventory::Inventory;
 
 const RECORD: &str = "migration.json";
+/// Only version 0.3.0 has written it.
 const INVENTORY: &str = "migration-inventory.json";
 const SNAPSHOT: &str = "migration.snap";
 const LOCK: &str = "migration.lock";
@@ -32,6 +33,9 @@ pub(crate) struct Record {
     pub(crate) snapshot_index: Option<u64>,
     /// The members that were alive before.
     pub(crate) agents: BTreeSet<String>,
+    /// The lists that the old servers did not answer either.
+    #[serde(default)]
+    pub(crate) closed_lists: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -61,6 +65,7 @@ impl Record {
             started: Vec::new(),
             snapshot_index: None,
             agents: BTreeSet::new(),
+            closed_lists: BTreeSet::new(),
         }
     }
 
@@ -115,14 +120,6 @@ impl Journal {
         self.write(RECORD, record)
     }
 
-    pub(crate) fn inventory(&self) -> Result<Inventory, JournalError> {
-        self.read(INVENTORY)?.ok_or_else(|| at(&self.directory.join(INVENTORY))(ErrorKind::NotFound.into()))
-    }
-
-    pub(crate) fn save_inventory(&self, inventory: &Inventory) -> Result<(), JournalError> {
-        self.write(INVENTORY, inventory)
-    }
-
     pub(crate) fn snapshot_path(&self) -> String {
         self.directory.join(SNAPSHOT).display().to_string()
     }
@@ -131,7 +128,11 @@ impl Journal {
         self.remove(SNAPSHOT)
     }
 
-    pub(crate) fn truncate_snapshot(&self) -> Result<(), JournalError> {
+    /// Puts the file of a trial start in the place of the snapshot, or else an empty one.
+    pub(crate) fn save_placeholder(&self, trial: Option<&Trial>) -> Result<(), JournalError> {
+        if let Some(trial) = trial {
+            return self.write(SNAPSHOT, trial);
+        }
         let path = self.directory.join(SNAPSHOT);
         create(&path).map(drop).map_err(at(&path))
     }

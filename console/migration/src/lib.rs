@@ -11,6 +11,7 @@ mod hosts;
 mod inventory;
 mod journal;
 mod options;
+mod risks;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -59,7 +60,8 @@ pub fn migrate(target: Target, options: Options, operator: &dyn Operator) -> Res
     if migration.options.rehearses() && !migration.is_resumed {
         migration.rehearse(operator)?;
     }
-    migration.description().into_iter().for_each(|(mark, text)| operator.report(mark, text));
+    let risks = executor.block_on(migration.risks())?;
+    migration.description(risks).into_iter().for_each(|(mark, text)| operator.report(mark, text));
     if !operator.confirm() {
         return Err(Error::Declined);
     }
@@ -95,7 +97,7 @@ impl Migration {
                 return Err(Error::OtherMigration { path: journal.directory().to_owned(), to, address });
             }
             None => {
-                let servers = survey::servers(&target, &given, options.to).await?;
+                let (servers, _) = survey::servers(&target, &given, options.to).await?;
                 Record::new(options.to, given.address.clone(), servers)
             }
         };
@@ -112,8 +114,15 @@ impl Migration {
         if outcome.is_go() { Ok(()) } else { Err(Error::NoGo) }
     }
 
+    async fn risks(&self) -> Result<Vec<String>, Error> {
+        if self.is_resumed {
+            return Ok(Vec::new());
+        }
+        Ok(risks::list(&Client::new(&self.given)?, &self.options, &self.record.servers).await)
+    }
+
     /// The plan, for the operator to confirm.
-    fn description(&self) -> Outcome {
+    fn description(&self, risks: Vec<String>) -> Outcome {
         let to = self.options.to;
         let journal = self.journal.directory().display();
         let steps = if !self.is_resumed {
@@ -142,7 +151,10 @@ impl Migration {
             )]
         };
         let mut lines: Outcome = steps.into_iter().map(|step| (Mark::Good, step)).collect();
-        lines.extend(Command::ALL.map(|it| (Mark::Quiet, format!("{} {}", it.flag(), self.options.template(it)))));
+        lines.extend(risks.into_iter().map(|risk| (Mark::Warning, risk)));
+        lines.extend(
+            self.options.commands.iter().map(|(it, template)| (Mark::Quiet, format!("{} {template}", it.flag()))),
+        );
         lines.push((Mark::Quiet, format!("--journal {journal}")));
         lines
     }
@@ -154,7 +166,11 @@ impl Migration {
         let hosts = self.hosts()?;
         let limit = self.options.step_limit();
         let mut watch = Watch::begin(&hosts, &self.journal, operator, self.record.clone(), limit).await;
-        let ending = if self.is_resumed { watch.resume(self.options.undoes).await } else { watch.migrate().await };
+        let ending = if self.is_resumed {
+            watch.resume(self.options.undoes).await
+        } else {
+            watch.migrate(self.options.has_trial()).await
+        };
         let ending = match ending {
             Ending::Migrated => self.verify(hosts.client(0), operator).await,
             other => other,
@@ -170,14 +186,14 @@ impl Migration {
     /// Does all that can be done before the pause.
     async fn prepare(&mut self, operator: &dyn Operator) -> Result<(), Error> {
         // The leader may have changed while the operator read the plan.
-        let servers = survey::servers(&self.target, &self.given, self.options.to).await?;
+        let (servers, trial) = survey::servers(&self.target, &self.given, self.options.to).await?;
         if BTreeSet::from_iter(&servers) != BTreeSet::from_iter(&self.record.servers) {
             return Err(Error::PlanOutdated);
         }
         self.record.servers = servers;
         let leader = self.record.old_leader();
         let hosts = self.hosts()?;
-        // A trial, for the token's permission and the room on both disks.
+        // Tests the token's permission and the room on both disks.
         self.journal.clear()?;
         hosts.save_snapshot(leader).await?;
         self.journal.remove_snapshot()?;
@@ -190,15 +206,15 @@ impl Migration {
                 self.journal.remove_snapshot()?;
             }
         }
-        let (inventory, warnings) = Inventory::take(hosts.client(leader)).await;
-        warnings.into_iter().for_each(|(mark, text)| operator.report(mark, text));
-        self.journal.save_inventory(&inventory)?;
+        self.journal.save_placeholder(trial.as_ref().filter(|_| self.options.has_trial()))?;
+        let closed_lists = inventory::closed_lists(hosts.client(leader), operator).await;
         self.record.agents = clients::alive(hosts.client(leader)).await?;
+        self.record.closed_lists = closed_lists;
         Ok(())
     }
 
     async fn verify(&self, client: &Client, operator: &dyn Operator) -> Ending {
-        let lines = match self.journal.inventory() {
+        let lines = match Inventory::of_snapshot(&self.journal.snapshot_path(), &self.record.closed_lists) {
             Ok(before) => before.verify(client, self.options.step_limit()).await,
             Err(error) => vec![(Mark::Failed, error.to_string())],
         };

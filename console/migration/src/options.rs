@@ -36,6 +36,7 @@ pub enum Program {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Command {
+    Trial,
     Stop,
     Copy,
     Start,
@@ -44,10 +45,11 @@ pub enum Command {
 }
 
 impl Command {
-    pub(crate) const ALL: [Self; 5] = [Self::Stop, Self::Copy, Self::Start, Self::UndoStart, Self::UndoStop];
+    const REQUIRED: [Self; 5] = [Self::Stop, Self::Copy, Self::Start, Self::UndoStart, Self::UndoStop];
 
     pub(crate) fn flag(self) -> &'static str {
         match self {
+            Self::Trial => "--trial",
             Self::Stop => "--stop",
             Self::Copy => "--copy",
             Self::Start => "--start",
@@ -59,9 +61,13 @@ impl Command {
 
 impl Options {
     pub fn validate(&self) -> Result<(), Error> {
-        let missing = Command::ALL.into_iter().filter(|command| self.template(*command).is_empty());
+        let missing = Command::REQUIRED.into_iter().filter(|command| self.template(*command).is_empty());
         let missing: Vec<&str> = missing.map(Command::flag).collect();
         if missing.is_empty() { Ok(()) } else { Err(Error::MissingCommands(missing.join(", "))) }
+    }
+
+    pub(crate) fn has_trial(&self) -> bool {
+        !self.template(Command::Trial).is_empty()
     }
 
     pub fn rehearses(&self) -> bool {

@@ -4,20 +4,27 @@ use std::net::SocketAddr;
 
 use console_client::headless::Target;
 use console_client::{REQUEST_TIMEOUT, discovery, own_agent};
+use console_rehearsal::succession::{self, Unfit};
 use console_ui::model::discovery::Discover;
 use console_ui::model::rollout::{PlanError, is_plain};
 use futures_util::future::try_join_all;
 use serde_json::Value;
 use shared_api::address;
+use shared_api::agent::AgentMember;
 use shared_api::operator::{RaftConfiguration, RaftServer};
 use shared_client::{Client, Settings};
+use shared_snapshot::trial::Trial;
 
 use crate::hosts::probe;
 use crate::journal::Server;
 use crate::{Error, Program};
 
-/// Returns the servers, with the leader last.
-pub(crate) async fn servers(target: &Target, given: &Settings, to: Program) -> Result<Vec<Server>, Error> {
+/// Returns the servers, with the leader last, and on the way to Quorate the file for a trial start.
+pub(crate) async fn servers(
+    target: &Target,
+    given: &Settings,
+    to: Program,
+) -> Result<(Vec<Server>, Option<Trial>), Error> {
     if address::datacenter(&given.address).is_some() {
         return Err(PlanError::OtherDatacenter.into());
     }
@@ -30,9 +37,15 @@ pub(crate) async fn servers(target: &Target, given: &Settings, to: Program) -> R
     let surveys = peers.iter().map(|peer| async {
         let server = locate(target, given, peer).await?;
         examine(&Client::new(&given.at(&server.http_address))?, peer, to).await?;
-        Ok(server)
+        Ok::<_, Error>(server)
     });
-    try_join_all(surveys).await
+    let servers = try_join_all(surveys).await?;
+    // Consul gets its peers with the snapshot.
+    if to == Program::Consul {
+        return Ok((servers, None));
+    }
+    let members: Vec<AgentMember> = client.get("/v1/agent/members").json().await?;
+    Ok((servers, Some(succession::plan(&peers, &members)?)))
 }
 
 /// Finds an address of the server's own: only there does a refused connection show that it has stopped.
@@ -64,11 +77,11 @@ async fn examine(client: &Client, peer: &RaftServer, to: Program) -> Result<(), 
         return Err(Error::AlreadyThere(to));
     }
     if !peer.voter || !running.has_leader {
-        return Err(Error::Unhealthy(node));
+        return Err(Unfit::Unhealthy(node).into());
     }
     let itself: Value = client.get("/v1/agent/self").within(REQUEST_TIMEOUT).json().await?;
     if itself["DebugConfig"]["LeaveOnTerm"] == true {
-        return Err(Error::LeavesOnTerminate(node));
+        return Err(Unfit::LeavesOnTerminate(node).into());
     }
     Ok(())
 }

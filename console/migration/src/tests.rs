@@ -144,7 +144,10 @@ impl Simulation {
         let to = self.world().to;
         let server = |at| Server { node: format!("n{at}"), ip: String::new(), http_address: String::new() };
         let servers = (0..self.world().processes.len()).map(server).collect();
-        Watch::begin(self, &self.journal, self, Record::new(to, String::new(), servers), LIMIT).await.migrate().await
+        Watch::begin(self, &self.journal, self, Record::new(to, String::new(), servers), LIMIT)
+            .await
+            .migrate(true)
+            .await
     }
 
     async fn resume(&self, undoes: bool) -> Ending {
@@ -283,7 +286,7 @@ async fn a_defeated_fence_or_a_wrong_start_is_named_and_undone() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_command_is_undone_unless_the_new_servers_have_a_leader() {
     for (to, count) in clusters() {
-        for command in [Command::Stop, Command::Copy, Command::Start] {
+        for command in [Command::Trial, Command::Stop, Command::Copy, Command::Start] {
             for server in 0..count {
                 let simulation = Simulation::new(to, count, &[Trouble::Fails(command, server)]);
                 let forms_without_it = to == Program::Consul && command == Command::Start && server > 0;
@@ -386,4 +389,11 @@ async fn servers_that_have_set_consuls_data_aside_are_not_undone() {
     simulation.world().troubles.clear();
     assert_eq!(simulation.resume(false).await, Ending::Migrated);
     simulation.check(Ending::Migrated);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_trial_stops_no_server() {
+    let simulation = Simulation::new(Program::Quorate, 3, &[Trouble::Fails(Command::Trial, 2)]);
+    assert_eq!(simulation.migrate().await, Ending::Undone);
+    assert!(!simulation.lines.borrow().iter().any(|line| line.starts_with("--stop")));
 }

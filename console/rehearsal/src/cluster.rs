@@ -10,6 +10,7 @@ use console_ui::model::discovery::Discover;
 use futures_util::future::join_all;
 use serde_json::Value;
 use shared_api::agent::AgentMember;
+use shared_api::operator::RaftConfiguration;
 use shared_api::query::TOKEN;
 use shared_client::{Answer, Client, Settings};
 
@@ -19,6 +20,7 @@ use crate::findings::{self, STAY};
 use crate::outcome::{Finding, Level, Topic, redact};
 use crate::query::{Method, Query, Response, Token, items, text};
 use crate::settings::AgentSelf;
+use crate::succession::{self, Unfit};
 
 const SNAPSHOT_LIMIT: Duration = Duration::from_secs(900);
 /// The time for a login by ssh and a first request.
@@ -138,6 +140,28 @@ impl Cluster {
             }
         }
         Ok(found)
+    }
+
+    /// Reports the servers that a migration would refuse.
+    pub(crate) async fn succession(&self) -> Result<Vec<Finding>, Error> {
+        const SUBJECT: &str = "the servers";
+        let raft = self.get("operator/raft/configuration", None).await?;
+        let raft = serde_json::from_value::<RaftConfiguration>(raft.body).ok().filter(|_| raft.status == 200);
+        let Some(RaftConfiguration { servers: peers, .. }) = raft else {
+            return Ok(vec![Finding::gap(SUBJECT, "whether all are voters", "use a management token")]);
+        };
+        if peers.len() == 1 {
+            let evidence = "console migrate cannot fence the writes of a single server";
+            let fix = "add two servers, or move it by hand as in migrate.md";
+            return Ok(vec![Finding::new(Level::Warning, "single-server", SUBJECT, evidence, fix)]);
+        }
+        let leaving = self.servers.iter().filter(|server| server.leaves_on_terminate());
+        let leaving = leaving.map(|server| Unfit::LeavesOnTerminate(server.node().to_owned()));
+        let unfit = succession::plan(&peers, &self.members).err().into_iter().chain(leaving);
+        let blockers = unfit.map(|unfit| Finding::new(Level::Blocker, "server-unfit", SUBJECT, &unfit.to_string(), ""));
+        let start =
+            Finding::gap("the new servers", "their start on their hosts", "the migration tries it with --trial");
+        Ok(blockers.chain([start]).collect())
     }
 
     pub(crate) async fn snapshot(&self) -> Result<Answer, Error> {

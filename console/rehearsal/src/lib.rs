@@ -2,7 +2,7 @@
 //! compares the responses of both. It only reads the cluster.
 //!
 //! `cluster` and `sandbox` are the two sides. `survey` chooses the queries, and `comparison` sends them.
-//! The decisions are pure: `diff`, `findings`, `query`, `sampling`, `settings`, `permissions` and `outcome`.
+//! The decisions are pure: `diff`, `findings`, `query`, `sampling`, `settings`, `permissions`, `succession` and `outcome`.
 
 mod cluster;
 mod comparison;
@@ -16,6 +16,7 @@ mod query;
 mod sampling;
 mod sandbox;
 mod settings;
+pub mod succession;
 mod survey;
 
 use std::net::SocketAddr;
@@ -46,6 +47,7 @@ pub fn rehearse(target: &Target, server_configs: &[String], dns: Option<SocketAd
         (outcome.servers, outcome.clients) = findings::versions(&cluster.members);
         outcome.add(findings::of_members(&cluster.members));
         outcome.add(cluster.findings().await?);
+        outcome.add(cluster.succession().await?);
         for server in &cluster.servers {
             let review = sandbox.ask(Request::ReviewSettings(server.reviewed_settings())).await?;
             outcome.add(findings::of_review(server.node(), review));

@@ -25,8 +25,8 @@ pub(crate) fn key_batches(keys: &[(&str, usize)], bytes_max: usize) -> Vec<Query
     while let Some((prefix, mut keys)) = pending.pop() {
         let query = Query::get(Topic::Keys, format!("kv/{prefix}"), KEYS);
         let is_small = keys.len() <= 1 || keys.iter().map(|(_, bytes)| bytes).sum::<usize>() <= bytes_max;
-        // A segment that is a dot so far can be read once it is longer.
-        if is_small && !prefix.ends_with('.') {
+        // Agents refuse a segment that is a dot so far, and Consul 1.22 a final space. A longer prefix can be read.
+        if is_small && !prefix.ends_with(|last: char| last == '.' || last.is_whitespace()) {
             queries.push(query.with("recurse", ""));
             continue;
         }
@@ -62,6 +62,7 @@ mod tests {
         check(&[], &["?recurse"]);
         check(&["a", "b"], &["?recurse"]);
         check(&["a", "a/1", "a/2", "ü"], &["%C3%BC?recurse", "a", "a/?recurse"]);
+        check(&["a b/1", "a b/2", "a/1"], &["a%20b?recurse", "a/?recurse"]);
         check(&["a/.lock", "a/x1", "a/x2"], &["a/.l?recurse", "a/x?recurse"]);
     }
 

@@ -59,6 +59,10 @@ impl AgentSelf {
         self.0["Config"]["Server"] == true
     }
 
+    pub(crate) fn leaves_on_terminate(&self) -> bool {
+        self.setting("LeaveOnTerm") == true
+    }
+
     pub(crate) fn has_acls(&self) -> bool {
         self.setting("ACLsEnabled") == true
     }

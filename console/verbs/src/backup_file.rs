@@ -11,7 +11,6 @@ use console_ui::backup::{Backup, Entry};
 use shared_api::acl::Link;
 use shared_snapshot::Error;
 use shared_text::format;
-use shared_time::WallTime;
 
 /// The largest state that our servers restore. The keys are held in memory.
 const STATE_BYTES_MAX: u64 = 4 << 30;
@@ -25,11 +24,10 @@ fn verify_and_read(path: &Path) -> Result<Backup> {
     let (metadata, backup) = shared_snapshot::read(file, STATE_BYTES_MAX, read_state).map_err(explain)?;
     // The checksum has vouched for the size, so this checks the version.
     metadata.check_restorable(metadata.size).map_err(explain)?;
-    let millis = metadata.id.rsplit('-').next().and_then(|millis| millis.parse::<i64>().ok());
     Ok(Backup {
         file_name: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
         index: metadata.index,
-        time: millis.and_then(|millis| millis.checked_mul(1_000)).map(WallTime::from_micros),
+        time: metadata.time(),
         ..backup
     })
 }

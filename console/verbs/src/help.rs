@@ -22,7 +22,7 @@ pub(crate) fn of_program() -> String {
 }
 
 pub(crate) fn of_verb(verb: &Verb) -> String {
-    let mut text = format!("usage: {}\n\n{}\n", usage(verb), verb.help);
+    let mut text = format!("usage: {}\n{}\n", usage(verb), verb.help);
     let is_own = |flag: &&Flag| {
         verb.flags.contains(&flag.name) || flag.help.lines().filter_map(split_verb).any(|(name, _)| name == verb.name)
     };

@@ -8,7 +8,7 @@ use super::catalog::{ServiceAddress, Weights};
 use super::service_options::{InService, ServiceOptions};
 
 /// An element of `/v1/agent/members`, with serf's status codes.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AgentMember {
     pub name: String,

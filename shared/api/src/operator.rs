@@ -13,7 +13,7 @@ pub struct RaftConfiguration {
     pub index: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RaftServer {
     #[serde(rename = "ID")]

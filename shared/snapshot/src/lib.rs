@@ -3,6 +3,8 @@
 //! [`read`] verifies all of it in one pass. Files are limited in size, so that a small archive cannot unpack to a huge
 //! one. The texts of errors are Consul's.
 
+pub mod trial;
+
 use std::io::{self, BufRead, BufWriter, Read, Write};
 
 use flate2::Compression;
@@ -22,7 +24,7 @@ const SUMS_BYTES_MAX: u64 = 4 << 10;
 /// Headers, padding, and the two files above.
 const OTHER_BYTES_MAX: u64 = 2 << 20;
 /// Far above the state that a server holds in memory.
-const VERIFIED_BYTES_MAX: u64 = 1 << 40;
+pub const VERIFIED_BYTES_MAX: u64 = 1 << 40;
 const BUFFER_BYTES: usize = 64 << 10;
 /// Blocks of a tar file are padded to this size.
 const BLOCK_BYTES: usize = 512;
@@ -65,6 +67,12 @@ pub struct Server {
 }
 
 impl Metadata {
+    /// The time in the ID, by the clock of the server that saved it.
+    pub fn time(&self) -> Option<WallTime> {
+        let millis: i64 = self.id.rsplit('-').next()?.parse().ok()?;
+        millis.checked_mul(1_000).map(WallTime::from_micros)
+    }
+
     pub fn new(term: u64, index: u64, at: WallTime, servers: Vec<Server>) -> Self {
         Self {
             version: VERSION,

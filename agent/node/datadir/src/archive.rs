@@ -39,13 +39,14 @@ impl Archive {
             return Err(unreadable(io::Error::other("not a regular file")));
         }
         let mut file = File::open(path).map_err(unreadable)?;
+        let verify = |state: &mut dyn Read| convert(state, &Contents::default(), |_| Ok(()));
+        let (metadata, contents) = read(&file, verify).map_err(invalid)?;
+        metadata.check_restorable(contents.size).map_err(invalid)?;
+        file.rewind().map_err(unreadable)?;
         let mut hasher = Sha256::new();
         io::copy(&mut file, &mut hasher).map_err(unreadable)?;
         let mut fingerprint = format!("{:x}", hasher.finalize());
         fingerprint.truncate(FINGERPRINT_DIGITS);
-        let verify = |state: &mut dyn Read| convert(state, &Contents::default(), |_| Ok(()));
-        let (metadata, contents) = read(&file, verify).map_err(invalid)?;
-        metadata.check_restorable(contents.size).map_err(invalid)?;
         let archive = Self { path: path.to_owned(), file, fingerprint, metadata, contents };
         if archive.index() > INDEX_MAX {
             return Err(Error::Unrestorable { file: archive.path, reason: "its index is too high".to_owned() });

@@ -73,6 +73,15 @@ pub enum Error {
          {reached}: save a current snapshot. To go back to an older state, start on an empty directory"
     )]
     OldArchive { file: PathBuf, index: u64, path: PathBuf, reached: u64 },
+    #[error(
+        "snapshot {file} lacks {writes} writes that Consul has logged in {path} after it was saved: start Consul, and \
+         save one without a quorum, as `console migrate` does. To give them up, move {path}/raft aside"
+    )]
+    LaterWrites { file: PathBuf, path: PathBuf, writes: u64 },
+    #[error(
+        "data directory {path} has Raft state of an earlier run, so the snapshot would be ignored: check data_dir, or move it aside"
+    )]
+    HasState { path: PathBuf },
     #[error("snapshot {file} does not list node {id} among its servers: save one of this server's cluster")]
     OtherCluster { file: PathBuf, id: Uuid },
     #[error("'bootstrap_snapshot' requires 'bootstrap_expect' or 'bootstrap' on a server that {file} does not list")]

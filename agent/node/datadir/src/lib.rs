@@ -4,6 +4,7 @@
 //! `takeover` starts a server from a snapshot, also on the directory of a HashiCorp server, and `unpack` hands it back.
 
 mod archive;
+mod consul_log;
 mod consul_snapshot;
 mod error;
 mod host_id;
@@ -29,7 +30,7 @@ pub use self::error::Error;
 use self::error::unusable;
 pub use self::host_id::new_node_id;
 use self::raft_dir::RaftDir;
-pub use self::takeover::BootstrapSnapshot;
+pub use self::takeover::{BootstrapSnapshot, Origin, check_takeover};
 pub use self::unpack::{Unpacked, undo_unpack, unpack};
 
 /// The format that this version writes, and the newest that it reads. 1 has positional records, 2 tagged ones too.
@@ -48,7 +49,7 @@ pub struct DataDir {
     path: PathBuf,
     node_id: Uuid,
     previous_datacenter: Option<String>,
-    bootstrap_snapshot: Option<BootstrapSnapshot>,
+    origin: Origin,
     /// The kernel releases the lock when the process ends, even after a crash.
     _lock: File,
 }
@@ -60,7 +61,7 @@ impl DataDir {
         // Only a directory that was ours before has a log to read. Others get no file before the snapshot is verified.
         let early_lock = has_raft_log(&path).then(|| lock(&path)).transpose()?;
         let format = if path.is_dir() { read_format(&path)? } else { None };
-        let bootstrap_snapshot = takeover::examine(&path, config)?;
+        let origin = takeover::examine(&path, config)?;
         match fs::metadata(&path) {
             Ok(found) if !found.is_dir() => return Err(Error::NotDirectory(path)),
             Ok(_) => {}
@@ -81,7 +82,7 @@ impl DataDir {
         if let Some(found) = previous_datacenter.clone().filter(|_| has_raft_data) {
             return Err(Error::OtherDatacenter { path, found, configured: config.datacenter.clone() });
         }
-        let node_id = node_id(&path, config, bootstrap_snapshot.as_ref().and_then(|snapshot| snapshot.node_id))?;
+        let node_id = node_id(&path, config, origin.snapshot().and_then(|snapshot| snapshot.node_id))?;
         if !is_recorded {
             atomic_file::replace(&path.join(DATACENTER), format!("{}\n", config.datacenter).as_bytes())
                 .map_err(|source| unusable(&path, "write its datacenter", source))?;
@@ -90,16 +91,15 @@ impl DataDir {
         if format != Some(FORMAT) {
             write_format(&path).map_err(|source| unusable(&path, "write its format", source))?;
         }
-        if let Some(snapshot) = &bootstrap_snapshot {
+        if let Some(snapshot) = origin.snapshot() {
             takeover::begin(&path, snapshot)
                 .map_err(|source| unusable(&path, "prepare it for the snapshot", source))?;
         }
-        Ok(Self { path, node_id, previous_datacenter, bootstrap_snapshot, _lock: lock })
+        Ok(Self { path, node_id, previous_datacenter, origin, _lock: lock })
     }
 
-    /// None without `bootstrap_snapshot`, and if this server has state.
-    pub fn take_bootstrap_snapshot(&mut self) -> Option<BootstrapSnapshot> {
-        self.bootstrap_snapshot.take()
+    pub fn take_origin(&mut self) -> Origin {
+        std::mem::take(&mut self.origin)
     }
 
     pub fn path(&self) -> &Path {

@@ -2,6 +2,7 @@
 //!
 //! Data is set aside file by file and within `raft/`, which may be a mount point. An interrupted move can be repeated.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,6 +13,7 @@ use agent_runtime::atomic_file::{self, sync_parent};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
+use shared_api::kv_history::Limits;
 
 use crate::error::{Error, unusable};
 
@@ -32,6 +34,9 @@ pub(crate) struct Handback {
     pub(crate) folder: Option<PathBuf>,
     /// False while files are moved, in either direction.
     pub(crate) is_complete: bool,
+    /// The prefixes that had a history, which the next takeover enables again.
+    #[serde(default)]
+    pub(crate) histories: BTreeMap<String, Limits>,
 }
 
 pub(crate) struct RaftDir {
@@ -61,12 +66,12 @@ impl RaftDir {
         self.has_consul_log() || !self.consul_snapshots().is_empty()
     }
 
-    /// The index of Consul's newest snapshot; 0 without one. Its log is not read.
+    /// The index of Consul's newest snapshot; 0 without one.
     pub(crate) fn consul_index(&self) -> u64 {
         self.consul_snapshots().iter().filter_map(|name| snapshot_index(name)).max().unwrap_or(0)
     }
 
-    fn consul_snapshots(&self) -> Vec<String> {
+    pub(crate) fn consul_snapshots(&self) -> Vec<String> {
         folders(&self.path.join("snapshots")).into_iter().filter(|name| snapshot_index(name).is_some()).collect()
     }
 

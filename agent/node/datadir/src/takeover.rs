@@ -5,16 +5,40 @@
 
 use std::io;
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 use agent_archive::Unused;
 use agent_config::Config;
 use agent_raft::bootstrap::{Seed, Takeover};
+use agent_runtime::clock;
+use agent_store::history::HistoryCommand;
 use uuid::Uuid;
 
 use crate::archive::Archive;
 use crate::error::{Error, unusable};
 use crate::raft_dir::RaftDir;
-use crate::stored_id;
+use crate::{consul_log, read_format, stored_id};
+
+/// The place from which a server gets its state.
+#[derive(Default)]
+pub enum Origin {
+    /// There is no `bootstrap_snapshot`, or the directory has state.
+    #[default]
+    Directory,
+    Snapshot(Box<BootstrapSnapshot>),
+    /// The file was deleted after its use, and the directory emptied later.
+    Leader,
+}
+
+impl Origin {
+    pub(crate) fn snapshot(&self) -> Option<&BootstrapSnapshot> {
+        if let Self::Snapshot(snapshot) = self { Some(snapshot) } else { None }
+    }
+
+    pub fn into_snapshot(self) -> Option<BootstrapSnapshot> {
+        if let Self::Snapshot(snapshot) = self { Some(*snapshot) } else { None }
+    }
+}
 
 /// The verified `bootstrap_snapshot` of a server without state.
 pub struct BootstrapSnapshot {
@@ -22,15 +46,15 @@ pub struct BootstrapSnapshot {
     /// The beginning of the file's SHA-256.
     pub fingerprint: String,
     pub index: u64,
-    pub unused: Unused,
+    pub warnings: Vec<String>,
     /// The ID of the server in the file that has this node's name, for a directory without one.
     pub(crate) node_id: Option<Uuid>,
     /// The number of servers in the file, if the configuration does not say how many servers to expect.
     pub implied_expect: Option<u32>,
 }
 
-/// Returns the snapshot to start from, and refuses Consul's data without one.
-pub(crate) fn examine(data_dir: &Path, config: &Config) -> Result<Option<BootstrapSnapshot>, Error> {
+/// Refuses Consul's data without a current snapshot.
+pub(crate) fn examine(data_dir: &Path, config: &Config) -> Result<Origin, Error> {
     let raft = RaftDir::of(data_dir);
     let path = data_dir.to_owned();
     let handback = raft.handback()?;
@@ -38,11 +62,15 @@ pub(crate) fn examine(data_dir: &Path, config: &Config) -> Result<Option<Bootstr
         return Err(Error::Interrupted { path });
     }
     let Some(file) = &config.bootstrap_snapshot else {
-        return check_without_snapshot(&raft, config, handback.is_some()).map(|()| None);
+        return check_without_snapshot(&raft, config, handback.is_some()).map(|()| Origin::Directory);
     };
     let has_state = raft.has_own_state();
     if has_state && !raft.has_consul_data() {
-        return Ok(None);
+        return Ok(Origin::Directory);
+    }
+    let can_join = !config.bootstrap && !config.join_lan.retry.is_empty() && !raft.has_consul_data();
+    if can_join && matches!(file.try_exists(), Ok(false)) {
+        return Ok(Origin::Leader);
     }
     raft.check_consul_stopped()?;
     let archive = Archive::open(file)?;
@@ -51,20 +79,70 @@ pub(crate) fn examine(data_dir: &Path, config: &Config) -> Result<Option<Bootstr
         return Err(Error::BothKinds { path });
     }
     // Consul's first leader adds an entry to the snapshot that it was given.
-    let handed_back = handback.map_or(0, |handback| handback.index + u64::from(raft.has_consul_log()));
+    let handed_back = handback.as_ref().map_or(0, |handback| handback.index + u64::from(raft.has_consul_log()));
     archive.check_current(data_dir, handed_back.max(raft.consul_index()))?;
     let switched_off = if config.acl.enabled { 0 } else { archive.contents.access_control };
-    let store = archive.to_store()?;
+    let mut warnings = Vec::from_iter(Unused { switched_off, ..archive.contents.unused }.warning());
+    warnings.extend(check_consul_log(&raft, &archive)?);
+    let mut store = archive.to_store()?;
+    for (prefix, limits) in handback.into_iter().flat_map(|handback| handback.histories) {
+        if store.history_prefixes().all(|known| known.prefix != prefix) {
+            warnings.push(format!("the history of {prefix:?} begins anew, since Consul has kept none"));
+            store.apply(archive.index() + 1, clock::wall(), HistoryCommand::Enable { prefix, limits }.into());
+        }
+    }
     // With a new ID, this agent could not register under the name of its restored node.
     let namesake = store.node_health(&config.node_name).and_then(|health| health.node.fields.id.parse().ok());
-    Ok(Some(BootstrapSnapshot {
+    Ok(Origin::Snapshot(Box::new(BootstrapSnapshot {
         node_id: namesake.filter(|id| archive.lists_server(*id)),
         implied_expect: implied_expect(data_dir, config, &archive)?,
         seed: Seed { store, takeover: Takeover::new(move || complete(&raft)) },
         index: archive.index(),
-        unused: Unused { switched_off, ..archive.contents.unused },
+        warnings,
         fingerprint: archive.fingerprint,
-    }))
+    })))
+}
+
+/// Checks what is known before Consul has stopped and the snapshot is saved. It only reads.
+pub fn check_takeover(data_dir: &Path, config: &Config) -> Result<(), Error> {
+    let raft = RaftDir::of(data_dir);
+    let path = data_dir.to_owned();
+    read_format(data_dir)?;
+    if raft.handback()?.is_some_and(|handback| !handback.is_complete) {
+        return Err(Error::Interrupted { path });
+    }
+    if raft.has_own_state() && !raft.has_consul_data() {
+        return Err(Error::HasState { path });
+    }
+    match (stored_id(data_dir)?, config.node_id) {
+        (Some(found), Some(configured)) if found != configured => Err(Error::OtherNode { path, found, configured }),
+        (None, None) if !config.bootstrap && config.bootstrap_expect == 0 => {
+            Err(Error::NoServerCount { file: config.bootstrap_snapshot.clone().unwrap_or_default() })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a snapshot after which Consul has taken writes. Returns a warning if this server cannot tell.
+///
+/// The log does not say which entries were committed. Those that were under way when the quorum ended are harmless: a
+/// follower got them before the snapshot was saved. The server that saved it went on writing its terms.
+fn check_consul_log(raft: &RaftDir, archive: &Archive) -> Result<Option<String>, Error> {
+    let tail = match consul_log::tail(&raft.path, archive.index()) {
+        Ok(tail) if tail.writes == 0 => return Ok(None),
+        Ok(tail) => tail,
+        Err(error) => return Ok(Some(format!("cannot tell whether Consul's log has later writes: {error}"))),
+    };
+    let writes = tail.writes;
+    let saved_at = archive.metadata.time().and_then(|time| u64::try_from(time.micros()).ok()).unwrap_or(0);
+    let had_stopped = tail.modified <= UNIX_EPOCH + Duration::from_micros(saved_at);
+    let has_followers = archive.metadata.configuration.servers.len() > 1;
+    if had_stopped || (has_followers && raft.consul_snapshots().contains(&archive.metadata.id)) {
+        return Ok(Some(format!(
+            "Consul's log has {writes} later writes; none was acknowledged if the leader saved the file after it lost its quorum"
+        )));
+    }
+    Err(Error::LaterWrites { file: archive.path.clone(), path: raft.data_dir.clone(), writes })
 }
 
 fn check_without_snapshot(raft: &RaftDir, config: &Config, is_handed_back: bool) -> Result<(), Error> {

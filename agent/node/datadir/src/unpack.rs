@@ -63,7 +63,10 @@ pub fn unpack(data_dir: &Path, file: &Path) -> Result<Option<Unpacked>, Error> {
     }
     let store = archive.to_store()?;
     let index = archive.index();
-    let mut handback = Handback { fingerprint: archive.fingerprint.clone(), index, folder, is_complete: false };
+    let histories = store.history_prefixes().map(|history| (history.prefix, history.limits)).collect();
+    let mut handback =
+        Handback { fingerprint: archive.fingerprint.clone(), index, folder, is_complete: false, histories };
+    warnings.extend(handback.histories.keys().map(|prefix| format!("Consul drops the history of {prefix:?}")));
     let handed_back = for_owner(data_dir, || {
         warnings.extend(replace_data(&raft, &archive, &handback, is_interrupted)?);
         rejoin_through_clients(data_dir, id, &archive, &store)?;

@@ -81,6 +81,9 @@ pub struct Settings {
     pub data_dir: Option<PathBuf>,
     /// Leave the files of HashiCorp's agent in place after reading them: it may run here again.
     pub keeps_consul_files: bool,
+    /// This node's checks in the snapshot that it starts from. They keep their status, and so their sessions, until
+    /// their first run.
+    pub inherited_checks: Vec<CheckFields>,
     /// Receives registrations and changes of checks. While the channel is full, only the latest event of each is kept.
     pub events: Option<mpsc::Sender<Body>>,
 }

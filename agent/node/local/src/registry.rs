@@ -13,7 +13,7 @@ use std::time::Duration;
 use agent_config::check_definition::{Check, DEREGISTER_AFTER_MIN, INTERVAL_MIN};
 use agent_config::service_definition::ServiceDefinition;
 use agent_runtime::clock;
-use agent_store::command::{CheckStatus, ServiceFields};
+use agent_store::command::{CheckFields, CheckStatus, ServiceFields};
 use shared_events::{CheckEvent, ServiceEvent};
 use shared_go::quote::Quoted;
 use shared_time::Moment;
@@ -70,6 +70,8 @@ pub(super) struct Registry {
     suspended: Vec<Check>,
     /// Has the registrations of requests. `None` if nothing is kept on disk.
     journal: Option<Journal>,
+    /// [`crate::Settings::inherited_checks`] by their IDs, until the start is over.
+    pub(super) inherited: BTreeMap<String, CheckFields>,
 }
 
 #[derive(Debug)]
@@ -91,7 +93,9 @@ impl Registry {
     /// Reads nothing from disk: `restore` does.
     pub(super) fn new(shared: Arc<SharedState>) -> Self {
         let journal = shared.settings.data_dir.as_deref().map(Journal::new);
-        Self { shared, services: BTreeMap::new(), checks: BTreeMap::new(), suspended: Vec::new(), journal }
+        let inherited =
+            shared.settings.inherited_checks.iter().map(|check| (check.id.clone(), check.clone())).collect();
+        Self { shared, inherited, services: BTreeMap::new(), checks: BTreeMap::new(), suspended: Vec::new(), journal }
     }
 
     pub(super) fn is_persistent(&self) -> bool {
@@ -292,7 +296,13 @@ impl Registry {
                 (InitialStatus::Critical, _) => fields.status = CheckStatus::Critical,
                 (InitialStatus::Inherited, None) => {}
             }
-            state.put_check(fields, check_info(&check, source), clock::now());
+            let info = check_info(&check, source);
+            // A TTL check has its last report on disk, with the time at which that expires.
+            if let Some(inherited) = self.inherited.get(&id).filter(|_| info.ttl.is_none()) {
+                fields.status = inherited.status;
+                fields.output.clone_from(&inherited.output);
+            }
+            state.put_check(fields, info, clock::now());
             state.set_token(EntryId::Check(id.clone()), &check.token, source);
         }
         if let Some(runner) = self.shared.check_runner.get() {

@@ -38,6 +38,7 @@ impl Registry {
         registrations.checks.extend(old_checks.items.iter().map(|check| (check.id.clone(), check.clone())));
         self.define(services, checks, &registrations)?;
         let is_complete = self.restore_registrations(registrations);
+        self.inherited.clear();
         let has_old_files = !old_services.items.is_empty() || !old_checks.items.is_empty();
         if has_old_files || !is_complete || !recovered.warnings.is_empty() {
             match self.rewrite_journal() {

@@ -1,0 +1,31 @@
+//! The file that `console migrate --trial` copies in the place of the snapshot, while the old servers still run.
+//! An agent that is started from it only checks whether it could replace one of them.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trial {
+    pub datacenter: String,
+    pub predecessors: Vec<Predecessor>,
+}
+
+/// A running server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Predecessor {
+    pub node: String,
+    /// The number of servers that its successor waits for.
+    pub expect: usize,
+}
+
+impl Trial {
+    pub const BYTES_MAX: u64 = 64 << 10;
+}
+
+/// The number of servers that a server with these settings waits for, if it is one of the `listed` in its snapshot.
+pub fn expected_servers(bootstrap: bool, bootstrap_expect: usize, listed: usize) -> usize {
+    match bootstrap_expect {
+        _ if bootstrap => 1,
+        0 => listed,
+        configured => configured,
+    }
+}
