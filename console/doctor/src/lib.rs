@@ -13,7 +13,7 @@ use console_platform::clock;
 use console_ui::model::panes::Pane;
 use console_ui::model::{Model, Setup, attention};
 use console_ui::msg::Source;
-use shared_cluster::diagnosis::{FINDINGS_MAX, Finding, Trouble, diagnose, is_transient, merge_effects, well};
+use shared_cluster::diagnosis::{FINDINGS_MAX, Finding, Trouble, diagnose, is_transient, merge_effects, passed_checks};
 use shared_cluster::health::SERF_HEALTH;
 use shared_cluster::server::ServerRole;
 use shared_time::WallTime;
@@ -82,7 +82,7 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
     let model = observer.map_or(unobserved, |observer| observer.model);
     let facts = attention::facts(&model, &first.survey);
     let mut findings = merge_effects(&facts, findings);
-    let well = well(&facts, &findings);
+    let well = passed_checks(&facts, &findings);
     findings.extend(first.gaps.into_findings());
     findings.sort_by_key(|finding| finding.severity);
     Ok(Examination { findings, well, agents: first.survey.agents.len(), model })

@@ -18,8 +18,10 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use shared_cluster::diagnosis::{Finding, Severity};
 use shared_cluster::election::Election;
 use shared_cluster::timeline::Timeline;
-use shared_cluster::{code_spans, election_text, timeline_picture, wording};
+use shared_cluster::wording::{self, election_text};
 use shared_events::Level;
+use shared_markup::code_spans;
+use shared_markup::timeline_picture;
 use shared_text::format::clean;
 use shared_time::WallTime;
 

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use shared_cluster::member::status_word;
 use shared_cluster::quorum::{Quorum, Verdict};
 use shared_cluster::server::ServerRole;
-use shared_cluster::{verdict_line, wording};
+use shared_cluster::wording::{self, verdict_line};
 use shared_text::format;
 
 /// The output of a verb and its exit code.

@@ -5,33 +5,22 @@
 //! removing servers). [`election`] is the log of elections, [`diagnosis`] has the rules that find problems,
 //! [`attention`] their list for a screen, [`operation`] the confirmation that a change needs.
 //! [`locks`] tells who holds a lock or lost it, [`registration`] which agents have not registered with the servers.
-//! [`wording`] has the words, [`verdict_line`] the verdict as a sentence. All of them are pure: time and data are
-//! arguments.
+//! [`wording`] has the words. All of them are pure: time and data are arguments.
 
 pub mod attention;
 pub mod change_request;
-pub mod code_spans;
-pub mod consequences;
 pub mod diagnosis;
 pub mod election;
-pub mod election_text;
-pub mod event_text;
 pub mod health;
 pub mod impact;
-pub mod key_value;
 pub mod leadership;
 pub mod locks;
 pub mod mark;
 pub mod member;
-pub mod member_text;
 pub mod operation;
 pub mod quorum;
 pub mod raft;
 pub mod registration;
 pub mod server;
 pub mod timeline;
-pub mod timeline_picture;
-pub mod value_diff;
-pub mod value_syntax;
-pub mod verdict_line;
 pub mod wording;

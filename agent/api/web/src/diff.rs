@@ -1,9 +1,9 @@
 //! The diff of two values of a key, as a part of a page. Pure.
 
 use maud::{Markup, html};
-use shared_cluster::key_value::{self, ValueFormat};
-use shared_cluster::value_diff::changed_lines;
 use shared_text::t;
+use shared_values::diff::changed_lines;
+use shared_values::key_value::{self, ValueFormat};
 
 use super::elements::{bytes, text};
 

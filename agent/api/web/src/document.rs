@@ -3,7 +3,7 @@
 use agent_store::list::HealthCounts;
 use maud::{DOCTYPE, Markup, html};
 use shared_cluster::mark::Mark;
-use shared_cluster::verdict_line::{Facts, Form, Join, verdict_line};
+use shared_cluster::wording::verdict_line::{Facts, Form, Join, verdict_line};
 use shared_events::MemberStatus;
 use shared_text::{Language, format, t, with_language};
 

@@ -1,9 +1,9 @@
 //! The pane below a history or a backup: the diff and the value of the selected row.
 
 use bytes::Bytes;
-use shared_cluster::key_value::{self, ValueFormat};
-use shared_cluster::value_diff::changed_lines;
 use shared_text::{format, t};
+use shared_values::diff::changed_lines;
+use shared_values::key_value::{self, ValueFormat};
 
 use super::value_text;
 

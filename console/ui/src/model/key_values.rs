@@ -5,11 +5,11 @@
 use std::collections::BTreeSet;
 
 use shared_api::kv::KvPair;
-use shared_cluster::key_value::ValueFormat;
 use shared_cluster::locks::{self, LockChangeKind, LockLog};
 use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 use shared_time::WallTime;
+use shared_values::key_value::ValueFormat;
 
 use super::backup_browser::BackupBrowser;
 use super::dialog::restore::RestoreDialog;

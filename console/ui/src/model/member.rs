@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use shared_cluster::mark::Mark;
-use shared_cluster::{member, member_text};
+use shared_cluster::member;
+use shared_cluster::wording::member_text;
 use shared_events::{MemberState, MemberStatus, Pool, consul_server};
 use shared_time::WallTime;
 

@@ -1,7 +1,7 @@
 //! A Markdown report about an election: its cause, its votes, how long it took, and what happened around it.
 
 use shared_cluster::election::{Election, Outcome};
-use shared_cluster::{election_text, wording};
+use shared_cluster::wording::{self, election_text};
 use shared_text::{format, t};
 use shared_time::WallTime;
 

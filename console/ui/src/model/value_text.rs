@@ -1,6 +1,6 @@
 //! The value of a key in lines that fit the pane. Pure.
 
-use shared_cluster::key_value::{self, ValueFormat};
+use shared_values::key_value::{self, ValueFormat};
 
 use crate::text_width;
 

@@ -4,7 +4,7 @@ use shared_cluster::election::{Outcome, Vote};
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::Peer;
 use shared_cluster::timeline::Phase;
-use shared_cluster::{election_text, event_text};
+use shared_cluster::wording::{election_text, event_text};
 use shared_events::{
     AgentEvent, Body, ElectionEvent, ElectionRecord, ElectionResult, Event, LogEvent, Pool, RaftEvent, RaftPeer,
     RaftState, ReplicationEvent,

@@ -2,9 +2,9 @@
 //! it gets, a voter its refusals. Together they give the whole election.
 
 use shared_cluster::election::{Election, TRANSFER, Vote};
-use shared_cluster::election_text;
 use shared_cluster::raft::LeaderInfo;
 use shared_cluster::timeline::Phase;
+use shared_cluster::wording::election_text;
 use shared_events::{ElectionResult, VoteAnswer};
 use shared_text::t;
 use shared_time::WallTime;

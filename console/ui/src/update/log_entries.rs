@@ -4,7 +4,7 @@ use shared_cluster::election::{Election, Outcome, Vote};
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::Peer;
 use shared_cluster::timeline::Phase;
-use shared_cluster::{election_text, event_text};
+use shared_cluster::wording::{election_text, event_text};
 use shared_events::{Body, ElectionRecord, ElectionResult, Level, MemberState, Pool, ServiceEvent, UserEvent};
 use shared_text::{format, t};
 use shared_time::WallTime;

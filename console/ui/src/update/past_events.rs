@@ -1,7 +1,7 @@
 //! Adds the events from before the console connected to the event log. They change no state.
 
-use shared_cluster::event_text;
 use shared_cluster::mark::Mark;
+use shared_cluster::wording::event_text;
 use shared_events::{Body, ElectionEvent, Event, Level, LogEvent, MemberEvent, RaftEvent};
 
 use crate::model::event_log::{EventLog, Kind, NewEntry};

@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 use shared_cluster::election::{Election, Outcome};
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
-use shared_cluster::{election_text, wording};
+use shared_cluster::wording::{self, election_text};
 use shared_events::{Level, MemberStatus, Pool};
 use shared_text::{format, t, translate};
 

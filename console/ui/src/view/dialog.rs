@@ -5,12 +5,12 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::change_request::{ChangeRequest, join_addresses, quoted};
-use shared_cluster::consequences::{self, Lead, Sentence};
 use shared_cluster::impact::QuorumImpact;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
 use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind};
 use shared_cluster::quorum::Quorum;
+use shared_cluster::wording::consequences::{self, Lead, Sentence};
 use shared_events::{MemberStatus, Pool};
 use shared_text::{format, t};
 

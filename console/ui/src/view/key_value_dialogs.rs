@@ -2,8 +2,8 @@
 
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
-use shared_cluster::value_diff::changed_lines;
 use shared_text::{format, t};
+use shared_values::diff::changed_lines;
 
 use super::dialog::{DialogView, Line};
 use crate::model::dialog::Field;

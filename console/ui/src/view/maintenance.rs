@@ -1,7 +1,7 @@
 //! The maintenance dialog, for a service instance or a whole node.
 
-use shared_cluster::consequences;
 use shared_cluster::mark::Mark;
+use shared_cluster::wording::consequences;
 use shared_text::t;
 
 use super::dialog::{DialogView, Line};

@@ -1,8 +1,8 @@
 //! The dialogs that transfer the leadership and remove a server from Raft.
 
-use shared_cluster::consequences;
 use shared_cluster::election::OutageDuration;
 use shared_cluster::mark::Mark;
+use shared_cluster::wording::consequences;
 use shared_text::{format, t};
 
 use super::dialog::{DialogView, Line};

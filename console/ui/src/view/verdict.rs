@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
-use shared_cluster::verdict_line::{Facts, Form, Join, point_of_view, verdict_line};
+use shared_cluster::wording::verdict_line::{Facts, Form, Join, point_of_view, verdict_line};
 use shared_text::{fill, format, t};
 
 use super::Scene;

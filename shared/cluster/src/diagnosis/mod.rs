@@ -10,6 +10,7 @@ mod facts;
 mod federation;
 mod gossip;
 mod hosts;
+mod passed_checks;
 mod quorum;
 mod replicas;
 mod security;
@@ -18,7 +19,6 @@ mod symptoms;
 #[cfg(test)]
 mod tests;
 mod troubles;
-mod well;
 
 pub use causes::merge_effects;
 pub use facts::{
@@ -26,11 +26,11 @@ pub use facts::{
     Logins, MemberReport, NameConflict, Outage, Registrations, Survey, ValueSize,
 };
 pub use federation::{Acls, Datacenter};
+pub use passed_checks::passed_checks;
 use serde::Serialize;
 use shared_text::t;
 use shared_time::WallTime;
 pub use symptoms::{Symptom, Symptoms, Trouble};
-pub use well::well;
 
 use crate::mark::Mark;
 

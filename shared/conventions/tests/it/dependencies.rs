@@ -23,10 +23,12 @@ const PURE: &[&str] = &[
     "shared-events",
     "shared-go",
     "shared-hcl",
+    "shared-markup",
     "shared-sandbox",
     "shared-snapshot",
     "shared-text",
     "shared-time",
+    "shared-values",
 ];
 /// The folders of `agent`, the lowest first.
 const LAYERS: [&str; 5] = ["state", "cluster", "control", "node", "api"];

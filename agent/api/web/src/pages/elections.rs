@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use maud::{Markup, html};
 use shared_cluster::election::{Election, OutageDuration};
 use shared_cluster::timeline::Timeline;
+use shared_cluster::wording::election_text;
 use shared_cluster::wording::{outcome_word, vote_answer_word};
-use shared_cluster::{election_text, timeline_picture};
 use shared_events::VoteAnswer;
+use shared_markup::timeline_picture;
 use shared_text::{format, t};
 use shared_time::WallTime;
 
@@ -69,7 +70,7 @@ fn row(scene: &Scene<'_>, election: &Election, voters: &BTreeSet<&str>) -> Marku
             td .number .tight { (election.term) }
             td .tight { (Clock(election.at)) }
             th .tight scope="row" { a href=(scene.links.node(&election.candidate)) { (text(&election.candidate)) } }
-            td .wide .rank-2 { (text(&shared_cluster::election_text::cause(&election.cause))) }
+            td .wide .rank-2 { (text(&shared_cluster::wording::election_text::cause(&election.cause))) }
             @for voter in voters { td .tight .rank-1 { (vote(election.votes.get(*voter).copied())) } }
             td .number .tight .rank-3 { (election_text::tally(election.granted_votes(), election.need)) }
             td .tight { (marked(mark, word)) }

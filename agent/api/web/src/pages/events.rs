@@ -2,8 +2,8 @@
 
 use maud::{Markup, html};
 use shared_acl::Resource;
-use shared_cluster::event_text;
 use shared_cluster::mark::Mark;
+use shared_cluster::wording::event_text;
 use shared_events::{Event, KINDS, Level};
 use shared_text::row_filter::RowFilter;
 use shared_text::t;

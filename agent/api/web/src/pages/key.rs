@@ -11,10 +11,10 @@ use agent_store::query::KvEntry;
 use axum::http::StatusCode;
 use maud::{Markup, html};
 use shared_cluster::change_request::{ChangeRequest, key_argument};
-use shared_cluster::key_value::{self, ValueFormat};
 use shared_cluster::mark::Mark;
-use shared_cluster::value_syntax;
 use shared_text::{format, t};
+use shared_values::key_value::{self, ValueFormat};
+use shared_values::syntax;
 
 use super::history;
 use super::lock::{self, Lock};
@@ -180,7 +180,7 @@ fn editable(entry: &KvEntry) -> Option<Draft> {
 }
 
 fn review(before: &[u8], after: &str) -> Markup {
-    let warning = str::from_utf8(before).ok().and_then(|before| value_syntax::regression(before, after));
+    let warning = str::from_utf8(before).ok().and_then(|before| syntax::regression(before, after));
     html! {
         div .dialog {
             h2 { (t!("Your change, not written yet")) }

@@ -4,13 +4,13 @@
 use agent_backend::calls::operator::AutopilotGet;
 use maud::{Markup, html};
 use shared_cluster::change_request::ChangeRequest;
-use shared_cluster::consequences::{self, Lead, Sentence};
 use shared_cluster::health::maintenance_id;
 use shared_cluster::impact::{self, QuorumImpact};
 use shared_cluster::mark::Mark;
 use shared_cluster::member::is_server;
 use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind, Target};
 use shared_cluster::server::ServerRole;
+use shared_cluster::wording::consequences::{self, Lead, Sentence};
 use shared_text::t;
 
 use super::node_record::{Node, applies};

@@ -9,7 +9,6 @@ use agent_store::query::Check;
 use agent_stream::snapshot::Key;
 use maud::{Markup, html};
 use shared_cluster::attention::{self, Concern};
-use shared_cluster::code_spans;
 use shared_cluster::diagnosis::{AgentFacts, CheckReport, Facts, MemberReport, Survey};
 use shared_cluster::health::{Health, is_flapping};
 use shared_cluster::impact::{CrashResult, Impact, Lost, impacts};
@@ -18,6 +17,7 @@ use shared_cluster::registration::Unregistered;
 use shared_cluster::server::{ServerRole, ServerRow};
 use shared_cluster::wording::{consequence, lost, role_word, server_mark, vote_word};
 use shared_events::{Body, MemberStatus, Pool};
+use shared_markup::code_spans;
 use shared_text::{format, t};
 use shared_time::WallTime;
 

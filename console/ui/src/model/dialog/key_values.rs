@@ -4,9 +4,9 @@
 use std::fmt;
 
 use shared_cluster::change_request::ChangeRequest;
-use shared_cluster::key_value::name_error;
 use shared_cluster::operation::OperationKind;
 use shared_text::{format, t};
+use shared_values::key_value::name_error;
 
 use super::Dialog;
 use crate::model::Model;

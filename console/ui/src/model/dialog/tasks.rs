@@ -1,11 +1,11 @@
 //! The dialogs of the tasks: their subjects, their words and their first jobs.
 
 use shared_cluster::change_request::quoted;
-use shared_cluster::key_value::name_error;
 use shared_cluster::member::is_up;
 use shared_cluster::operation::Task;
 use shared_events::Pool;
 use shared_text::t;
+use shared_values::key_value::name_error;
 
 use super::{Dialog, node_agent_address, restore};
 use crate::job::{InstanceAt, Job, KeyringStep};

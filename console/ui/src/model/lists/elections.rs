@@ -26,7 +26,7 @@ impl Rows for ElectionRows {
         Column::<Election>::new("CAND.", &["candidate"], (6, 24), |_, row| row.candidate.as_str().into()).searched(),
         Column::<Election>::new("CAUSE", &["cause"], (12, 12), |_, row| match row.cause.as_str() {
             "" => Value::Unknown,
-            cause => shared_cluster::election_text::cause(cause).into(),
+            cause => shared_cluster::wording::election_text::cause(cause).into(),
         })
         .searched()
         .grows(),

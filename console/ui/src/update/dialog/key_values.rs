@@ -2,9 +2,9 @@
 
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
-use shared_cluster::value_syntax;
 use shared_text::t;
 use shared_time::WallTime;
+use shared_values::syntax;
 
 use super::{reject, show};
 use crate::model::dialog::{Dialog, key_values};
@@ -67,7 +67,7 @@ pub(in crate::update) fn edited(model: &mut Model, at: WallTime, result: Result<
                 text.pop();
             }
             if draft.index == 0 || text != draft.original {
-                (draft.warning, draft.text) = (value_syntax::regression(&draft.original, &text), text);
+                (draft.warning, draft.text) = (syntax::regression(&draft.original, &text), text);
                 let dialog = Dialog::new(OperationKind::WriteKey, draft.key.clone());
                 show(model, dialog);
                 return true;

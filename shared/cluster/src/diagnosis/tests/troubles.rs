@@ -135,7 +135,7 @@ fn a_dead_server_is_one_finding_with_its_consequences() {
 #[test]
 fn only_what_was_read_and_has_no_finding_is_well() {
     let topics = |cluster: &Cluster| {
-        let lines = well(&cluster.facts(), &cluster.merged());
+        let lines = passed_checks(&cluster.facts(), &cluster.merged());
         lines.iter().filter_map(|line| line.split(':').next()).collect::<Vec<_>>().join(" ")
     };
     let mut cluster = healthy();

@@ -1,4 +1,10 @@
-//! Words and marks for values that several lists and views show.
+//! The words for what the rules have decided. This file has those that several lists and views show.
+
+pub mod consequences;
+pub mod election_text;
+pub mod event_text;
+pub mod member_text;
+pub mod verdict_line;
 
 use std::borrow::Cow;
 
@@ -6,12 +12,12 @@ use shared_events::{VoteAnswer, WidenedTiming};
 use shared_text::{format, t};
 use shared_time::WallTime;
 
-use super::election::{OutageDuration, Outcome};
-use super::health::{self, Health};
-use super::impact::{CrashResult, Impact, Lost};
-use super::mark::Mark;
-use super::member::{is_up, status_word};
-use super::server::{Evidence, ServerRole, ServerRow};
+use crate::election::{OutageDuration, Outcome};
+use crate::health::{self, Health};
+use crate::impact::{CrashResult, Impact, Lost};
+use crate::mark::Mark;
+use crate::member::{is_up, status_word};
+use crate::server::{Evidence, ServerRole, ServerRow};
 
 /// `1 voter`, `3 voters`
 pub fn voters(count: usize) -> String {

@@ -3,8 +3,8 @@
 use shared_events::{Cause, MemberEvent, MemberReport, MemberState, Pool, Provenance};
 use shared_text::{format, t, translate};
 
-use super::mark::Mark;
-use super::member::{is_server, status_word};
+use crate::mark::Mark;
+use crate::member::{is_server, status_word};
 
 /// A change of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,11 +4,11 @@
 
 use shared_text::{format, t};
 
-use super::impact::{Alternative, QuorumImpact};
-use super::mark::Mark;
-use super::operation::OperationKind;
-use super::quorum::Quorum;
-use super::server::{ServerRole, ServerRow};
+use crate::impact::{Alternative, QuorumImpact};
+use crate::mark::Mark;
+use crate::operation::OperationKind;
+use crate::quorum::Quorum;
+use crate::server::{ServerRole, ServerRow};
 
 /// From this many missing entries on, the dialog warns: the server must receive them before it can lead.
 const LAG_WARNING: u64 = 1_000;

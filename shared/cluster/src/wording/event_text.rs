@@ -6,9 +6,9 @@ use shared_events::{
 };
 use shared_text::{format, t};
 
-use super::health::Health;
-use super::mark::Mark;
-use super::{election_text, member_text, wording};
+use crate::health::Health;
+use crate::mark::Mark;
+use crate::wording::{self, election_text, member_text};
 
 /// Mark and text of an event. None for events that only describe a state.
 pub fn line(body: &Body) -> Option<(Mark, String)> {
@@ -63,7 +63,7 @@ pub fn leader_lost(who: &str, cause: &str) -> String {
     if cause.is_empty() {
         t!("{who} lost", who)
     } else {
-        t!("{who} lost: {cause}", who, cause = crate::election_text::cause(cause))
+        t!("{who} lost: {cause}", who, cause = crate::wording::election_text::cause(cause))
     }
 }
 

@@ -7,7 +7,7 @@ use super::{AgentFacts, Facts, Finding, names};
 use crate::quorum::Verdict;
 
 /// A few lines about what was checked and found well.
-pub fn well(facts: &Facts<'_>, findings: &[Finding]) -> Vec<String> {
+pub fn passed_checks(facts: &Facts<'_>, findings: &[Finding]) -> Vec<String> {
     let all = || findings.iter().flat_map(|finding| finding.effects.iter().chain([finding]));
     let unless = |ids: &[&str], line: Option<String>| line.filter(|_| !all().any(|it| ids.contains(&it.id)));
     let at = |is_checked: fn(&AgentFacts) -> bool| {

@@ -3,8 +3,8 @@
 use shared_events::{ElectionEvent, ElectionRecord, ElectionResult, VoteAnswer};
 use shared_text::{fill, format, t, translate};
 
-use super::election::Vote;
-use super::mark::Mark;
+use crate::election::Vote;
+use crate::mark::Mark;
 
 pub fn vote(vote: &Vote<'_>) -> String {
     let Vote { term, candidate, voter, reason, .. } = *vote;

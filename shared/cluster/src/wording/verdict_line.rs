@@ -5,11 +5,11 @@
 use shared_text::{format, t};
 use shared_time::WallTime;
 
-use super::mark::Mark;
-use super::quorum::{LostVoters, Quorum, Verdict};
-use super::raft::ObservedRaft;
-use super::server::{ServerRole, ServerRow};
-use super::wording;
+use crate::mark::Mark;
+use crate::quorum::{LostVoters, Quorum, Verdict};
+use crate::raft::ObservedRaft;
+use crate::server::{ServerRole, ServerRow};
+use crate::wording;
 
 /// The data that the line describes.
 #[derive(Clone, Copy, Debug)]
