@@ -1,24 +1,69 @@
 //! The diff of two values of a key.
 
-/// The differing lines between the common beginning and the common end of two texts.
-pub fn changed_lines<'a>(before: &'a str, after: &'a str) -> (Vec<&'a str>, Vec<&'a str>) {
+use std::time::Duration;
+
+use shared_text::t;
+use similar::{DiffTag, TextDiff};
+
+/// The work grows with the square of the changed lines. Beyond this many lines, it is limited to [`SEARCH_TIME_MAX`].
+const EXACT_LINES_MAX: usize = 1_000;
+/// The rest then shows as replaced, which is still correct.
+const SEARCH_TIME_MAX: Duration = Duration::from_millis(50);
+
+/// Neighbouring lines that have changed.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Hunk<'a> {
+    /// The unchanged lines since the previous hunk; 0 for the first.
+    skipped: usize,
+    pub removed: Vec<&'a str>,
+    pub added: Vec<&'a str>,
+}
+
+impl Hunk<'_> {
+    /// The line that parts it from the previous hunk.
+    pub fn separator(&self) -> Option<String> {
+        (self.skipped > 0).then(|| t!("unchanged lines: {count}", count = self.skipped))
+    }
+}
+
+pub fn hunks<'a>(before: &'a str, after: &'a str) -> Vec<Hunk<'a>> {
     let before: Vec<&str> = before.lines().collect();
     let after: Vec<&str> = after.lines().collect();
-    let start = before.iter().zip(&after).take_while(|(a, b)| a == b).count();
-    let before = &before[start..];
-    let after = &after[start..];
-    let end = before.iter().rev().zip(after.iter().rev()).take_while(|(a, b)| a == b).count();
-    (before[..before.len() - end].to_vec(), after[..after.len() - end].to_vec())
+    let mut config = TextDiff::configure();
+    if before.len() + after.len() > EXACT_LINES_MAX {
+        config.timeout(SEARCH_TIME_MAX);
+    }
+    let mut hunks = Vec::new();
+    let mut skipped = 0;
+    for (tag, old, new) in config.diff_slices(&before, &after).ops().iter().map(|op| op.as_tag_tuple()) {
+        if tag != DiffTag::Equal {
+            let removed = before.get(old).unwrap_or_default().to_vec();
+            let added = after.get(new).unwrap_or_default().to_vec();
+            hunks.push(Hunk { skipped: std::mem::take(&mut skipped), removed, added });
+        } else if !hunks.is_empty() {
+            skipped += old.len();
+        }
+    }
+    hunks
 }
 
 #[cfg(test)]
 mod tests {
-    use super::changed_lines;
+    use super::*;
+
+    #[track_caller]
+    fn check(before: &str, after: &str, expected: &[&str]) {
+        let describe =
+            |hunk: &Hunk<'_>| format!("{} -{} +{}", hunk.skipped, hunk.removed.concat(), hunk.added.concat());
+        assert_eq!(hunks(before, after).iter().map(describe).collect::<Vec<_>>(), expected);
+    }
 
     #[test]
-    fn changed_lines_exclude_common_beginning_and_end() {
-        assert_eq!(changed_lines("a\nb\nc", "a\nx\ny\nc"), (vec!["b"], vec!["x", "y"]));
-        assert_eq!(changed_lines("a\na", "a"), (vec!["a"], vec![]));
-        assert_eq!(changed_lines("", "a"), (vec![], vec!["a"]));
+    fn only_changed_lines_are_listed() {
+        check("a\nb\nc", "a\nx\ny\nc", &["0 -b +xy"]);
+        check("a\na", "a", &["0 -a +"]);
+        check("", "a", &["0 - +a"]);
+        check("a\nb\nc\nd", "x\nb\nc\ny", &["0 -a +x", "2 -d +y"]);
+        check("a\r\n", "a", &[]);
     }
 }

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use shared_text::t;
-use shared_values::diff::changed_lines;
+use shared_values::diff::hunks;
 use shared_values::key_value::{self, ValueFormat};
 
 use super::elements::{bytes, text};
@@ -38,25 +38,44 @@ fn indented(json: &[u8]) -> String {
 }
 
 fn of_texts(before: &str, after: &str) -> Markup {
-    let (removed, added) = changed_lines(before, after);
-    if removed.is_empty() && added.is_empty() {
+    let hunks = hunks(before, after);
+    if hunks.is_empty() {
         return note(t!("only white space or line ends differ"));
     }
-    html! { div .diff { (side('-', "failed", &removed)) (side('+', "good", &added)) } }
-}
-
-fn side(sign: char, class: &str, lines: &[&str]) -> Markup {
-    let mut shown = String::new();
-    for line in lines {
-        shown += &format!("{sign} {}\n", text(line));
-        if shown.len() > SHOWN_BYTES_MAX {
-            break;
+    let mut removed = Side { sign: '-', class: "failed", shown_bytes: 0, is_cut: false };
+    let mut added = Side { sign: '+', class: "good", ..removed };
+    html! {
+        div .diff {
+            @for hunk in &hunks {
+                @let lines = html! { (removed.draw(&hunk.removed)) (added.draw(&hunk.added)) };
+                @if let Some(separator) = hunk.separator().filter(|_| !lines.0.is_empty()) { (note(&separator)) }
+                (lines)
+            }
         }
     }
-    let end = (0..=SHOWN_BYTES_MAX).rfind(|at| shown.is_char_boundary(*at)).unwrap_or(0);
-    html! {
-        @if end > 0 { pre class=(class) { (shown[..end]) } }
-        @if end < shown.len() { (note(&t!("only the first {count} are shown", count = bytes(end as u64)))) }
+}
+
+/// The removed or the added lines of all hunks.
+struct Side {
+    sign: char,
+    class: &'static str,
+    shown_bytes: usize,
+    is_cut: bool,
+}
+
+impl Side {
+    fn draw(&mut self, lines: &[&str]) -> Markup {
+        if self.is_cut {
+            return html! {};
+        }
+        let all: String = lines.iter().map(|line| format!("{} {}\n", self.sign, text(line))).collect();
+        let end = all.floor_char_boundary(SHOWN_BYTES_MAX - self.shown_bytes);
+        self.shown_bytes += end;
+        self.is_cut = end < all.len();
+        html! {
+            @if end > 0 { pre class=(self.class) { (all[..end]) } }
+            @if self.is_cut { (note(&t!("only the first {count} are shown", count = bytes(self.shown_bytes as u64)))) }
+        }
     }
 }
 
@@ -75,6 +94,7 @@ mod tests {
     fn every_difference_is_shown_or_named() {
         check(b"a\nb\nc", b"a\n<x>\x1b\nc", "- b\n+ &lt;x&gt;\\u{1b}\n");
         check(b"[1,2,3]", b"[1,5,3]", "-   2,\n+   5,\n");
+        check(b"a\nb\nc", b"x\nb", "- a\n+ x\nunchanged lines: 1- c\n");
         check(b"[1,2]", b"[1,2", "- [1,2]\n+ [1,2\n");
         check(b"a\r\n", b"a", "only white space or line ends differ");
         check(b"\xff", b"ab", "binary value: 1 B before, 2 B after");

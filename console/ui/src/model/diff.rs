@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use shared_text::{format, t};
-use shared_values::diff::changed_lines;
+use shared_values::diff::hunks;
 use shared_values::key_value::{self, ValueFormat};
 
 use super::value_text;
@@ -58,11 +58,14 @@ impl Diff {
         let text_after = after.as_ref().map(text).unwrap_or_default();
         if let Some(before) = before {
             let text_before = text(before);
-            let (removed, added) = changed_lines(&text_before, &text_after);
-            removed.iter().for_each(|line| self.push(LineKind::Removed, line));
-            added.iter().for_each(|line| self.push(LineKind::Added, line));
+            let hunks = hunks(&text_before, &text_after);
+            for hunk in &hunks {
+                hunk.separator().iter().for_each(|line| self.push(LineKind::Note, line));
+                hunk.removed.iter().for_each(|line| self.push(LineKind::Removed, line));
+                hunk.added.iter().for_each(|line| self.push(LineKind::Added, line));
+            }
             let has_other_value = after.as_ref().is_some_and(|after| after.value != before.value);
-            if has_other_value && removed.is_empty() && added.is_empty() {
+            if has_other_value && hunks.is_empty() {
                 self.push(LineKind::Note, t!("only invisible characters differ"));
             }
             if let Some(after) = after.as_ref().filter(|after| after.flags != before.flags) {

@@ -3,7 +3,7 @@
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_text::{format, t};
-use shared_values::diff::changed_lines;
+use shared_values::diff::hunks;
 
 use super::dialog::{DialogView, Line};
 use crate::model::dialog::Field;
@@ -40,20 +40,26 @@ impl DialogView<'_> {
     /// The lines that the draft removes and adds.
     fn difference(&self) -> Vec<Line> {
         let Some(draft) = &self.scene.model.keys.draft else { return Vec::new() };
-        let (removed, added) = changed_lines(&draft.original, &draft.text);
+        let hunks = hunks(&draft.original, &draft.text);
         let theme = self.scene.theme;
         let mut lines = draft.warning.as_ref().map_or(Vec::new(), |warning| self.marked(Mark::Warning, warning));
-        for (sign, mark, changed) in [("-", Mark::Failed, &removed), ("+", Mark::Good, &added)] {
-            for text in changed.iter().take(LINES_MAX) {
-                let text = format::clean(text).into_owned();
-                lines.push(vec![piece(format!("{sign} "), theme.mark(mark)), piece(text, theme.part(Part::Text))]);
-            }
-            if changed.len() > LINES_MAX {
-                let count = format::count((changed.len() - LINES_MAX) as u64);
-                lines.push(vec![self.faint(t!("{sign} and {count} more", sign, count))]);
+        let mut sides = [("-", Mark::Failed, 0), ("+", Mark::Good, 0)];
+        for hunk in &hunks {
+            let mut separator = hunk.separator();
+            for ((sign, mark, count), changed) in sides.iter_mut().zip([&hunk.removed, &hunk.added]) {
+                for text in changed.iter().take(LINES_MAX.saturating_sub(*count)) {
+                    lines.extend(separator.take().map(|text| vec![self.faint(text)]));
+                    let text = format::clean(text).into_owned();
+                    lines.push(vec![piece(format!("{sign} "), theme.mark(*mark)), piece(text, theme.part(Part::Text))]);
+                }
+                *count += changed.len();
             }
         }
-        if removed.is_empty() && added.is_empty() {
+        for (sign, _, count) in sides.into_iter().filter(|(.., count)| *count > LINES_MAX) {
+            let count = format::count((count - LINES_MAX) as u64);
+            lines.push(vec![self.faint(t!("{sign} and {count} more", sign, count))]);
+        }
+        if hunks.is_empty() {
             lines.push(vec![self.faint(t!("only the end of the last line differs"))]);
         }
         lines.push(Vec::new());
