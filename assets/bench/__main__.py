@@ -8,7 +8,6 @@ import resource
 import signal
 import statistics
 import sys
-import time
 from functools import partial
 from pathlib import Path
 from typing import TextIO
@@ -43,10 +42,8 @@ def headline(run: Run) -> Samples:
 
 
 def single(run: Run) -> Samples:
-    """Idle memory, DNS and health on one server."""
+    """DNS and health on one server."""
     with run.servers(1) as (server,):
-        time.sleep(max(0, server.started + 15 - time.perf_counter()))
-        yield "idle server, 15 s after its start", "RSS, MiB", server.memory_mib()
         throughput.register_web(server, 10)
         yield from throughput.dns_load(run, "DNS SRV of 10 instances", server, "web.service.consul", "SRV")
         throughput.register_web(server, 100)
@@ -177,9 +174,9 @@ def run_cost(paths: dict[str, str], options: argparse.Namespace, out: TextIO) ->
         for name, values in by_program.items():
             for value in values:
                 write_sample(out, "cost", name, case, metric, value)
-    memory = {cost.IDLE_MEMORY: table.pop(cost.IDLE_MEMORY)}
+    memory = {row: table.pop(row) for row in cost.IDLE_MEMORY}
     print_table("cost", list(paths), table)
-    print_table("cost at rest", list(memory[cost.IDLE_MEMORY]), memory)
+    print_table("cost at rest", list(dict.fromkeys(["Consul", *paths])), memory)
     return True
 
 

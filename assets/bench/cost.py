@@ -25,7 +25,7 @@ CONNECTIONS = 16
 BURSTS_PER_ROUND = 5
 ROUNDS_PER_REPETITION = 30
 IDLE_S = 15
-IDLE_MEMORY = ("idle server", "RSS, MiB")
+IDLE_MEMORY = {("idle server", "RSS, MiB"): "Rss", ("idle server", "anonymous memory, MiB"): "Anonymous"}
 
 
 @dataclass
@@ -41,7 +41,7 @@ class Case:
 def cost(runs: Sequence[Run]) -> Table:
     """CPU time per request of each program, in short turns, and idle memory beside Consul's."""
     runs = [dataclasses.replace(run, subnet=2 * number) for number, run in enumerate(runs, 1)]
-    table: Table = {IDLE_MEMORY: idle_memory(runs)}
+    table = idle_memory(runs)
     with contextlib.ExitStack() as stack:
         cases = [stack.enter_context(prepared_cases(run)) for run in runs]
         stack.enter_context(one_core({agent for case in itertools.chain(*cases) for agent in case.agents}))
@@ -50,14 +50,15 @@ def cost(runs: Sequence[Run]) -> Table:
     return table
 
 
-def idle_memory(runs: Sequence[Run]) -> dict[str, list[float]]:
+def idle_memory(runs: Sequence[Run]) -> Table:
     options = runs[0].options
     consul = Run("Consul", programs.real_consul(), options)
     by_name = {run.name: run for run in (consul, *runs)}
     with contextlib.ExitStack() as stack:
         servers = {name: stack.enter_context(run.starting(1)) for name, run in by_name.items()}
         time.sleep(0 if options.quick else IDLE_S)
-        return {name: [settled(single)[0].memory_mib()] for name, single in servers.items()}
+        idle = {name: settled(single)[0] for name, single in servers.items()}
+        return {row: {name: [it.memory_mib(field)] for name, it in idle.items()} for row, field in IDLE_MEMORY.items()}
 
 
 @contextlib.contextmanager

@@ -69,10 +69,6 @@ class Callgrind:
             yield file.read_text()
             file.unlink()
 
-    def functions(self, agents: Sequence[Agent]) -> set[str]:
-        """Returns the names of the functions that ran. An apostrophe begins the depth of a recursion."""
-        return {name for dump in self.dumps(agents) for name in re.findall(r"^fn=([^'\n]+)", dump, re.M)}
-
     def count(self, agents: Sequence[Agent], work: Work) -> dict[str, float]:
         self.command(agents, "zero")
         work()

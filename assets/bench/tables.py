@@ -35,7 +35,6 @@ SINGLE: Rows = {
     "the same as a share of a C server that does nothing": ("ceiling", "reads, 64 conn.", "share of the ceiling"),
     "reads/s of the health of 100 instances": ("single", "health of 100 instances, 64 conn.", RATE),
     "DNS queries/s for SRV records": ("single", "DNS SRV of 10 instances", RATE),
-    "resident memory when idle, MiB": ("single", "idle server, 15 s after its start", "RSS, MiB"),
 }
 HISTORY: Rows = {
     "neither history nor audit log": ("history", "off", "writes/s"),
