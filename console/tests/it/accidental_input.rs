@@ -135,9 +135,9 @@ fn dialogs_ignore_confirmation_before_they_can_be_read() {
             let mut scenario = scenario_fn();
             scenario.press(open);
             // The expected agent answers.
-            let dialog = scenario.model.dialog.as_ref().unwrap_or_else(|| panic!("{open} opens no dialog"));
+            let dialog = scenario.model.form().unwrap_or_else(|| panic!("{open} opens no dialog"));
             if let Some(probe @ AddressProbe::Agent { .. }) = dialog.probe() {
-                let node = dialog.subject.clone();
+                let node = dialog.subject().to_owned();
                 let identity =
                     console_ui::connection::Identity { node, datacenter: "dc1".into(), ..Default::default() };
                 scenario.send(Msg::Probed { at: scenario.model.now, probe, result: ProbeResult::Agent(identity) });

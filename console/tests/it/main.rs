@@ -44,5 +44,6 @@ mod stable_views;
 mod tables;
 mod tasks;
 mod terminal_sizes;
+mod text_fields;
 mod tour;
 mod tutorial;

@@ -23,7 +23,7 @@ fn send_response(scenario: &mut Scenario, ms: i64, id: u64, response: Response) 
 /// The agent of `node` answers at the address in the dialog.
 fn send_probed_agent(scenario: &mut Scenario, ms: i64, address: &str, node: &str) {
     let result = ProbeResult::Agent(Identity { node: node.into(), datacenter: "dc1".into(), ..Identity::default() });
-    let node = scenario.model.dialog.as_ref().expect("an open dialog").subject.clone();
+    let node = scenario.model.form().expect("an open dialog").subject().to_owned();
     scenario.send(Msg::Probed { at: t(ms), probe: AddressProbe::Agent { address: address.into(), node }, result });
 }
 
@@ -46,7 +46,7 @@ fn remove_from_raft(scenario: &mut Scenario, ms: i64, at: usize) {
 }
 
 fn confirmation(scenario: &Scenario) -> Option<&Confirmation> {
-    scenario.model.dialog.as_ref().map(|dialog| &dialog.confirmation)
+    scenario.model.form().map(|dialog| &dialog.confirmation)
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The command palette: what it finds, and what it runs.
 
+use console_ui::actions::AnyAction;
 use console_ui::job::Lookup;
 use console_ui::keymap::{self, TABLE, commands};
 use console_ui::model::Overlay;
@@ -84,19 +85,20 @@ fn argument_selects_the_node_of_an_operation() {
     let mut scenario = fixture::three();
     run(&mut scenario, "5");
     run(&mut scenario, "force-leave srv-3");
-    let dialog = scenario.model.dialog.as_ref().expect("a dialog");
-    assert_eq!((dialog.kind, dialog.subject.as_str()), (OperationKind::ForceLeave, "srv-3"));
+    let dialog = scenario.model.form().expect("a dialog");
+    assert_eq!((dialog.kind(), dialog.subject()), (OperationKind::ForceLeave, "srv-3"));
     let mut scenario = fixture::three();
     run(&mut scenario, "transfer srv-2");
-    let dialog = scenario.model.dialog.as_ref().expect("a dialog");
-    assert_eq!((dialog.kind, dialog.target.as_deref()), (OperationKind::Transfer, Some(fixture::IDS[1])));
+    let dialog = scenario.model.form().expect("a dialog");
+    assert!(matches!(&dialog.action, AnyAction::Transfer(it) if it.target.as_deref() == Some(fixture::IDS[1])));
     let mut scenario = fixture::three();
     scenario.model.setup.demo = true;
     let kill = Effect::Demo { node: "db-1".into(), action: DemoAction::Kill };
     assert!(run(&mut scenario, "kill db-1").contains(&kill));
     let mut scenario = fixture::three();
     run(&mut scenario, "join 10.0.0.9");
-    assert_eq!(scenario.model.dialog.as_ref().map(|dialog| dialog.address.as_str()), Some("10.0.0.9"));
+    let dialog = scenario.model.form().expect("a dialog");
+    assert!(matches!(&dialog.action, AnyAction::Join(join) if join.addresses.text() == "10.0.0.9"));
 }
 
 /// From the events, no node is selected: the palette completes the name and lists the nodes.

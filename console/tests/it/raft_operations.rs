@@ -190,7 +190,7 @@ fn removal_that_endangers_the_quorum_requires_typing_lose_quorum() {
     let state = RaftState { confirmed: false, ..raft_state(3, Role::Leader, 41, Some(0), Some(-1_000)) };
     scenario.event(60_100, "srv-1", Body::Raft(RaftEvent::State(state)));
     assert_shows(&mut scenario, &["The impact got worse while this dialog was open", "Remove (locked)"]);
-    let confirmation = scenario.model.dialog.as_ref().map(|dialog| dialog.confirmation.clone());
+    let confirmation = scenario.model.form().map(|dialog| dialog.confirmation.clone());
     assert_eq!(confirmation, Some(Confirmation::Words("lose quorum".into())));
 }
 

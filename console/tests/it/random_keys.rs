@@ -58,9 +58,9 @@ fn key(rng: &mut SmallRng) -> KeyEvent {
 
 /// Whether the open dialog was unlocked for the request that it sends.
 fn is_confirmed(scenario: &Scenario) -> bool {
-    let dialog = scenario.model.dialog.as_ref();
+    let dialog = scenario.model.form();
     dialog.is_some_and(|dialog| match &dialog.confirmation {
-        Confirmation::Words(words) => dialog.typed_confirmation.trim() == words,
+        Confirmation::Words(words) => dialog.typed_confirmation.value() == words,
         Confirmation::Enter | Confirmation::Yes => true,
     })
 }

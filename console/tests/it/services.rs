@@ -22,7 +22,7 @@ fn interest(scenario: &mut Scenario) -> Vec<CatalogWatch> {
 
 fn send_probed_agent(scenario: &mut Scenario, ms: i64, address: &str, node: &str) {
     let result = ProbeResult::Agent(Identity { node: node.into(), datacenter: "dc1".into(), ..Identity::default() });
-    let node = scenario.model.dialog.as_ref().expect("an open dialog").subject.clone();
+    let node = scenario.model.form().expect("an open dialog").subject().to_owned();
     scenario.send(Msg::Probed { at: t(ms), probe: AddressProbe::Agent { address: address.into(), node }, result });
 }
 

@@ -1,6 +1,6 @@
 //! The possible responses to a [`ChangeRequest`], and the probes that a dialog sends before such a request.
 //!
-//! Plain data. `update::dialog` creates the requests and `client` sends them.
+//! Plain data. `actions` creates the requests and `client` sends them.
 
 use serde::{Deserialize, Serialize};
 use shared_text::t;

@@ -2,8 +2,9 @@
 //!
 //! Reading order: [`msg`] has messages and effects, [`model`] the state, [`update`] the state changes, [`keymap`]
 //! the keys, [`view`] the drawing. `console/client` and `console/terminal` perform the effects. `view` cannot send
-//! messages or change the model.
+//! messages or change the model. [`actions`] has all about each change to a cluster.
 
+pub mod actions;
 pub mod backup;
 pub mod change_request;
 pub mod connection;
@@ -13,6 +14,7 @@ pub mod model;
 pub mod msg;
 pub mod polled;
 pub mod restore;
+pub mod text_field;
 pub mod text_width;
 pub mod theme;
 pub mod update;

@@ -18,6 +18,7 @@ use crate::model::discovery::Discover;
 use crate::model::doctor::Diagnosis;
 use crate::polled::Polled;
 use crate::restore::{Query, Reply};
+use crate::text_field::Edit;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Msg {
@@ -242,8 +243,7 @@ pub enum Action {
     Back,
     FilterOpen,
     FilterChar(char),
-    FilterBackspace,
-    FilterClear,
+    FilterEdit(Edit),
     FilterApply,
     /// Goes to the next row that matches the filter, and shows the rows between.
     FindNext,
@@ -405,12 +405,10 @@ pub enum FaultKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DialogKey {
     Char(char),
-    Backspace,
-    Clear,
+    /// On a choice, left and right select the next option.
+    Edit(Edit),
     NextField,
     PreviousField,
-    /// Left or right: selects the next option of the focused field.
-    NextChoice,
     /// Enter: activates the focused field or button.
     Confirm,
 }
@@ -419,9 +417,8 @@ pub enum DialogKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PaletteKey {
     Char(char),
-    /// Closes the palette if there is no text.
-    Backspace,
-    Clear,
+    /// Backspace closes the palette if there is no text. Right completes at the end of the text.
+    Edit(Edit),
     Next,
     Previous,
     Complete,

@@ -9,10 +9,11 @@ use shared_events::MemberStatus;
 use shared_text::{t, translate};
 
 use super::{Binding, Group, TABLE, key_name};
+use crate::actions::{self, target};
 use crate::job::Lookup;
+use crate::model::Model;
 use crate::model::panes::Pane;
 use crate::model::screens::{self, SCREENS, ScreenRow};
-use crate::model::{Model, dialog};
 use crate::msg::{Action, CopyFormat, Screen, TimeStep, Zoom};
 
 /// Completions of an argument that are offered at a time.
@@ -123,31 +124,17 @@ impl Command {
 
     /// The shell command that does or shows the same.
     pub fn shell(&self, model: &Model) -> Option<String> {
-        let argument = |kind: &str| self.argument.clone().unwrap_or_else(|| kind.to_owned());
         let program = model.program();
         let command = match self.run {
-            Run::Action(Action::OpenDialog(kind)) => match kind {
-                OperationKind::Join => format!("join {}", argument("ADDRESS")),
-                OperationKind::Leave => "leave".to_owned(),
-                OperationKind::ForceLeave => format!("force-leave {}", argument("NODE")),
-                OperationKind::Prune => format!("force-leave -prune {}", argument("NODE")),
-                OperationKind::Transfer => "operator raft transfer-leader".to_owned(),
-                OperationKind::RemovePeer => "operator raft remove-peer -id=ID".to_owned(),
-                OperationKind::Maintain => "maint -enable".to_owned(),
-                OperationKind::CreateKey | OperationKind::WriteKey => "kv put KEY @FILE".to_owned(),
-                OperationKind::DeleteKey => "kv delete KEY".to_owned(),
-                OperationKind::Task(task @ Task::Restart) => return dialog::tasks::shell(task, program, "", "COMMAND"),
-                OperationKind::Task(task @ Task::ExplainToken) => {
-                    return dialog::tasks::shell(task, program, "ACCESSOR", "PERMISSION");
-                }
-                OperationKind::Task(task) => return dialog::tasks::shell(task, program, "KEY", "FILE"),
-            },
+            Run::Action(Action::OpenDialog(kind)) => {
+                return (actions::definition(kind).usage)(program, self.argument.as_deref());
+            }
             Run::Action(Action::Discover { with_token: false }) => return Some("console discover".to_owned()),
             Run::Action(Action::Discover { with_token: true }) => {
                 return Some("console discover --send-token".to_owned());
             }
             Run::Action(Action::Datacenter) => {
-                return Some(format!("console --datacenter {}", quoted(&argument("NAME"))));
+                return Some(format!("console --datacenter {}", quoted(self.argument.as_deref().unwrap_or("NAME"))));
             }
             Run::Action(Action::Versions) => return Some("agent kv history KEY".to_owned()),
             Run::Action(Action::FolderHistory) => return Some("agent kv history -recurse FOLDER".to_owned()),
@@ -436,7 +423,7 @@ fn nodes(model: &Model, run: Run) -> impl Iterator<Item = String> {
             let mut servers = model.servers.iter();
             servers.any(|row| row.node == name && row.in_raft && !(is_leader && kind == OperationKind::Transfer))
         }
-        Run::Action(Action::OpenDialog(kind)) => dialog::unavailable_reason(model, kind, name).is_none(),
+        Run::Action(Action::OpenDialog(kind)) => target::unavailable_reason(model, kind, name).is_none(),
         _ => true,
     };
     model.members.lan().map(|member| member.state.name.clone()).filter(move |name| applies(name))

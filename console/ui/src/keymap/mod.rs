@@ -13,19 +13,22 @@ use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 pub use table::{Binding, Group, TABLE, Valid};
 pub use unbound::{reason, unbound};
 
+use crate::actions;
 use crate::model::panes::Layout;
 use crate::model::screens::{self, KeySet, ScreenRow};
-use crate::model::{Model, Overlay, dialog, recovery};
+use crate::model::{Model, Overlay, recovery};
 use crate::msg::{Action, DialogKey, Motion, PaletteKey, Screen};
+use crate::text_field::Edit;
 
 const NONE: KeyModifiers = KeyModifiers::NONE;
+const ALT: KeyModifiers = KeyModifiers::ALT;
 const CONTROL: KeyModifiers = KeyModifiers::CONTROL;
 
 impl Binding {
     /// Whether the footer lists the key: it works and applies to the selected row.
     pub fn is_offered(&self, model: &Model) -> bool {
         let applies = match self.valid {
-            Valid::Change(kind, _) => dialog::is_applicable(model, kind),
+            Valid::Change(kind, _) => actions::definition(kind).is_offered(model),
             Valid::Backup => model.screen != Screen::Backup,
             _ => true,
         };
@@ -118,7 +121,7 @@ fn works(model: &Model, action: Action) -> bool {
 
 /// The modifiers that matter: a shifted letter already arrives as a capital.
 fn modifiers(key: KeyEvent) -> KeyModifiers {
-    let has_alt_gr = cfg!(windows) && key.modifiers.contains(CONTROL | KeyModifiers::ALT);
+    let has_alt_gr = cfg!(windows) && key.modifiers.contains(CONTROL | ALT);
     match key.code {
         // Windows reports AltGr, which types `@` or `[` on many keyboards, as Control and Alt.
         KeyCode::Char(c) if has_alt_gr && !c.is_ascii_alphanumeric() => NONE,
@@ -132,18 +135,14 @@ fn dialog_key(code: KeyCode, modifiers: KeyModifiers) -> Option<Action> {
     match (code, modifiers) {
         (KeyCode::Char('c'), CONTROL) => Some(Action::Close),
         (KeyCode::Char('z'), CONTROL) => Some(Action::Suspend),
-        (KeyCode::Char('u'), CONTROL) => Some(Action::Dialog(DialogKey::Clear)),
         (KeyCode::Char(c), NONE) => Some(Action::Dialog(DialogKey::Char(c))),
-        // Many terminals send Ctrl-H for Backspace.
-        (KeyCode::Backspace, _) | (KeyCode::Char('h'), CONTROL) => Some(Action::Dialog(DialogKey::Backspace)),
         (KeyCode::Enter, NONE) => Some(Action::Dialog(DialogKey::Confirm)),
         (KeyCode::Esc, NONE) => Some(Action::Back),
         (KeyCode::Tab | KeyCode::Down, NONE) => Some(Action::Dialog(DialogKey::NextField)),
         (KeyCode::BackTab, _) | (KeyCode::Up, NONE) => Some(Action::Dialog(DialogKey::PreviousField)),
-        (KeyCode::Left | KeyCode::Right, NONE) => Some(Action::Dialog(DialogKey::NextChoice)),
         (KeyCode::PageDown, NONE) => Some(Action::Move(Motion::PageDown)),
         (KeyCode::PageUp, NONE) => Some(Action::Move(Motion::PageUp)),
-        _ => None,
+        _ => edit_key(code, modifiers).map(|edit| Action::Dialog(DialogKey::Edit(edit))),
     }
 }
 
@@ -153,14 +152,13 @@ fn palette_key(code: KeyCode, modifiers: KeyModifiers) -> Option<Action> {
         (KeyCode::Char('c'), CONTROL) => return Some(Action::Close),
         (KeyCode::Char('z'), CONTROL) => return Some(Action::Suspend),
         (KeyCode::Esc, NONE) => return Some(Action::Back),
-        (KeyCode::Char('u' | 'w'), CONTROL) => PaletteKey::Clear,
+        (KeyCode::Char('w'), CONTROL) => PaletteKey::Edit(Edit::Clear),
         (KeyCode::Char('n' | 'j'), CONTROL) | (KeyCode::Down, NONE) => PaletteKey::Next,
         (KeyCode::Char('p' | 'k'), CONTROL) | (KeyCode::Up, NONE) => PaletteKey::Previous,
         (KeyCode::Char(c), NONE) => PaletteKey::Char(c),
-        (KeyCode::Backspace, _) | (KeyCode::Char('h'), CONTROL) => PaletteKey::Backspace,
-        (KeyCode::Tab | KeyCode::Right, NONE) => PaletteKey::Complete,
+        (KeyCode::Tab, NONE) => PaletteKey::Complete,
         (KeyCode::Enter, NONE) => PaletteKey::Run,
-        _ => return None,
+        _ => PaletteKey::Edit(edit_key(code, modifiers)?),
     };
     Some(Action::Command(key))
 }
@@ -170,17 +168,35 @@ fn filter_key(code: KeyCode, modifiers: KeyModifiers) -> Option<Action> {
     match (code, modifiers) {
         (KeyCode::Char('c'), CONTROL) => Some(Action::Close),
         (KeyCode::Char('z'), CONTROL) => Some(Action::Suspend),
-        (KeyCode::Char('u'), CONTROL) => Some(Action::FilterClear),
         (KeyCode::Char(c), NONE) => Some(Action::FilterChar(c)),
-        (KeyCode::Backspace, _) | (KeyCode::Char('h'), CONTROL) => Some(Action::FilterBackspace),
         (KeyCode::Enter, NONE) => Some(Action::FilterApply),
         (KeyCode::Esc, NONE) => Some(Action::Back),
         (KeyCode::Down, NONE) => Some(Action::Move(Motion::Down)),
         (KeyCode::Up, NONE) => Some(Action::Move(Motion::Up)),
         (KeyCode::PageDown, NONE) => Some(Action::Move(Motion::PageDown)),
         (KeyCode::PageUp, NONE) => Some(Action::Move(Motion::PageUp)),
-        _ => None,
+        _ => edit_key(code, modifiers).map(Action::FilterEdit),
     }
+}
+
+/// The editing keys of all text fields, as in a shell.
+fn edit_key(code: KeyCode, modifiers: KeyModifiers) -> Option<Edit> {
+    Some(match (code, modifiers) {
+        (KeyCode::Left, NONE) | (KeyCode::Char('b'), CONTROL) => Edit::Left,
+        (KeyCode::Right, NONE) | (KeyCode::Char('f'), CONTROL) => Edit::Right,
+        (KeyCode::Left, CONTROL | ALT) | (KeyCode::Char('b'), ALT) => Edit::WordLeft,
+        (KeyCode::Right, CONTROL | ALT) | (KeyCode::Char('f'), ALT) => Edit::WordRight,
+        (KeyCode::Home, NONE) | (KeyCode::Char('a'), CONTROL) => Edit::Start,
+        (KeyCode::End, NONE) | (KeyCode::Char('e'), CONTROL) => Edit::End,
+        // Many terminals send Ctrl-H for Backspace.
+        (KeyCode::Backspace, _) | (KeyCode::Char('h'), CONTROL) => Edit::Backspace,
+        (KeyCode::Delete, NONE) | (KeyCode::Char('d'), CONTROL) => Edit::Delete,
+        (KeyCode::Char('w'), CONTROL) => Edit::DeleteWordLeft,
+        (KeyCode::Delete, CONTROL) | (KeyCode::Char('d'), ALT) => Edit::DeleteWordRight,
+        (KeyCode::Char('k'), CONTROL) => Edit::DeleteToEnd,
+        (KeyCode::Char('u'), CONTROL) => Edit::Clear,
+        _ => return None,
+    })
 }
 
 #[cfg(test)]

@@ -5,10 +5,14 @@ use std::ops::Deref;
 use serde::{Deserialize, Serialize};
 use shared_text::row_filter::{RowFilter, TEXT_MAX};
 
+use crate::text_field::{Cursor, Edit};
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Filter {
     /// The parsed text. `Filter` dereferences to it.
     rows: RowFilter,
+    #[serde(default)]
+    pub cursor: Cursor,
     /// The input line is open.
     pub open: bool,
     /// Rows that do not match stay visible: the text is searched, not filtered.
@@ -31,22 +35,25 @@ impl Filter {
         }
     }
 
-    /// Appends the text, or returns false and appends nothing if it is too long.
-    pub fn paste(&mut self, text: &str) -> bool {
-        let fits = self.text.len() + text.len() <= TEXT_MAX;
+    /// Inserts the text, or returns false and inserts nothing if it is too long.
+    pub fn paste(&mut self, more: &str) -> bool {
+        let mut text = self.text.clone();
+        let fits = self.cursor.insert(&mut text, more, TEXT_MAX);
         if fits {
-            self.set(format!("{}{text}", self.text));
+            self.set(text);
         }
         fits
     }
 
-    pub fn erase(&mut self) {
+    pub fn edit(&mut self, edit: Edit) {
         let mut text = self.text.clone();
-        text.pop();
-        self.set(text);
+        if self.cursor.edit(&mut text, edit) {
+            self.set(text);
+        }
     }
 
     pub fn wipe(&mut self) {
+        self.cursor = Cursor::default();
         self.set(String::new());
     }
 
@@ -75,7 +82,7 @@ mod tests {
         let mut it = Filter::default();
         it.put('x');
         assert!(it.is_active());
-        it.erase();
+        it.edit(Edit::Backspace);
         assert!(!it.is_active());
     }
 

@@ -12,7 +12,6 @@ use shared_time::WallTime;
 use shared_values::key_value::ValueFormat;
 
 use super::backup_browser::BackupBrowser;
-use super::dialog::restore::RestoreDialog;
 use super::diff::Diff;
 use super::key_history::KeyHistory;
 use super::table_state::TableState;
@@ -112,7 +111,6 @@ pub struct KeyValues {
     pub history: KeyHistory,
     pub browser: BackupBrowser,
     pub diff: Diff,
-    pub restore: RestoreDialog,
     pub reading: Option<Reading>,
 }
 

@@ -314,9 +314,11 @@ pub struct Model {
     pub overlay_top: usize,
     /// Selected line of an overlay with choices.
     pub choice: usize,
-    /// The open dialog.
+    /// The open dialog. Left out like `keys`: the preview of a restore holds values.
+    #[serde(skip)]
     pub dialog: Option<dialog::Dialog>,
     /// Operations that were started here, with their progress.
+    #[serde(skip)]
     pub operations: operation::Operations,
     /// Left out like `keys`: an undo holds a value.
     #[serde(skip)]

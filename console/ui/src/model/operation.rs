@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
-use shared_events::MemberStatus;
 use shared_text::t;
 use shared_time::WallTime;
+
+use crate::actions::AnyAction;
 
 /// Operations kept. The oldest are dropped first.
 const KEPT_MAX: usize = 32;
@@ -37,10 +38,10 @@ impl Step {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Operation {
     pub id: u64,
-    pub kind: OperationKind,
+    pub action: AnyAction,
     /// The affected member; for a join, the address.
     pub subject: String,
     pub request: ChangeRequest,
@@ -51,18 +52,6 @@ pub struct Operation {
     pub accepted: Option<WallTime>,
     pub steps: Vec<Step>,
     pub finished: Option<WallTime>,
-    /// Member status before the request.
-    pub status_before: Option<MemberStatus>,
-    pub was_in_raft: bool,
-    pub members_before: usize,
-    /// Raft ID or name of the previous leader, and its term.
-    #[serde(default)]
-    pub leader_before: Option<String>,
-    #[serde(default)]
-    pub term_before: Option<u64>,
-    /// Time when the server disappeared from the Raft configuration.
-    #[serde(default)]
-    pub removed_at: Option<WallTime>,
 }
 
 impl Operation {
@@ -93,34 +82,15 @@ impl Operation {
 
     /// `force-leave srv-3`
     pub fn title(&self) -> String {
-        let subject = &self.subject;
-        match self.kind {
-            OperationKind::Join => t!("join {subject}", subject),
-            OperationKind::Leave => t!("leave of {subject}", subject),
-            OperationKind::ForceLeave => t!("force-leave {subject}", subject),
-            OperationKind::Prune => t!("prune {subject}", subject),
-            OperationKind::Transfer => t!("leadership transfer").to_owned(),
-            OperationKind::Maintain => {
-                let what = match &self.request {
-                    ChangeRequest::Maintain { service: Some(service), .. } => {
-                        t!("{service} on {node}", service, node = subject)
-                    }
-                    _ => subject.clone(),
-                };
-                match self.request {
-                    ChangeRequest::Maintain { enable: true, .. } => t!("maintenance of {what}", what),
-                    _ => t!("end of maintenance of {what}", what),
-                }
-            }
-            OperationKind::RemovePeer => t!("removal of {subject} from Raft", subject),
-            OperationKind::CreateKey | OperationKind::WriteKey => t!("write of {subject}", subject),
-            OperationKind::DeleteKey => t!("deletion of {subject}", subject),
-            OperationKind::Task(task) => super::dialog::tasks::words(task).0.to_owned(),
-        }
+        self.action.get().operation_title(self)
+    }
+
+    pub fn kind(&self) -> OperationKind {
+        self.action.get().kind()
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Operations {
     rows: VecDeque<Operation>,
     next_id: u64,

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::text_field::{Cursor, Edit};
+
 /// Maximum length of the text in bytes; further input is ignored.
 const TEXT_MAX: usize = 200;
 /// Texts kept for `↑`.
@@ -10,6 +12,8 @@ const HISTORY_MAX: usize = 50;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Palette {
     pub text: String,
+    #[serde(default)]
+    pub cursor: Cursor,
     /// Index of the selected match.
     pub at: usize,
     /// Texts that were run, oldest first, without repetitions.
@@ -27,22 +31,23 @@ impl Palette {
 
     pub fn set(&mut self, text: String) {
         self.text = text;
+        self.cursor = Cursor::default();
         self.at = 0;
     }
 
-    /// Appends the text, or returns false and appends nothing if it is too long.
+    /// Inserts the text, or returns false and inserts nothing if it is too long.
     pub fn insert(&mut self, text: &str) -> bool {
-        let fits = self.text.len() + text.len() <= TEXT_MAX;
+        let fits = self.cursor.insert(&mut self.text, text, TEXT_MAX);
         if fits {
-            self.text.push_str(text);
             self.at = 0;
         }
         fits
     }
 
-    pub fn erase(&mut self) {
-        self.text.pop();
-        self.at = 0;
+    pub fn edit(&mut self, edit: Edit) {
+        if self.cursor.edit(&mut self.text, edit) {
+            self.at = 0;
+        }
     }
 
     /// Selects the next of `matches`, or the newer text while the history is on screen.

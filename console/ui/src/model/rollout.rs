@@ -7,9 +7,9 @@ use shared_cluster::server::ServerRow;
 use shared_text::{format, t};
 use shared_time::WallTime;
 
-use super::dialog::raft_servers::version_without_transfer;
 use super::process::{self, Process};
 use super::{Agent, Model};
+use crate::actions::raft::transfer::version_without_transfer;
 
 /// Another server is down, not only late with a report, after this time.
 const TROUBLE_US: u64 = 3_000_000;

@@ -11,6 +11,7 @@ use crate::model::lists::{self, List};
 use crate::model::panes::{Layout, Pane};
 use crate::model::{Model, Overlay, StatusMessage, screens};
 use crate::msg::{Action, CopyFormat, Effect, Motion, Screen, Zoom};
+use crate::text_field::Edit;
 
 pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     model.dirty = true;
@@ -32,8 +33,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::Left | Action::Right => move_sideways(model, action),
         Action::FilterOpen
         | Action::FilterChar(_)
-        | Action::FilterBackspace
-        | Action::FilterClear
+        | Action::FilterEdit(_)
         | Action::FilterApply
         | Action::FindNext
         | Action::FindPrevious
@@ -94,7 +94,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
 
 /// The keys that are pressed in quick succession; they change nothing but the view of a list.
 fn only_browses(action: Action) -> bool {
-    matches!(action, Action::Move(_) | Action::FilterChar(_) | Action::FilterBackspace | Action::NextSort)
+    matches!(action, Action::Move(_) | Action::FilterChar(_) | Action::FilterEdit(_) | Action::NextSort)
 }
 
 /// Marks the selected instance, or removes its mark, and goes to the next one.
@@ -295,7 +295,10 @@ fn filter(model: &mut Model, action: Action) {
     let is_time = model.pane() == Pane::Events && lists::events::time(model).is_some();
     let Some(filter) = model.filter_mut() else { return };
     match action {
-        Action::FilterOpen => filter.open = true,
+        Action::FilterOpen => {
+            filter.open = true;
+            filter.edit(Edit::End);
+        }
         Action::FilterApply => {
             filter.open = false;
             if is_time {
@@ -303,8 +306,8 @@ fn filter(model: &mut Model, action: Action) {
             }
         }
         Action::FilterChar(c) => filter.put(c),
-        Action::FilterBackspace => filter.erase(),
-        _ => filter.wipe(),
+        Action::FilterEdit(edit) => filter.edit(edit),
+        _ => {}
     }
 }
 

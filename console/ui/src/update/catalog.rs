@@ -12,10 +12,10 @@ use shared_events::{CheckEvent, CheckState, Level, MemberStatus, Pool};
 use shared_text::t;
 use shared_time::WallTime;
 
+use crate::actions::own_agent::node_agent_address;
 use crate::connection::{AgentKind, Destination};
 use crate::model::Model;
 use crate::model::checks::{Check, CheckDefinition, CheckKey};
-use crate::model::dialog::node_agent_address;
 use crate::model::event_log::{Kind, NewEntry};
 use crate::model::instances::{Instance, InstanceCheck, arrange};
 use crate::msg::{CatalogWatch, Effect, NodeAgent, PollError, Screen, ServerKind, Source};

@@ -4,8 +4,9 @@
 use shared_cluster::change_request::quoted;
 
 use super::panes;
+use crate::actions::own_agent;
 use crate::model::panes::Pane;
-use crate::model::{Model, dialog, post_mortem};
+use crate::model::{Model, post_mortem};
 use crate::msg::CopyFormat;
 
 /// `None` if the selected row has no such text.
@@ -22,7 +23,7 @@ pub(super) fn text(model: &Model, format: CopyFormat) -> Option<String> {
         CopyFormat::Command => {
             let (subcommand, flags) = (handler.command)(model)?;
             let program = model.program();
-            let address = quoted(dialog::agent_address(model));
+            let address = quoted(own_agent::agent_address(model));
             Some(format!("{program} {subcommand} -http-addr={address}{flags}"))
         }
     }

@@ -8,11 +8,12 @@ use shared_cluster::server::ServerRole;
 use shared_text::t;
 use shared_time::WallTime;
 
+use crate::actions::target;
 use crate::connection::{AgentId, ConnectionError};
 use crate::model::compare::{Reported, View};
 use crate::model::member::serf_status;
 use crate::model::panes::Pane;
-use crate::model::{Model, StatusMessage, dialog, screens};
+use crate::model::{Model, StatusMessage, screens};
 use crate::msg::{Effect, ListedServer, Screen};
 use crate::polled::AgentView;
 
@@ -22,7 +23,7 @@ pub(super) fn choose(model: &mut Model) -> Vec<Effect> {
         model.compare.other = next(model);
         return Vec::new();
     }
-    let node = dialog::selected_member(model).filter(|node| *node != model.agent_node());
+    let node = target::selected_member(model).filter(|node| *node != model.agent_node());
     show(model);
     let Some(node) = node else { return Vec::new() };
     if let Some(agent) = agent_of(model, &node) {

@@ -34,9 +34,9 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
         let past = model.past.take();
         let chapter = model.chapter.take();
         let keys = std::mem::take(&mut model.keys);
-        let private = (std::mem::take(&mut model.access), model.lookup.take(), model.task.take());
+        let private = (std::mem::take(&mut model.access), model.lookup.take(), model.task.take(), model.dialog.take());
         history.store_model(model.clone());
-        (model.access, model.lookup, model.task) = private;
+        (model.access, model.lookup, model.task, model.dialog) = private;
         (model.past, model.chapter, model.keys) = (past, chapter, keys);
     }
     let seq = match &msg {

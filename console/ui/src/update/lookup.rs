@@ -1,9 +1,10 @@
 //! Requests what only the open overlay shows.
 
+use crate::actions::target;
 use crate::job::{Details, Lookup};
 use crate::keymap::commands;
 use crate::model::panes::Pane;
-use crate::model::{Model, Overlay, Recording, dialog};
+use crate::model::{Model, Overlay, Recording};
 use crate::msg::Effect;
 
 /// The names of all keys can be many, so the palette asks for them only from this length of its text on.
@@ -30,7 +31,7 @@ fn wanted(model: &Model) -> Option<Lookup> {
         (Overlay::Detail, Pane::Policies) => Some(Lookup::Rules(model.access.selected_policy()?.id.clone())),
         (Overlay::Detail, Pane::AuthMethods) => Some(Lookup::Bindings(model.access.selected_method()?.name.clone())),
         (Overlay::Detail, Pane::Instances | Pane::Checks) => None,
-        (Overlay::Detail, _) => dialog::selected_member(model).map(Lookup::Node),
+        (Overlay::Detail, _) => target::selected_member(model).map(Lookup::Node),
         _ => None,
     }
 }

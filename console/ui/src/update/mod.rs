@@ -13,6 +13,7 @@ mod derived;
 mod dialog;
 mod discovery;
 mod doctor;
+mod editor;
 mod election_cause;
 mod event;
 mod history;
@@ -179,7 +180,7 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::LookedUp { lookup, details } => lookup::found(model, &lookup, details),
         Msg::Replied { at, query, reply } => restore::replied(model, at, &query, reply),
         Msg::Saved { at, result } => recovery::saved(model, at, result),
-        Msg::Edited { at, result } => dialog::key_values::edited(model, at, result),
+        Msg::Edited { at, result } => editor::edited(model, at, result),
         Msg::NotSuspended { at } => {
             let text = t!("C-z ignored: no shell could resume this console").to_owned();
             model.status_message = Some(StatusMessage { at, mark: Mark::Warning, text });

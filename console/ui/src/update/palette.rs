@@ -5,11 +5,13 @@ use shared_cluster::operation::OperationKind;
 use shared_events::Pool;
 use shared_text::t;
 
-use super::{dialog as dialogs, refresh_derived, update};
+use super::{dialog, refresh_derived, update};
+use crate::actions::target;
 use crate::keymap::commands::{self, Command, Run, STATUSES};
 use crate::keymap::{self, TABLE};
-use crate::model::{Model, Overlay, dialog};
+use crate::model::{Model, Overlay};
 use crate::msg::{Action, Effect, Msg, PaletteKey, Screen};
+use crate::text_field::Edit;
 
 pub(super) fn open(model: &mut Model, text: &str) {
     model.palette.open();
@@ -24,21 +26,23 @@ pub(super) fn key(model: &mut Model, key: PaletteKey) {
         PaletteKey::Char(c) => {
             model.palette.insert(c.encode_utf8(&mut [0; 4]));
         }
-        PaletteKey::Backspace if model.palette.text.is_empty() => model.overlay = Overlay::None,
-        PaletteKey::Backspace => model.palette.erase(),
-        PaletteKey::Clear => model.palette.set(String::new()),
+        PaletteKey::Edit(Edit::Backspace) if model.palette.text.is_empty() => model.overlay = Overlay::None,
+        PaletteKey::Edit(Edit::Right) if model.palette.cursor.is_at_end() => complete(model),
+        PaletteKey::Edit(edit) => model.palette.edit(edit),
         PaletteKey::Next => {
             let matches = commands::find(model, &model.palette.text).len();
             model.palette.next(matches);
         }
         PaletteKey::Previous => model.palette.previous(),
-        PaletteKey::Complete => {
-            if let Some(command) = selected(model) {
-                model.palette.set(command.completion());
-            }
-        }
+        PaletteKey::Complete => complete(model),
         // Handled by `run`, which needs the present model.
         PaletteKey::Run => {}
+    }
+}
+
+fn complete(model: &mut Model) {
+    if let Some(command) = selected(model) {
+        model.palette.set(command.completion());
     }
 }
 
@@ -52,7 +56,7 @@ pub(super) fn run(model: &mut Model) -> Vec<Effect> {
     shown.dirty = true;
     let Some(command) = selected(shown) else {
         let text = why_not(shown, shown.palette.text.trim());
-        return dialogs::reject(shown, text);
+        return dialog::reject(shown, text);
     };
     let works_here = match command.run {
         Run::Action(action) => is_valid_here(shown, action),
@@ -97,7 +101,7 @@ fn why_not(model: &Model, text: &str) -> String {
             format!("{name} {}", keymap::reason(model, binding))
         }
         Some((_, Action::OpenDialog(kind))) => {
-            let why = dialog::unavailable_reason(model, kind, argument.trim());
+            let why = target::unavailable_reason(model, kind, argument.trim());
             why.unwrap_or_else(|| t!("{name} does not apply to {argument}", name, argument = format!("{argument:?}")))
         }
         _ => t!("no command matches {text}", text = format!("{text:?}")),
@@ -109,7 +113,7 @@ fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effec
         Action::Datacenter => vec![Effect::OpenDatacenter(argument.to_owned())],
         Action::OpenDialog(OperationKind::Join) => {
             let mut effects = update(model, Msg::Action(action));
-            effects.extend(dialogs::paste(model.shown_mut(), argument));
+            effects.extend(dialog::paste(model.shown_mut(), argument));
             effects
         }
         Action::FilterOpen => {
@@ -117,8 +121,9 @@ fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effec
             if !is_valid_here(model.shown(), action) {
                 effects = update(model, Msg::Action(Action::Show(Screen::Members)));
             }
-            let keys =
-                [Action::FilterOpen, Action::FilterClear].into_iter().chain(argument.chars().map(Action::FilterChar));
+            let keys = [Action::FilterOpen, Action::FilterEdit(Edit::Clear)]
+                .into_iter()
+                .chain(argument.chars().map(Action::FilterChar));
             for key in keys.chain([Action::FilterApply]) {
                 effects.extend(update(model, Msg::Action(key)));
             }

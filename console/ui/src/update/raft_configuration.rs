@@ -43,5 +43,5 @@ fn observe_voters(model: &mut Model, at: WallTime, peers: &[Peer]) {
 /// Whether an operation of this console removes the server: its user knows.
 fn is_removed_here(model: &Model, peer: &Peer) -> bool {
     let removes = |kind| matches!(kind, OperationKind::ForceLeave | OperationKind::Prune | OperationKind::RemovePeer);
-    model.operations.iter().any(|operation| removes(operation.kind) && operation.subject == peer.node)
+    model.operations.iter().any(|operation| removes(operation.kind()) && operation.subject == peer.node)
 }

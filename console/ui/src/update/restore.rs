@@ -4,18 +4,17 @@
 
 use std::sync::Arc;
 
-use shared_cluster::operation::OperationKind;
 use shared_text::t;
 use shared_time::WallTime;
 
 use super::{dialog, task};
+use crate::actions::AnyAction;
 use crate::backup::Backup;
-use crate::model::dialog::restore::RestoreDialog;
 use crate::model::key_history::KeyHistory;
 use crate::model::key_values::Reading;
 use crate::model::{Model, Overlay};
 use crate::msg::{Effect, Screen};
-use crate::restore::{Query, Reply, Selection};
+use crate::restore::{Preview, Query, Reply, Selection};
 
 pub fn open_backup(model: &mut Model, backup: Arc<Backup>) {
     model.keys.browser.backup = Some(backup);
@@ -58,12 +57,6 @@ pub(super) fn next_list(model: &mut Model) -> Vec<Effect> {
 }
 
 pub(super) fn effects(model: &mut Model) -> Option<Effect> {
-    let is_open = model.dialog.as_ref().is_some_and(|dialog| {
-        !dialog.shows_task && matches!(dialog.kind, OperationKind::Task(task) if task.is_restore())
-    });
-    if !is_open {
-        model.keys.restore = RestoreDialog::Closed;
-    }
     let wanted = wanted(model);
     if wanted.as_ref() == model.keys.reading.as_ref().map(|reading| &reading.query) {
         return None;
@@ -75,13 +68,11 @@ pub(super) fn effects(model: &mut Model) -> Option<Effect> {
 fn wanted(model: &Model) -> Option<Query> {
     let keys = &model.keys;
     let is_restoring = model.task.as_ref().is_some_and(|run| run.task.is_restore() && !run.has_ended());
-    match (&keys.restore, model.screen) {
+    match (model.form().map(|form| &form.action), model.screen) {
         _ if is_restoring || !model.is_live() => None,
-        (RestoreDialog::Previewing(origin), _) => Some(Query::Preview(origin.clone())),
-        (RestoreDialog::Closed, Screen::KeyHistory) => {
-            Some(Query::History { keys: keys.history.keys.clone(), view: keys.history.view })
-        }
-        (RestoreDialog::Closed, Screen::Backup) => {
+        (Some(AnyAction::Restore(restore)), _) => restore.awaited().cloned().map(Query::Preview),
+        (_, Screen::KeyHistory) => Some(Query::History { keys: keys.history.keys.clone(), view: keys.history.view }),
+        (_, Screen::Backup) => {
             Some(Query::Live { section: keys.browser.section, folder: keys.browser.live_folder.clone() })
         }
         _ => None,
@@ -99,14 +90,8 @@ pub(super) fn replied(model: &mut Model, at: WallTime, query: &Query, reply: Rep
     match (reply, query) {
         (Reply::History(history), _) => keys.history.set(history),
         (Reply::Live(entries), _) => keys.browser.set_live(Some(entries)),
-        (Reply::Preview(preview), _) => {
-            if let Some(dialog) = &mut model.dialog {
-                dialog.subject = format!("/{}", preview.keys.name);
-                dialog.unread_since = model.now;
-            }
-            keys.restore = RestoreDialog::Ready(preview);
-        }
-        (Reply::Failed(why), Query::Preview(_)) => keys.restore = RestoreDialog::Refused(why),
+        (Reply::Preview(preview), _) => previewed(model, Ok(preview)),
+        (Reply::Failed(why), Query::Preview(_)) => previewed(model, Err(why)),
         (Reply::Failed(why), Query::Live { .. }) => {
             keys.browser.set_live(None);
             reading.failure = Some(why);
@@ -118,4 +103,14 @@ pub(super) fn replied(model: &mut Model, at: WallTime, query: &Query, reply: Rep
         }
     }
     true
+}
+
+fn previewed(model: &mut Model, result: Result<Box<Preview>, String>) {
+    let now = model.now;
+    if let Some(form) = model.form_mut()
+        && let AnyAction::Restore(restore) = &mut form.action
+    {
+        restore.set_preview(result);
+        form.unread_since = now;
+    }
 }

@@ -1,58 +1,36 @@
 //! Runs a task: begins it, takes the outcomes of its jobs and the answers of the operator, and decides the next step.
 
 use shared_cluster::mark::Mark;
-use shared_cluster::operation::{OperationKind, Task};
+use shared_cluster::operation::OperationKind;
 use shared_events::Level;
 use shared_text::t;
 use shared_time::WallTime;
 
-use super::{dialog, discovery};
+use super::discovery;
+use crate::actions;
+use crate::actions::cluster::rotate_key;
 use crate::connection::{AgentId, Route};
-use crate::job::{Job, KeyringStep, MigrationEvent, Outcome};
-use crate::model::dialog::restore::{self, RestoreDialog};
-use crate::model::dialog::{Dialog, tasks};
+use crate::job::{Job, MigrationEvent, Outcome};
 use crate::model::event_log::{Kind, NewEntry};
 use crate::model::rollout::{Move, RestartOptions, RollCall, Rollout};
-use crate::model::task::{TaskRun, TaskState};
+use crate::model::task::TaskState;
 use crate::model::{Model, process};
 use crate::msg::Effect;
 
-/// Opens the dialog of a task, or that of the one that still runs.
-pub(super) fn open(model: &mut Model, task: Task) -> Vec<Effect> {
-    let dialog = match (model.task.as_ref().filter(|run| !run.has_ended()), tasks::subject(model, task)) {
-        (Some(run), _) => Dialog { shows_task: true, ..Dialog::new(OperationKind::Task(run.task), String::new()) },
-        (None, Err(why)) => return dialog::reject(model, why.to_owned()),
-        (None, Ok((subject, address))) => {
-            if task.is_restore()
-                && let Ok(origin) = restore::origin(model, task)
-            {
-                model.keys.restore = RestoreDialog::Previewing(origin);
-                model.keys.reading = None;
-            }
-            let instances = if task == Task::Deregister { tasks::instances(model) } else { Vec::new() };
-            Dialog { address, instances, ..Dialog::new(OperationKind::Task(task), subject) }
-        }
-    };
-    dialog::show(model, dialog);
+/// A rolling restart has no first job: [`advance`] looks at the cluster first.
+pub(super) fn restart(model: &mut Model, rollout: Rollout) -> Vec<Effect> {
+    if let Some(run) = &mut model.task {
+        run.rollout = Some(rollout);
+    }
     Vec::new()
 }
 
-/// Begins the task of a confirmed dialog.
-pub(super) fn begin(model: &mut Model, dialog: &Dialog, task: Task) -> Vec<Effect> {
-    let rollout = (task == Task::Restart).then(|| tasks::rollout(model, dialog).ok()).flatten();
-    let job = tasks::first_job(model, dialog, task);
-    model.task = Some(TaskRun::new(task, rollout));
-    if task == Task::Deregister {
-        model.instances.marked.clear();
-    }
-    if task == Task::Migrate {
-        set_state(model, TaskState::Migrating);
-        return vec![Effect::PlanMigration { discover: model.setup.discover }];
-    }
-    job.map_or_else(Vec::new, |job| run(model, job))
+pub(super) fn migrate(model: &mut Model) -> Vec<Effect> {
+    set_state(model, TaskState::Migrating);
+    vec![Effect::PlanMigration { discover: model.setup.discover }]
 }
 
-fn run(model: &mut Model, job: Job) -> Vec<Effect> {
+pub(super) fn run(model: &mut Model, job: Job) -> Vec<Effect> {
     set_state(model, TaskState::Running(job.clone()));
     vec![Effect::Run { agent: agent_with_token(model), job }]
 }
@@ -71,8 +49,7 @@ fn set_state(model: &mut Model, state: TaskState) {
 fn step(model: &mut Model, mark: Mark, text: String) {
     let (at, Some(run)) = (model.now, &mut model.task) else { return };
     let level = if matches!(mark, Mark::Failed | Mark::Warning) { Level::Warn } else { Level::Info };
-    // The log is part of the history, which has no names of keys and no rules.
-    if matches!(run.task, Task::Restart | Task::Snapshot | Task::RotateKey | Task::Deregister) {
+    if actions::definition(OperationKind::Task(run.task)).logs_steps {
         model.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text: text.clone() });
     }
     run.step(at, mark, text);
@@ -97,15 +74,10 @@ pub(super) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> boo
     }
     let has_failed = outcome.iter().any(|(mark, _)| *mark == Mark::Failed);
     outcome.into_iter().for_each(|(mark, text)| step(model, mark, text));
-    let ask = |question: &str, step| TaskState::Asking { question: question.to_owned(), job: Some(Job::Keyring(step)) };
     match state {
         _ if has_failed => end(model, true),
-        Some(TaskState::Running(Job::Keyring(KeyringStep::Install))) => {
-            set_state(model, ask(t!("Next: all members encrypt with the new key."), KeyringStep::Use));
-        }
-        Some(TaskState::Running(Job::Keyring(KeyringStep::Use))) => {
-            let question = t!("Last: remove the other keys. An agent that is down now cannot return with its own.");
-            set_state(model, ask(question, KeyringStep::RemoveOthers));
+        Some(TaskState::Running(Job::Keyring(done))) if let Some(question) = rotate_key::question_after(done) => {
+            set_state(model, question)
         }
         Some(TaskState::Running(Job::AuthorizeTransfer)) => {
             resume(model, |rollout| rollout.needs_authorization = false)

@@ -8,9 +8,8 @@ use shared_text::{format, t};
 use super::Scene;
 use crate::model::lists::{self, List};
 use crate::model::panes::Pane;
-use crate::text_width;
 use crate::theme::Part;
-use crate::widget::{Piece, line, line_right, piece};
+use crate::widget::{Piece, line, line_right, piece, text_field};
 
 /// Whether the pane has a line for its filter. All others use the status line while the user types.
 pub(super) fn has_line(pane: Pane) -> bool {
@@ -27,11 +26,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer, pane: Pane, s
     let mut pieces = Vec::new();
     if filter.open || !filter.text.is_empty() {
         pieces.push(piece("/ ", theme.part(Part::Key)));
-        let room = usize::from(area.width).saturating_sub(3);
-        pieces.push(piece(text_width::tail(&filter.text, room, scene.ellipsis()), theme.part(Part::Text)));
-        if filter.open {
-            pieces.push(piece(theme.lines().cursor, theme.part(Part::Text)));
-        }
+        let room = usize::from(area.width).saturating_sub(2);
+        pieces.extend(text_field::pieces(theme, Part::Text, &filter.text, filter.open.then_some(filter.cursor), room));
         if filter.text.is_empty() {
             let time = if pane == Pane::Events { t!("; 02:25 or 5m goes to that time") } else { "" };
             let fields = fields(list);

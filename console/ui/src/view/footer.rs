@@ -8,9 +8,9 @@ use shared_text::{format, t, translate};
 use shared_time::WallTime;
 
 use super::{Scene, filter_line, restore};
+use crate::actions;
 use crate::connection::AgentKind;
 use crate::keymap::{Binding, Group, TABLE, commands};
-use crate::model::dialog::tasks;
 use crate::model::members::Member;
 use crate::model::panes::Pane;
 use crate::model::{Model, Overlay, Recording, discovery};
@@ -59,7 +59,7 @@ fn last_action(scene: Scene<'_>) -> Option<(Mark, String)> {
         return Some((remark.mark, remark.text.clone()));
     }
     if let Some(run) = model.task.as_ref().filter(|run| !run.has_ended() && model.dialog.is_none()) {
-        let title = tasks::words(run.task).0;
+        let title = (actions::definition(OperationKind::Task(run.task)).name)();
         let name = commands::name(Action::OpenDialog(OperationKind::Task(run.task)));
         let last = run.steps.last().map_or("", |step| &step.text);
         return Some((Mark::Candidate, t!("{title} goes on, :{name} shows it: {last}", title, name, last)));

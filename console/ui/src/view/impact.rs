@@ -9,7 +9,7 @@ use shared_text::t;
 
 use super::Scene;
 use super::popup::Popup;
-use crate::model::dialog::selected_member;
+use crate::actions::target::selected_member;
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, piece};

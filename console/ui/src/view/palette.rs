@@ -10,7 +10,7 @@ use super::popup::{Popup, WIDTH_MAX};
 use crate::keymap::commands::{self, Command};
 use crate::text_width;
 use crate::theme::Part;
-use crate::widget::{Piece, piece};
+use crate::widget::{Piece, piece, text_field};
 
 /// Lines other than commands: borders, input, shell command and the blank lines around them.
 const OTHER_LINES: u16 = 8;
@@ -25,11 +25,10 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let at = palette.at.min(commands.len().saturating_sub(1));
     let page = usize::from(area.height.saturating_sub(OTHER_LINES)).clamp(1, ROWS_MAX);
     let top = (at + 1).saturating_sub(page);
-    let mut lines = vec![
-        vec![piece(":", theme.part(Part::Key)), piece(palette.text.clone(), text), piece(theme.lines().cursor, text)],
-        Vec::new(),
-    ];
     let width = usize::from(area.width.min(WIDTH_MAX)).saturating_sub(4);
+    let mut input = vec![piece(":", theme.part(Part::Key))];
+    input.extend(text_field::pieces(theme, Part::Text, &palette.text, Some(palette.cursor), width.saturating_sub(1)));
+    let mut lines = vec![input, Vec::new()];
     lines
         .extend(commands.iter().enumerate().skip(top).take(page).map(|(row, it)| command(scene, it, row == at, width)));
     if commands.is_empty() {

@@ -6,6 +6,7 @@ pub mod chart;
 pub mod panel;
 pub mod sparkline;
 pub mod table;
+pub mod text_field;
 
 use std::borrow::Cow;
 

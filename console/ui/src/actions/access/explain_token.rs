@@ -1,0 +1,76 @@
+//! Tells why a token has or lacks a permission.
+
+use shared_cluster::change_request::quoted;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{OperationKind, Task};
+use shared_text::t;
+
+use crate::actions::{Definition, DialogAction, Opening, Plan};
+use crate::job::Job;
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::text_field::TextField;
+use crate::view::dialog::{DialogView, Line};
+
+const PERMISSION: Field = Field::Text("permission");
+
+pub(crate) const DEFINITION: Definition = Definition {
+    usage: |_, _| Some(shell("ACCESSOR", "PERMISSION")),
+    ..Definition::new(|| t!("Why is it refused?"), open)
+};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ExplainToken {
+    accessor: String,
+    permission: TextField,
+}
+
+fn open(model: &Model) -> Result<Opening, String> {
+    let token = model.access.selected_token(model.pane()).ok_or(t!("no token is selected"))?;
+    Ok(ExplainToken { accessor: token.accessor.clone(), permission: TextField::long("") }.into())
+}
+
+impl DialogAction for ExplainToken {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Task(Task::ExplainToken)
+    }
+
+    fn subject(&self) -> &str {
+        &self.accessor
+    }
+
+    fn button(&self) -> &'static str {
+        t!("Explain")
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        vec![PERMISSION]
+    }
+
+    fn text_field(&mut self, _field: Field) -> Option<&mut TextField> {
+        Some(&mut self.permission)
+    }
+
+    fn blocked_reason(&self, _model: &Model) -> Option<String> {
+        let hint = t!("type a permission such as key:write app/db, or paste the error");
+        self.permission.value().is_empty().then(|| hint.to_owned())
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let note = t!("Reads the policies of the token, and changes nothing.");
+        view.prompt(t!("Permission"), &self.permission, PERMISSION, (Mark::Good, note))
+    }
+
+    fn command(&self, _model: &Model) -> Option<String> {
+        Some(shell(&self.accessor, self.permission.value()))
+    }
+
+    fn plan(&self, _model: &Model) -> Option<Plan> {
+        let question = self.permission.value().to_owned();
+        Some(Plan::Run(Job::ExplainToken { accessor: self.accessor.clone(), question }))
+    }
+}
+
+fn shell(accessor: &str, permission: &str) -> String {
+    format!("console why {} {}", quoted(accessor), quoted(permission))
+}

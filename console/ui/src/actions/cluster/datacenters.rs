@@ -1,0 +1,64 @@
+//! Asks each datacenter for its state, and optionally for a service.
+
+use shared_cluster::change_request::quoted;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{OperationKind, Task};
+use shared_text::t;
+
+use crate::actions::{Definition, DialogAction, Plan};
+use crate::job::Job;
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::text_field::TextField;
+use crate::view::dialog::{DialogView, Line};
+
+const SERVICE: Field = Field::Text("service");
+
+pub(crate) const DEFINITION: Definition = Definition {
+    usage: |_, _| Some(shell("SERVICE")),
+    ..Definition::new(|| t!("Datacenters"), |_| Ok(Datacenters { service: TextField::long("") }.into()))
+};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Datacenters {
+    service: TextField,
+}
+
+impl DialogAction for Datacenters {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Task(Task::Datacenters)
+    }
+
+    fn button(&self) -> &'static str {
+        t!("Ask")
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        vec![SERVICE]
+    }
+
+    fn text_field(&mut self, _field: Field) -> Option<&mut TextField> {
+        Some(&mut self.service)
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let note = t!("Asks each datacenter, and changes nothing. The service is optional.");
+        view.prompt(t!("Service"), &self.service, SERVICE, (Mark::Good, note))
+    }
+
+    fn command(&self, _model: &Model) -> Option<String> {
+        Some(shell(self.service.value()))
+    }
+
+    fn plan(&self, _model: &Model) -> Option<Plan> {
+        Some(Plan::Run(Job::Datacenters { service: self.service.value().to_owned() }))
+    }
+}
+
+fn shell(service: &str) -> String {
+    if service.is_empty() {
+        "console datacenters".to_owned()
+    } else {
+        format!("console datacenters {}", quoted(service))
+    }
+}

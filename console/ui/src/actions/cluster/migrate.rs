@@ -1,0 +1,40 @@
+//! Replaces the servers of one program by those of the other. `console/migration` decides the steps.
+
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{OperationKind, Task};
+use shared_text::t;
+
+use crate::actions::{Definition, DialogAction, Plan};
+use crate::model::Model;
+use crate::view::dialog::{DialogView, Line};
+
+pub(crate) const DEFINITION: Definition = Definition {
+    usage: |_, _| Some("console migrate".to_owned()),
+    ..Definition::new(|| t!("Migrate the servers"), |_| Ok(Migrate.into()))
+};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Migrate;
+
+impl DialogAction for Migrate {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Task(Task::Migrate)
+    }
+
+    fn button(&self) -> &'static str {
+        t!("Begin")
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let text = t!("Rehearses the migration, and shows its plan. Nothing changes before you confirm that.");
+        view.marked(Mark::Good, text)
+    }
+
+    fn command(&self, model: &Model) -> Option<String> {
+        (DEFINITION.usage)(model.program(), None)
+    }
+
+    fn plan(&self, _model: &Model) -> Option<Plan> {
+        Some(Plan::Migrate)
+    }
+}

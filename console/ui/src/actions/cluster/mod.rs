@@ -1,0 +1,7 @@
+//! Actions on the whole cluster, which need no selected row.
+
+pub mod datacenters;
+pub mod migrate;
+pub mod restart;
+pub mod rotate_key;
+pub mod snapshot;

@@ -1,0 +1,106 @@
+//! Restarts the servers one by one. [`Rollout`] decides the steps, also for `console restart`.
+
+use shared_cluster::change_request::quoted;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{OperationKind, Task};
+use shared_text::t;
+
+use crate::actions::{Definition, DialogAction, Opening, Plan};
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::model::rollout::{PlanError, RestartOptions, Rollout};
+use crate::text_field::TextField;
+use crate::view::dialog::{DialogView, Line};
+
+const COMMAND: Field = Field::Text("command");
+
+pub(crate) const DEFINITION: Definition = Definition {
+    usage: |_, _| Some(shell("COMMAND")),
+    logs_steps: true,
+    ..Definition::new(|| t!("Rolling restart"), open)
+};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Restart {
+    /// Runs for each server. If it is empty, the operator restarts them.
+    command: TextField,
+}
+
+fn open(model: &Model) -> Result<Opening, String> {
+    let command = model.setup.preferences.restart.command.clone().unwrap_or_default();
+    Ok(Restart { command: TextField::long(command) }.into())
+}
+
+impl DialogAction for Restart {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Task(Task::Restart)
+    }
+
+    fn button(&self) -> &'static str {
+        t!("Begin")
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        vec![COMMAND]
+    }
+
+    fn text_field(&mut self, _field: Field) -> Option<&mut TextField> {
+        Some(&mut self.command)
+    }
+
+    fn blocked_reason(&self, model: &Model) -> Option<String> {
+        self.rollout(model).err().map(|error| error.to_string())
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let notes = match self.rollout(view.model()) {
+            Ok(rollout) => notes(&rollout),
+            Err(error) => vec![(Mark::Failed, error.to_string())],
+        };
+        let mut lines = vec![view.field(t!("Command"), &self.command, COMMAND), Vec::new()];
+        lines.extend(notes.iter().flat_map(|(mark, text)| view.marked(*mark, text)));
+        lines
+    }
+
+    fn command(&self, _model: &Model) -> Option<String> {
+        Some(shell(self.command.value()))
+    }
+
+    fn plan(&self, model: &Model) -> Option<Plan> {
+        self.rollout(model).ok().map(Plan::Restart)
+    }
+}
+
+impl Restart {
+    /// A restart that has stopped goes on with its remaining servers.
+    fn rollout(&self, model: &Model) -> Result<Rollout, PlanError> {
+        let remaining = model.task.as_ref().and_then(|run| run.rollout.as_ref()).map(Rollout::remaining);
+        let command = Some(self.command.value().to_owned()).filter(|command| !command.is_empty());
+        Rollout::plan(
+            model,
+            &remaining.unwrap_or_default(),
+            RestartOptions { command, ..model.setup.preferences.restart },
+        )
+    }
+}
+
+fn notes(rollout: &Rollout) -> Vec<(Mark, String)> {
+    let order =
+        t!("In this order, each when the cluster can lose one: {servers}", servers = rollout.remaining().join(", "));
+    let how = match rollout.options.command {
+        Some(_) => t!("The command runs here for each server, without a terminal."),
+        None => t!("Without a command, you restart each server by hand when asked."),
+    };
+    let example = format!("{} ssh {{node}} sudo systemctl restart consul", t!("For example:"));
+    let mut notes = vec![(Mark::Good, order), (Mark::Good, how.to_owned()), (Mark::Quiet, example)];
+    notes.extend(rollout.trust_warning().map(|text| (Mark::Warning, text)));
+    notes
+}
+
+fn shell(command: &str) -> String {
+    if command.is_empty() {
+        "console restart".to_owned()
+    } else {
+        format!("console restart --exec {}", quoted(command))
+    }
+}

@@ -1,0 +1,58 @@
+//! Replaces the gossip key, in three steps.
+
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{OperationKind, Task};
+use shared_text::t;
+
+use crate::actions::{Definition, DialogAction, Plan};
+use crate::job::{Job, KeyringStep};
+use crate::model::Model;
+use crate::model::task::TaskState;
+use crate::view::dialog::{DialogView, Line};
+
+pub(crate) const DEFINITION: Definition = Definition {
+    usage: |program, _| Some(format!("{program} keyring -install NEW, -use NEW, -remove OLD")),
+    logs_steps: true,
+    ..Definition::new(|| t!("Rotate the gossip key"), |_| Ok(RotateKey.into()))
+};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct RotateKey;
+
+impl DialogAction for RotateKey {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Task(Task::RotateKey)
+    }
+
+    fn button(&self) -> &'static str {
+        t!("Begin")
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let text = t!(
+            "Three steps, each confirmed and checked on all members: install a new key, encrypt with it, remove the others. New agents then need it as `encrypt`."
+        );
+        view.marked(Mark::Warning, text)
+    }
+
+    fn command(&self, model: &Model) -> Option<String> {
+        (DEFINITION.usage)(model.program(), None)
+    }
+
+    fn plan(&self, _model: &Model) -> Option<Plan> {
+        Some(Plan::Run(Job::Keyring(KeyringStep::Install)))
+    }
+}
+
+/// The question that follows a step; `None` after the last one.
+pub(crate) fn question_after(done: KeyringStep) -> Option<TaskState> {
+    let (question, next) = match done {
+        KeyringStep::Install => (t!("Next: all members encrypt with the new key."), KeyringStep::Use),
+        KeyringStep::Use => (
+            t!("Last: remove the other keys. An agent that is down now cannot return with its own."),
+            KeyringStep::RemoveOthers,
+        ),
+        KeyringStep::RemoveOthers => return None,
+    };
+    Some(TaskState::Asking { question: question.to_owned(), job: Some(Job::Keyring(next)) })
+}

@@ -1,0 +1,69 @@
+//! Saves a snapshot and verifies it.
+
+use shared_cluster::change_request::quoted;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{OperationKind, Task};
+use shared_text::t;
+
+use crate::actions::{self, Definition, DialogAction, Opening, Plan};
+use crate::job::Job;
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::text_field::TextField;
+use crate::view::dialog::{DialogView, Line};
+
+const FILE: Field = Field::Text("file");
+
+pub(crate) const DEFINITION: Definition = Definition {
+    usage: |program, _| Some(shell(program, "FILE")),
+    logs_steps: true,
+    ..Definition::new(|| t!("Save a snapshot"), open)
+};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Snapshot {
+    file: TextField,
+}
+
+fn open(model: &Model) -> Result<Opening, String> {
+    Ok(Snapshot { file: TextField::long(format!("snapshot-{}Z.snap", actions::file_time(model))) }.into())
+}
+
+impl DialogAction for Snapshot {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Task(Task::Snapshot)
+    }
+
+    fn button(&self) -> &'static str {
+        t!("Save")
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        vec![FILE]
+    }
+
+    fn text_field(&mut self, _field: Field) -> Option<&mut TextField> {
+        Some(&mut self.file)
+    }
+
+    fn blocked_reason(&self, _model: &Model) -> Option<String> {
+        self.file.value().is_empty().then(|| t!("give the name of a file").to_owned())
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let note = t!("The file is read again and verified. It holds all keys and tokens, so only you may read it.");
+        view.prompt(t!("File"), &self.file, FILE, (Mark::Good, note))
+    }
+
+    fn command(&self, model: &Model) -> Option<String> {
+        Some(shell(model.program(), self.file.value()))
+    }
+
+    fn plan(&self, _model: &Model) -> Option<Plan> {
+        Some(Plan::Run(Job::Snapshot { file: self.file.value().to_owned() }))
+    }
+}
+
+fn shell(program: &str, file: &str) -> String {
+    format!("{program} snapshot save {}", quoted(file))
+}

@@ -1,0 +1,68 @@
+//! Deletes one key.
+
+use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::OperationKind;
+use shared_text::t;
+
+use super::{end_when_accepted, index_note, is_conflict};
+use crate::actions::{Definition, DialogAction, Opening, Plan};
+use crate::change_request::Response;
+use crate::job::KeyChange;
+use crate::model::Model;
+use crate::model::operation::Operation;
+use crate::view::dialog::{DialogView, Line};
+
+pub(crate) const DEFINITION: Definition = Definition {
+    usage: |program, _| Some(format!("{program} kv delete KEY")),
+    ..Definition::new(|| t!("Delete"), open)
+};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct DeleteKey {
+    key: String,
+    /// The index that was on screen when the dialog opened.
+    index: u64,
+}
+
+fn open(model: &Model) -> Result<Opening, String> {
+    let value = model.keys.value.as_ref().ok_or(t!("no key is selected; delete a folder with `kv delete -recurse`"))?;
+    Ok(DeleteKey { key: value.key.clone(), index: value.modify_index }.into())
+}
+
+impl DialogAction for DeleteKey {
+    fn kind(&self) -> OperationKind {
+        OperationKind::DeleteKey
+    }
+
+    fn subject(&self) -> &str {
+        &self.key
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let text = t!("Without a history (v), U restores it only until your next change, in this console.");
+        [view.marked(Mark::Warning, text), index_note(view)].concat()
+    }
+
+    fn plan(&self, model: &Model) -> Option<Plan> {
+        Some(Plan::request(model, ChangeRequest::DeleteKey { key: self.key.clone(), index: self.index }))
+    }
+
+    fn begin(&mut self, model: &mut Model) {
+        let value = model.keys.value.clone().filter(|value| value.key == self.key && value.modify_index == self.index);
+        model.keys.attempted =
+            value.map(|value| KeyChange { key: value.key, flags: value.flags, before: Some(value.value), after: None });
+    }
+
+    fn operation_title(&self, _operation: &Operation) -> String {
+        t!("deletion of {subject}", subject = self.key)
+    }
+
+    fn refusal(&self, _request: &ChangeRequest, response: &Response) -> Option<&'static str> {
+        is_conflict(response).then(|| t!("not deleted: somebody else changed the key meanwhile"))
+    }
+
+    fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
+        end_when_accepted(model, operation, t!("deleted"));
+    }
+}

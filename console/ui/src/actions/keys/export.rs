@@ -1,0 +1,72 @@
+//! Saves a key or a folder with its values to a file.
+
+use shared_cluster::change_request::quoted;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{OperationKind, Task};
+use shared_text::t;
+
+use crate::actions::target::selected_key;
+use crate::actions::{self, Definition, DialogAction, Opening, Plan};
+use crate::job::Job;
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::text_field::TextField;
+use crate::view::dialog::{DialogView, Line};
+
+const FILE: Field = Field::Text("file");
+
+pub(crate) const DEFINITION: Definition =
+    Definition { usage: |program, _| Some(shell(program, "KEY", "FILE")), ..Definition::new(|| t!("Export"), open) };
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ExportKeys {
+    from: String,
+    file: TextField,
+}
+
+fn open(model: &Model) -> Result<Opening, String> {
+    let file = TextField::long(format!("keys-{}Z.json", actions::file_time(model)));
+    Ok(ExportKeys { from: selected_key(model)?, file }.into())
+}
+
+impl DialogAction for ExportKeys {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Task(Task::ExportKeys)
+    }
+
+    fn subject(&self) -> &str {
+        &self.from
+    }
+
+    fn button(&self) -> &'static str {
+        t!("Save")
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        vec![FILE]
+    }
+
+    fn text_field(&mut self, _field: Field) -> Option<&mut TextField> {
+        Some(&mut self.file)
+    }
+
+    fn blocked_reason(&self, _model: &Model) -> Option<String> {
+        self.file.value().is_empty().then(|| t!("give the name of a file").to_owned())
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        view.prompt(t!("File"), &self.file, FILE, (Mark::Good, t!("`kv import` reads this format.")))
+    }
+
+    fn command(&self, model: &Model) -> Option<String> {
+        Some(shell(model.program(), &self.from, self.file.value()))
+    }
+
+    fn plan(&self, _model: &Model) -> Option<Plan> {
+        Some(Plan::Run(Job::ExportKeys { from: self.from.clone(), file: self.file.value().to_owned() }))
+    }
+}
+
+fn shell(program: &str, from: &str, file: &str) -> String {
+    format!("{program} kv export {} >{}", quoted(from), quoted(file))
+}

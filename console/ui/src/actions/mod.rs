@@ -1,0 +1,319 @@
+//! The actions that a dialog confirms. Each is one type with its target, effect, confirmation, request, and the sign
+//! that it is done.
+//!
+//! A new one needs a [`DialogAction`], a [`Definition`], and a line in each of the two tables here.
+
+pub mod access;
+pub mod cluster;
+pub mod keys;
+pub mod nodes;
+pub(crate) mod own_agent;
+mod progress;
+pub mod raft;
+pub mod services;
+pub(crate) mod target;
+
+use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::impact::QuorumImpact;
+use shared_cluster::operation::{Confirmation, OperationKind, Target, Task};
+use shared_events::Pool;
+use shared_text::t;
+
+use crate::actions::own_agent::agent_address;
+use crate::actions::progress::expire;
+use crate::change_request::{AddressProbe, ProbeResult, Response};
+use crate::connection::Destination;
+use crate::job::Job;
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::model::key_values::Draft;
+use crate::model::operation::Operation;
+use crate::model::rollout::Rollout;
+use crate::text_field::TextField;
+use crate::view::dialog::{DialogView, Line};
+
+macro_rules! any_action {
+    ($($variant:ident($action:ty),)*) => {
+        #[derive(Clone, Debug, PartialEq)]
+        pub enum AnyAction {
+            $($variant($action),)*
+        }
+
+        impl AnyAction {
+            pub(crate) fn get(&self) -> &dyn DialogAction {
+                match self {
+                    $(Self::$variant(action) => action,)*
+                }
+            }
+
+            pub(crate) fn get_mut(&mut self) -> &mut dyn DialogAction {
+                match self {
+                    $(Self::$variant(action) => action,)*
+                }
+            }
+        }
+
+        $(impl From<$action> for Opening {
+            fn from(action: $action) -> Self {
+                Self::Dialog(Box::new(AnyAction::$variant(action)))
+            }
+        })*
+    };
+}
+
+any_action! {
+    Join(nodes::join::Join),
+    Leave(nodes::leave::Leave),
+    ForceLeave(nodes::force_leave::ForceLeave),
+    Prune(nodes::prune::Prune),
+    Maintain(nodes::maintain::Maintain),
+    Transfer(raft::transfer::Transfer),
+    RemovePeer(raft::remove_peer::RemovePeer),
+    CreateKey(keys::create::CreateKey),
+    WriteKey(keys::write::WriteKey),
+    DeleteKey(keys::delete::DeleteKey),
+    CopyKeys(keys::copy::CopyKeys),
+    ExportKeys(keys::export::ExportKeys),
+    Undo(keys::undo::Undo),
+    Restore(keys::restore::Restore),
+    Deregister(services::deregister::Deregister),
+    EndSession(access::end_session::EndSession),
+    ExplainToken(access::explain_token::ExplainToken),
+    Restart(cluster::restart::Restart),
+    Migrate(cluster::migrate::Migrate),
+    Snapshot(cluster::snapshot::Snapshot),
+    RotateKey(cluster::rotate_key::RotateKey),
+    Datacenters(cluster::datacenters::Datacenters),
+}
+
+pub(crate) fn definition(kind: OperationKind) -> Definition {
+    match kind {
+        OperationKind::Join => nodes::join::DEFINITION,
+        OperationKind::Leave => nodes::leave::DEFINITION,
+        OperationKind::ForceLeave => nodes::force_leave::DEFINITION,
+        OperationKind::Prune => nodes::prune::DEFINITION,
+        OperationKind::Maintain => nodes::maintain::DEFINITION,
+        OperationKind::Transfer => raft::transfer::DEFINITION,
+        OperationKind::RemovePeer => raft::remove_peer::DEFINITION,
+        OperationKind::CreateKey => keys::create::DEFINITION,
+        OperationKind::WriteKey => keys::write::DEFINITION,
+        OperationKind::DeleteKey => keys::delete::DEFINITION,
+        OperationKind::Task(Task::CopyKeys) => keys::copy::COPY,
+        OperationKind::Task(Task::MoveKeys) => keys::copy::MOVE,
+        OperationKind::Task(Task::ExportKeys) => keys::export::DEFINITION,
+        OperationKind::Task(Task::Undo) => keys::undo::DEFINITION,
+        OperationKind::Task(Task::RestoreKeys) => keys::restore::TO_ROW,
+        OperationKind::Task(Task::RestoreBefore) => keys::restore::BEFORE_ROW,
+        OperationKind::Task(Task::RestoreFolder) => keys::restore::FOLDER,
+        OperationKind::Task(Task::Deregister) => services::deregister::DEFINITION,
+        OperationKind::Task(Task::EndSession) => access::end_session::DEFINITION,
+        OperationKind::Task(Task::ExplainToken) => access::explain_token::DEFINITION,
+        OperationKind::Task(Task::Restart) => cluster::restart::DEFINITION,
+        OperationKind::Task(Task::Migrate) => cluster::migrate::DEFINITION,
+        OperationKind::Task(Task::Snapshot) => cluster::snapshot::DEFINITION,
+        OperationKind::Task(Task::RotateKey) => cluster::rotate_key::DEFINITION,
+        OperationKind::Task(Task::Datacenters) => cluster::datacenters::DEFINITION,
+    }
+}
+
+/// The facts about an action that do not depend on its target.
+pub(crate) struct Definition {
+    pub(crate) name: fn() -> &'static str,
+    /// Takes the target from the selected row, or tells why that has none.
+    pub(crate) open: fn(&Model) -> Result<Opening, String>,
+    /// Whether the footer lists the key, if that is not whenever `open` succeeds.
+    offered_if: Option<fn(&Model) -> bool>,
+    /// It is refused through `?dc=`: the addresses of those members may mean other hosts here.
+    needs_local_agent: bool,
+    /// The shell command that the palette shows, from the program and the typed argument.
+    pub(crate) usage: fn(&str, Option<&str>) -> Option<String>,
+    /// The steps of its task enter the event log. That is part of the history, which has no names of keys and no rules.
+    pub(crate) logs_steps: bool,
+}
+
+impl Definition {
+    const fn new(name: fn() -> &'static str, open: fn(&Model) -> Result<Opening, String>) -> Self {
+        Self { name, open, offered_if: None, needs_local_agent: false, usage: |_, _| None, logs_steps: false }
+    }
+
+    pub(crate) fn is_offered(&self, model: &Model) -> bool {
+        self.offered_if.map_or_else(|| (self.open)(model).is_ok(), |applies| applies(model))
+    }
+
+    /// Why the agent in use cannot take this action, if it cannot.
+    pub(crate) fn route_refusal(&self, model: &Model) -> Option<&'static str> {
+        let Some(agent) = model.agent() else {
+            return Some(t!("no cluster: --addr compares with one, and restores into it"));
+        };
+        let is_too_far = agent.is_remote() && self.needs_local_agent;
+        is_too_far.then(|| t!("this needs an agent of that datacenter: give its address with --addr"))
+    }
+}
+
+/// The first thing that the key of an action shows.
+pub(crate) enum Opening {
+    Dialog(Box<AnyAction>),
+    Editor(Draft),
+}
+
+/// The title of a dialog, after the name of the action. Only `target` is ever shortened.
+#[derive(Default)]
+pub(crate) struct Title {
+    pub(crate) target: String,
+    pub(crate) rest: String,
+}
+
+/// The work of a confirmed action.
+pub(crate) enum Plan {
+    /// Each request becomes an operation, which [`DialogAction::follow`] ends.
+    Send(Delivery),
+    /// A task that begins with this job.
+    Run(Job),
+    Restart(Rollout),
+    Migrate,
+    Editor(Draft),
+}
+
+pub(crate) struct Delivery {
+    pub(crate) to: Destination,
+    /// The node whose own agent must receive the requests, if not any agent will do.
+    pub(crate) node: Option<String>,
+    pub(crate) requests: Vec<ChangeRequest>,
+}
+
+impl Plan {
+    /// One request to the agent in use.
+    fn request(model: &Model, request: ChangeRequest) -> Self {
+        let to = Destination { agent: model.active, address: None };
+        Self::Send(Delivery { to, node: None, requests: vec![request] })
+    }
+}
+
+/// An action with its target. The methods are in the order of its life: input, effect, request, result.
+pub(crate) trait DialogAction {
+    fn kind(&self) -> OperationKind;
+
+    /// The name of the target; empty if that is the cluster.
+    fn subject(&self) -> &str {
+        ""
+    }
+
+    fn title(&self, _model: &Model) -> Title {
+        Title { target: self.subject().to_owned(), rest: String::new() }
+    }
+
+    /// The title above the progress.
+    fn sent_title(&self, model: &Model) -> Title {
+        self.title(model)
+    }
+
+    fn button(&self) -> &'static str {
+        (definition(self.kind()).name)()
+    }
+
+    /// Its own fields in tab order. The buttons follow them.
+    fn fields(&self) -> Vec<Field> {
+        Vec::new()
+    }
+
+    fn first_focus(&self) -> Field {
+        self.fields().first().copied().filter(|field| field.is_text()).unwrap_or(Field::Cancel)
+    }
+
+    /// The content of one of its text fields.
+    fn text_field(&mut self, _field: Field) -> Option<&mut TextField> {
+        None
+    }
+
+    /// The text field that receives letters typed outside of any.
+    fn default_text_field(&self) -> Option<Field> {
+        None
+    }
+
+    /// Selects the next option of its choice, or toggles its checkbox.
+    fn next_choice(&mut self, _model: &Model) {}
+
+    /// Enter in any of its fields confirms it.
+    fn is_sent_from_fields(&self) -> bool {
+        false
+    }
+
+    /// The check of the entered address. It is sent whenever it changes.
+    fn probe(&self, _focus: Field) -> Option<AddressProbe> {
+        None
+    }
+
+    fn set_probe_result(&mut self, _result: Option<ProbeResult>) {}
+
+    /// The input names a valid target.
+    fn has_target(&self) -> bool {
+        true
+    }
+
+    /// Follows a target that the cluster chooses. Returns whether it is another one now.
+    fn retarget(&mut self, _model: &Model) -> bool {
+        false
+    }
+
+    /// Why it cannot be done now.
+    fn blocked_reason(&self, _model: &Model) -> Option<String> {
+        None
+    }
+
+    /// The effect on the quorum, if it removes a server.
+    fn impact(&self, _model: &Model) -> Option<QuorumImpact> {
+        None
+    }
+
+    /// The confirmation that the current state of the cluster requires. The default is the rule of the web view too.
+    fn confirmation(&self, model: &Model) -> Confirmation {
+        let member = model.members.find(Pool::Lan, self.subject());
+        let impact = self.impact(model);
+        let target = Target {
+            name: self.subject(),
+            is_server: member.is_some_and(|member| member.is_server()),
+            impact: impact.as_ref(),
+            has_leader: model.raft.has_leader(),
+        };
+        Confirmation::required(self.kind(), target)
+    }
+
+    /// Its fields and its effect.
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line>;
+
+    /// The shell command that does the same.
+    fn command(&self, model: &Model) -> Option<String> {
+        let Plan::Send(delivery) = self.plan(model)? else { return None };
+        Some(delivery.requests.first()?.shell(model.program(), agent_address(model)))
+    }
+
+    /// The work to do; `None` if something that it needs is missing.
+    fn plan(&self, model: &Model) -> Option<Plan>;
+
+    /// The dialog was closed without a confirmation.
+    fn cancel(&self, _model: &mut Model) {}
+
+    /// It was confirmed: notes the state that the result is compared with.
+    fn begin(&mut self, _model: &mut Model) {}
+
+    /// `force-leave srv-3`
+    fn operation_title(&self, _operation: &Operation) -> String {
+        (definition(self.kind()).name)().to_owned()
+    }
+
+    /// Why nothing has changed, although the agent answered with success.
+    fn refusal(&self, _request: &ChangeRequest, _response: &Response) -> Option<&'static str> {
+        None
+    }
+
+    /// Ends the operation of a request when the cluster shows its effect. A task ends with its last job instead.
+    fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
+        expire(model, operation, false);
+    }
+}
+
+/// The time as part of a file's name.
+fn file_time(model: &Model) -> String {
+    let time = model.now.to_string();
+    time.split('.').next().unwrap_or_default().replace(':', "-")
+}

@@ -1,0 +1,241 @@
+//! Joins the agent in use to other agents.
+
+use shared_cluster::change_request::{ChangeRequest, join_addresses, quoted};
+use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_cluster::operation::OperationKind;
+use shared_events::{MemberStatus, Pool};
+use shared_text::{format, t};
+
+use crate::actions::own_agent::{agent_address, command_at};
+use crate::actions::progress::expire;
+use crate::actions::{Definition, Delivery, DialogAction, Opening, Plan, Title};
+use crate::change_request::{AddressProbe, OpenPort, ProbeResult};
+use crate::connection::{AgentKind, Destination, Route};
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::model::operation::Operation;
+use crate::text_field::TextField;
+use crate::text_width;
+use crate::theme::Part;
+use crate::view::dialog::{DialogView, Line};
+use crate::widget::piece;
+
+/// Time after which a join without a new member is given up. The address may belong to an existing member.
+const JOIN_US: u64 = 10_000_000;
+/// Width of the pool selection beside the address.
+const POOLS_WIDTH: usize = 26;
+const ADDRESSES: Field = Field::Text("addresses");
+
+pub(crate) const DEFINITION: Definition = Definition {
+    offered_if: Some(|_| true),
+    needs_local_agent: true,
+    usage: |program, address| Some(format!("{program} join {}", address.unwrap_or("ADDRESS"))),
+    ..Definition::new(|| t!("Join"), open)
+};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Join {
+    pub addresses: TextField,
+    pool: Pool,
+    probe_result: Option<ProbeResult>,
+    members_before: usize,
+}
+
+fn open(model: &Model) -> Result<Opening, String> {
+    let is_uncertain =
+        model.agent().is_some_and(|agent| agent.route != Route::Direct && agent.kind == Some(AgentKind::HashiCorp));
+    if is_uncertain {
+        return Err(t!("a proxy may lead a join to any agent: use a node's own address or ssh://").to_owned());
+    }
+    Ok(Join { addresses: TextField::long(""), pool: model.members.pool, probe_result: None, members_before: 0 }.into())
+}
+
+impl DialogAction for Join {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Join
+    }
+
+    fn title(&self, model: &Model) -> Title {
+        let rest = t!("through {node}, {address}", node = model.agent_node(), address = agent_address(model));
+        Title { rest, ..Title::default() }
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        vec![ADDRESSES, Field::Choice]
+    }
+
+    fn text_field(&mut self, _field: Field) -> Option<&mut TextField> {
+        Some(&mut self.addresses)
+    }
+
+    fn next_choice(&mut self, _model: &Model) {
+        self.pool = if self.pool == Pool::Lan { Pool::Wan } else { Pool::Lan };
+    }
+
+    fn is_sent_from_fields(&self) -> bool {
+        true
+    }
+
+    fn probe(&self, _focus: Field) -> Option<AddressProbe> {
+        let addresses: Vec<String> =
+            self.valid_addresses().into_iter().map(|address| gossip_address(address, self.pool)).collect();
+        (!addresses.is_empty()).then_some(AddressProbe::Gossip { addresses })
+    }
+
+    fn set_probe_result(&mut self, result: Option<ProbeResult>) {
+        self.probe_result = result;
+    }
+
+    fn has_target(&self) -> bool {
+        !self.valid_addresses().is_empty()
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let theme = view.theme();
+        let mut first = view.field_beside(t!("Address"), &self.addresses, ADDRESSES, POOLS_WIDTH);
+        let is_here = view.has_focus(Field::Choice);
+        let chosen = |pool: Pool, word: &str| {
+            let dot = view.radio(self.pool == pool);
+            let part = if is_here && self.pool == pool { Part::Selected } else { Part::Text };
+            piece(format!("({dot}) {word}"), theme.part(part))
+        };
+        let used: usize = first.iter().map(|(text, _)| text_width::of(text)).sum();
+        first.push(view.text(" ".repeat(38usize.saturating_sub(used).max(3))));
+        first.extend([view.faint(t!("pool  ")), chosen(Pool::Lan, "LAN"), view.text("   "), chosen(Pool::Wan, "WAN")]);
+        let mut lines = vec![first, Vec::new()];
+        match join_addresses(self.addresses.value()) {
+            Err(error) => lines.extend(view.marked(Mark::Failed, &error.text())),
+            Ok(addresses) if addresses.is_empty() => {
+                lines.push(vec![view.faint(t!("addresses with blanks between, each host or host:port"))]);
+            }
+            Ok(addresses) => {
+                lines.extend(
+                    addresses.into_iter().enumerate().flat_map(|(at, address)| self.address_lines(view, at, address)),
+                );
+            }
+        }
+        lines
+    }
+
+    fn command(&self, model: &Model) -> Option<String> {
+        let mut addresses = self.valid_addresses().into_iter();
+        // Without an address yet, this is the start of the command.
+        let first = self.request(addresses.next().unwrap_or_default());
+        let command = command_at(model, model.agent_node(), agent_address(model), false, &first);
+        Some(addresses.fold(command, |command, address| format!("{command} {}", quoted(address))))
+    }
+
+    fn plan(&self, model: &Model) -> Option<Plan> {
+        Some(Plan::Send(Delivery {
+            to: Destination { agent: model.active, address: None },
+            node: Some(model.agent_node().to_owned()),
+            requests: self.valid_addresses().into_iter().map(|address| self.request(address)).collect(),
+        }))
+    }
+
+    fn begin(&mut self, model: &mut Model) {
+        self.members_before = model.members.count(self.pool);
+    }
+
+    fn operation_title(&self, operation: &Operation) -> String {
+        t!("join {subject}", subject = operation.subject)
+    }
+
+    fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
+        let now = model.now;
+        let Some(accepted) = operation.accepted else { return expire(model, operation, false) };
+        let address = &operation.subject;
+        let host = address.rsplit_once(':').filter(|_| address.matches(':').count() == 1).map_or(&**address, |it| it.0);
+        let count = model.members.count(self.pool);
+        let joined = model.members.of(self.pool).find(|member| {
+            member.state.status == MemberStatus::Alive && (member.state.address == host || member.state.name == host)
+        });
+        let came = count.saturating_sub(self.members_before);
+        let more = match came {
+            0 => t!("{count} members, none of them new", count),
+            _ => t!("{count} members, {came} of them new", count, came),
+        };
+        match joined {
+            Some(member) => {
+                let text = t!("{name} is alive: {more}", name = member.state.name, more);
+                operation.end(now, Mark::Good, text);
+            }
+            // Join addresses may be DNS names, so any new member counts.
+            None if came > 0 => operation.end(now, Mark::Good, more),
+            None if now.micros_since(accepted) > JOIN_US => {
+                let text = t!("the request succeeded, but {host} is not a member: {more}", host, more);
+                operation.end(now, Mark::Warning, text);
+            }
+            None => {}
+        }
+    }
+}
+
+impl Join {
+    /// The addresses to join; none if one of them is invalid.
+    fn valid_addresses(&self) -> Vec<&str> {
+        join_addresses(self.addresses.value()).unwrap_or_default()
+    }
+
+    fn request(&self, address: &str) -> ChangeRequest {
+        ChangeRequest::Join { address: address.to_owned(), wan: self.pool == Pool::Wan }
+    }
+
+    /// Whether the address at this position can be reached, and whether a member has it.
+    fn address_lines(&self, view: &DialogView<'_>, at: usize, address: &str) -> Vec<Line> {
+        let model = view.model();
+        let mut lines = Vec::new();
+        let full = gossip_address(address, self.pool);
+        let default_port_note = if full == address {
+            String::new()
+        } else {
+            let port = full.rsplit(':').next().unwrap_or_default();
+            t!(" (port {port} is the default; 8500 is for HTTP)", port)
+        };
+        let probed = if let Some(ProbeResult::Ports(ports)) = &self.probe_result { ports.get(at) } else { None };
+        match probed {
+            None => lines.push(vec![view.faint(t!("checking {full} ...", full))]),
+            Some(Ok(OpenPort { address, took_us })) => {
+                let took = format::rtt(*took_us);
+                let note = default_port_note;
+                let text = t!("{address} accepts connections, in {took}{note}", address, took, note);
+                lines.extend(view.marked(Mark::Good, &text));
+            }
+            Some(Err(error)) => {
+                let note = default_port_note;
+                let text = t!("{full} {error}, as seen from this console{note}", full, error = error.text(), note);
+                lines.extend(view.marked(Mark::Warning, &text));
+            }
+        }
+        let host = full.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
+        let known = model.members.of(self.pool).filter(|m| m.state.address == host || m.node() == host);
+        // Several members can have had this address. Prefers one that is alive.
+        let known = known.min_by_key(|m| m.state.status);
+        let (mark, text) = match known {
+            Some(member) => {
+                let name = &member.state.name;
+                let status = member.state.status;
+                let is_here = matches!(status, MemberStatus::Alive | MemberStatus::Suspect);
+                let mark = if is_here { Mark::Warning } else { Mark::Quiet };
+                let status = status_word(status);
+                (mark, t!("a member with this address already exists: {name}, {status}", name, status))
+            }
+            None => (Mark::Good, t!("no member has this address").to_owned()),
+        };
+        lines.extend(view.marked(mark, &text));
+        lines
+    }
+}
+
+/// Adds the default gossip port if the address has none.
+fn gossip_address(address: &str, pool: Pool) -> String {
+    let port = if pool == Pool::Wan { 8302 } else { 8301 };
+    let is_bare_v6 = address.matches(':').count() > 1 && !address.starts_with('[');
+    let is_portless = if address.starts_with('[') { address.ends_with(']') } else { !address.contains(':') };
+    match () {
+        () if is_bare_v6 => format!("[{address}]:{port}"),
+        () if is_portless => format!("{address}:{port}"),
+        () => address.to_owned(),
+    }
+}

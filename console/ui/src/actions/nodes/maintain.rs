@@ -1,0 +1,254 @@
+//! Turns maintenance mode of a node or of a service instance on or off.
+
+use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_cluster::operation::OperationKind;
+use shared_cluster::wording::consequences;
+use shared_events::Pool;
+use shared_text::{format, t};
+
+use crate::actions::own_agent::{ADDRESS, OwnAgent};
+use crate::actions::progress::{FOLLOW_US, asked};
+use crate::actions::target::selected_member;
+use crate::actions::{Definition, DialogAction, Opening, Plan, Title};
+use crate::change_request::{AddressProbe, ProbeResult};
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::model::operation::Operation;
+use crate::model::panes::Pane;
+use crate::text_field::TextField;
+use crate::theme::Part;
+use crate::view::dialog::{DialogView, Line};
+use crate::widget::piece;
+
+const REASON: Field = Field::Text("reason");
+
+pub(crate) const DEFINITION: Definition = Definition {
+    offered_if: Some(|model| target(model).is_some_and(|(node, _)| unavailable_reason(model, &node).is_none())),
+    needs_local_agent: true,
+    usage: |program, _| Some(format!("{program} maint -enable")),
+    ..Definition::new(|| t!("Maintenance"), open)
+};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Maintain {
+    agent: OwnAgent,
+    /// The instance on the selected row. It is the target unless `is_whole_node` is set.
+    service: Option<ServiceInstance>,
+    is_whole_node: bool,
+    /// Turns maintenance mode on, not off.
+    enables: bool,
+    reason: TextField,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct ServiceInstance {
+    id: String,
+    name: String,
+}
+
+fn open(model: &Model) -> Result<Opening, String> {
+    let Some((node, service)) = target(model) else {
+        let text = match model.pane() {
+            Pane::Services => t!("no node or service instance is selected: press tab for the instances"),
+            _ => t!("no node or service instance is selected"),
+        };
+        return Err(text.to_owned());
+    };
+    if let Some(why) = unavailable_reason(model, &node) {
+        return Err(why);
+    }
+    let agent = OwnAgent::of(model, node);
+    let mut action = Maintain { agent, service, is_whole_node: false, enables: true, reason: TextField::short("") };
+    action.enables = !action.is_on(model);
+    Ok(action.into())
+}
+
+/// Node of the selected row, and the service instance if the row shows one.
+fn target(model: &Model) -> Option<(String, Option<ServiceInstance>)> {
+    match model.pane() {
+        Pane::Instances => {
+            let row = model.instances.selected()?;
+            Some((
+                row.node.clone(),
+                Some(ServiceInstance { id: row.id.clone(), name: model.instances.service.clone() }),
+            ))
+        }
+        Pane::Checks => {
+            let check = model.checks.selected()?;
+            let service = ServiceInstance { id: check.service_id.clone(), name: check.service.clone() };
+            Some((check.node.clone(), Some(service).filter(|service| !service.id.is_empty())))
+        }
+        _ => selected_member(model).map(|node| (node, None)),
+    }
+}
+
+/// Why maintenance mode is unavailable for this node, if it is.
+fn unavailable_reason(model: &Model, node: &str) -> Option<String> {
+    match model.members.find(Pool::Lan, node).map(|member| member.state.status) {
+        Some(status) if OperationKind::Maintain.applies_to(status) => None,
+        Some(status) => {
+            let word = status_word(status);
+            Some(t!("{node} is {word}: maintenance mode needs its running agent", node, word))
+        }
+        None => Some(t!("{node} is not a member: it has no agent that can set maintenance mode", node)),
+    }
+}
+
+impl DialogAction for Maintain {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Maintain
+    }
+
+    fn subject(&self) -> &str {
+        &self.agent.node
+    }
+
+    fn title(&self, _model: &Model) -> Title {
+        let way = if self.enables { t!(": into maintenance") } else { t!(": out of maintenance") };
+        Title { target: self.describe(|service| &service.name), rest: way.to_owned() }
+    }
+
+    fn button(&self) -> &'static str {
+        if self.enables { t!("Enable") } else { t!("Disable") }
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        let scope = self.service.as_ref().map(|_| Field::Choice);
+        scope.into_iter().chain(self.default_text_field()).chain([ADDRESS]).collect()
+    }
+
+    /// A whole node takes one more key press than a service instance.
+    fn first_focus(&self) -> Field {
+        if self.service.is_some() { Field::Do } else { Field::Cancel }
+    }
+
+    fn text_field(&mut self, field: Field) -> Option<&mut TextField> {
+        Some(if field == REASON { &mut self.reason } else { &mut self.agent.address })
+    }
+
+    fn default_text_field(&self) -> Option<Field> {
+        self.enables.then_some(REASON)
+    }
+
+    fn next_choice(&mut self, model: &Model) {
+        self.is_whole_node = !self.is_whole_node;
+        self.enables = !self.is_on(model);
+    }
+
+    fn probe(&self, focus: Field) -> Option<AddressProbe> {
+        self.agent.probe(focus)
+    }
+
+    fn set_probe_result(&mut self, result: Option<ProbeResult>) {
+        self.agent.probe_result = result;
+    }
+
+    fn has_target(&self) -> bool {
+        self.agent.is_verified()
+    }
+
+    fn blocked_reason(&self, model: &Model) -> Option<String> {
+        let what = self.scope().map_or(self.subject(), |service| &service.name);
+        match (self.enables, self.is_on(model)) {
+            (true, true) => Some(t!("{what} is already in maintenance", what)),
+            (false, false) => Some(t!("{what} is no longer in maintenance", what)),
+            _ => None,
+        }
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let theme = view.theme();
+        let node = &self.agent.node;
+        let mut lines = Vec::new();
+        if let Some(service) = &self.service {
+            let is_here = view.has_focus(Field::Choice);
+            let choice = |is_chosen: bool, text: String| {
+                let part = if is_here && is_chosen { Part::Selected } else { Part::Text };
+                piece(format!("({}) {text}", view.radio(is_chosen)), theme.part(part))
+            };
+            let name = if service.id == service.name {
+                service.name.clone()
+            } else {
+                format!("{} ({})", service.name, service.id)
+            };
+            let instance = choice(!self.is_whole_node, t!("instance {name}", name));
+            let whole = choice(self.is_whole_node, t!("all of {node}", node));
+            lines.push(vec![view.faint(t!("scope  ")), instance, view.text("   "), whole]);
+        }
+        if self.enables {
+            lines.push(view.field(t!("reason"), &self.reason, REASON));
+        }
+        lines.push(Vec::new());
+        if let Some(why) = view.blocked_reason() {
+            lines.extend(view.marked(Mark::Failed, why));
+        } else {
+            let service = self.scope().map(|service| service.name.as_str());
+            lines.extend(view.sentences(&consequences::maintenance(node, service, self.enables)));
+        }
+        lines.push(Vec::new());
+        lines.extend(self.agent.lines(view, "", ""));
+        lines
+    }
+
+    fn command(&self, model: &Model) -> Option<String> {
+        Some(self.agent.command(model, &self.request()))
+    }
+
+    fn plan(&self, model: &Model) -> Option<Plan> {
+        Some(self.agent.plan(model, self.request()))
+    }
+
+    fn operation_title(&self, _operation: &Operation) -> String {
+        let what = self.describe(|service| &service.id);
+        if self.enables { t!("maintenance of {what}", what) } else { t!("end of maintenance of {what}", what) }
+    }
+
+    /// Ends when the maintenance check appears in the catalog or disappears from it.
+    fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
+        let now = model.now;
+        let what = self.describe(|service| &service.id);
+        let waited = now.micros_since(operation.started);
+        if self.is_on(model) == self.enables {
+            let after = format::millis(waited / 1_000);
+            let text = if self.enables {
+                t!("{what} is in maintenance: DNS no longer returns it, after {after}", what, after)
+            } else {
+                t!("{what} is out of maintenance, after {after}", what, after)
+            };
+            return operation.end(now, Mark::Good, text);
+        }
+        if waited > FOLLOW_US {
+            let asked = asked(operation);
+            let text = if self.enables {
+                t!("no effect within a minute: {asked}, but {what} is not in maintenance", asked, what)
+            } else {
+                t!("no effect within a minute: {asked}, but {what} is still in maintenance", asked, what)
+            };
+            operation.end(now, Mark::Warning, text);
+        }
+    }
+}
+
+impl Maintain {
+    /// The service instance that the request names; `None` for the whole node.
+    fn scope(&self) -> Option<&ServiceInstance> {
+        self.service.as_ref().filter(|_| !self.is_whole_node)
+    }
+
+    fn is_on(&self, model: &Model) -> bool {
+        model.checks.is_in_maintenance(&self.agent.node, self.scope().map(|service| service.id.as_str()))
+    }
+
+    /// `web on web-1`, or only the node.
+    fn describe(&self, label: fn(&ServiceInstance) -> &str) -> String {
+        let node = &self.agent.node;
+        self.scope().map(label).map_or(node.clone(), |service| t!("{service} on {node}", service, node))
+    }
+
+    fn request(&self) -> ChangeRequest {
+        let service = self.scope().map(|service| service.id.clone());
+        ChangeRequest::Maintain { service, enable: self.enables, reason: self.reason.value().to_owned() }
+    }
+}

@@ -1,0 +1,143 @@
+//! The way to a node's own agent, for requests that affect the agent that receives them.
+
+use shared_api::address::{self, ADDRESS_DEFAULT};
+use shared_cluster::change_request::{ChangeRequest, quoted};
+use shared_cluster::mark::Mark;
+use shared_events::Pool;
+use shared_text::t;
+
+use crate::actions::{Delivery, Plan};
+use crate::change_request::{AddressProbe, ProbeResult, proxy_refusal};
+use crate::connection::{AgentKind, Destination, Identity, Route};
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::text_field::TextField;
+use crate::view::dialog::{DialogView, Line};
+
+pub(super) const ADDRESS: Field = Field::Text("address");
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct OwnAgent {
+    pub(super) node: String,
+    datacenter: Option<String>,
+    /// Its HTTP address.
+    pub(super) address: TextField,
+    pub(super) probe_result: Option<ProbeResult>,
+}
+
+impl OwnAgent {
+    pub(super) fn of(model: &Model, node: String) -> Self {
+        let (address, identity) = node_agent_address(model, &node);
+        Self {
+            node,
+            datacenter: model.datacenter.clone(),
+            address: TextField::short(address),
+            probe_result: identity.map(ProbeResult::Agent),
+        }
+    }
+
+    /// The probed address belongs to the selected node.
+    pub(super) fn is_verified(&self) -> bool {
+        let Some(ProbeResult::Agent(found)) = &self.probe_result else { return false };
+        found.node == self.node && self.datacenter.as_ref().is_none_or(|datacenter| *datacenter == found.datacenter)
+    }
+
+    /// An ssh address is probed only when it is complete: its beginning may be that of another host.
+    fn is_typing_login(&self, has_focus: bool) -> bool {
+        has_focus && address::is_ssh(self.address.value())
+    }
+
+    pub(super) fn probe(&self, focus: Field) -> Option<AddressProbe> {
+        let address = self.address.value();
+        let is_complete = !address.is_empty() && !self.is_typing_login(focus == ADDRESS);
+        is_complete.then(|| AddressProbe::Agent { address: address.to_owned(), node: self.node.clone() })
+    }
+
+    pub(super) fn plan(&self, model: &Model, request: ChangeRequest) -> Plan {
+        let address = Some(self.address.value().to_owned()).filter(|address| *address != agent_address(model));
+        let to = Destination { agent: model.active, address };
+        Plan::Send(Delivery { to, node: Some(self.node.clone()), requests: vec![request] })
+    }
+
+    pub(super) fn command(&self, model: &Model, request: &ChangeRequest) -> String {
+        let is_refuted = self.probe_result.is_some() && !self.is_verified();
+        command_at(model, &self.node, self.address.value(), is_refuted, request)
+    }
+
+    /// The address of the node's own agent, and whether that agent answers there. Only it can make the change.
+    ///
+    /// `consequence` continues the sentence that another agent answers, `alternative` the one that none does.
+    pub(super) fn lines(&self, view: &DialogView<'_>, consequence: &str, alternative: &str) -> Vec<Line> {
+        let node = &self.node;
+        let address = self.address.value();
+        let mut lines = vec![view.field(t!("HTTP address of its agent"), &self.address, ADDRESS)];
+        lines.extend(match &self.probe_result {
+            None if self.is_typing_login(view.has_focus(ADDRESS)) => vec![vec![view.faint(t!("  tab logs in there"))]],
+            None => vec![vec![view.faint(t!("  checking which agent answers ..."))]],
+            Some(ProbeResult::Agent(_)) if self.is_verified() => {
+                view.marked(Mark::Good, &t!("{node}'s own agent answers", node))
+            }
+            Some(ProbeResult::Agent(found)) => {
+                let found =
+                    if found.node == *node { format!("{node}.{}", found.datacenter) } else { found.node.clone() };
+                let text = t!(
+                    "{found} answers, not {node}{consequence}. Enter the address of {node}'s agent",
+                    found,
+                    node,
+                    consequence
+                );
+                view.marked(Mark::Failed, &text)
+            }
+            Some(ProbeResult::Unreachable(error)) => {
+                let text = t!(
+                    "{address} {error}. Enter another address (tab){alternative}",
+                    address,
+                    error = error.text(),
+                    alternative
+                );
+                view.marked(Mark::Failed, &text)
+            }
+            Some(ProbeResult::Proxy) => view.marked(Mark::Failed, &proxy_refusal(node)),
+            Some(ProbeResult::Ports(_)) => Vec::new(),
+        });
+        lines
+    }
+}
+
+/// The shell command for a request. It checks nothing, so it has only an address that cannot lead to another agent.
+pub(super) fn command_at(model: &Model, node: &str, given: &str, is_refuted: bool, request: &ChangeRequest) -> String {
+    let shell = |address: &str| request.shell(model.program(), address);
+    let host = model.members.find(Pool::Lan, node).map_or("HOST", |member| member.state.address.as_str());
+    let is_usable = !is_refuted && !address::is_ssh(given);
+    match model.agents.iter().find(|agent| agent.address == given) {
+        Some(agent) if is_usable && agent.route == Route::Direct => shell(given),
+        Some(agent) if is_usable && agent.kind == Some(AgentKind::Quorate) => shell(&address::with_node(given, node)),
+        None if is_usable && given == node_agent_address(model, node).0 => shell(given),
+        _ => format!("ssh {} {}", quoted(host), quoted(&shell(ADDRESS_DEFAULT))),
+    }
+}
+
+/// HTTP address of the active agent, as entered.
+pub(crate) fn agent_address(model: &Model) -> &str {
+    model.agent().map_or("", |agent| agent.address.as_str())
+}
+
+/// Expected HTTP address of a node's agent: that of a connected agent, of a balancer before it, or else the node's
+/// address with the port of the active agent. With the identity, if the agent is known to listen there itself.
+pub(crate) fn node_agent_address(model: &Model, node: &str) -> (String, Option<Identity>) {
+    let own = model.agents.iter().filter(|agent| agent.is_node(node) && agent.can_be_used());
+    if let Some(agent) = own.min_by_key(|agent| agent.route != Route::Direct) {
+        return (agent.address.clone(), agent.identity.clone().filter(|_| agent.route == Route::Direct));
+    }
+    let member = model.members.find(Pool::Lan, node);
+    let is_server = |node: &str| model.members.find(Pool::Lan, node).is_some_and(|member| member.is_server());
+    // The samples may have missed one of the servers.
+    let is_like = |other: &String| other == node || (is_server(other) && is_server(node));
+    if let Some(Route::Balancer(nodes)) = model.agent().map(|agent| &agent.route)
+        && nodes.iter().any(is_like)
+    {
+        return (agent_address(model).to_owned(), None);
+    }
+    let host = member.map(|member| member.state.address.as_str()).unwrap_or_default();
+    (address::at_host(agent_address(model), host), None)
+}

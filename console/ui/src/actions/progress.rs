@@ -1,0 +1,40 @@
+//! The end of an operation whose effect does not show.
+
+use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_events::Pool;
+use shared_text::t;
+
+use crate::model::Model;
+use crate::model::operation::Operation;
+
+/// Time after which an accepted operation without visible effect is given up. The slowest change takes a HashiCorp
+/// agent some seconds.
+pub(super) const FOLLOW_US: u64 = 60_000_000;
+
+/// Gives up after [`FOLLOW_US`]. With `has_seat`, the subject should have left the Raft configuration and has not.
+pub(super) fn expire(model: &Model, operation: &mut Operation, has_seat: bool) {
+    let now = model.now;
+    if now.micros_since(operation.started) < FOLLOW_US {
+        return;
+    }
+    let status = model.members.find(Pool::Lan, &operation.subject).map(|member| status_word(member.state.status));
+    let asked = asked(operation);
+    let name = &operation.subject;
+    let text = match status {
+        None => t!("no effect within a minute: {asked}, but {name} is not listed", asked, name),
+        Some(status) if has_seat => t!(
+            "no effect within a minute: {asked}, but {name} is {status} and still in the Raft configuration",
+            asked,
+            name,
+            status
+        ),
+        Some(status) => t!("no effect within a minute: {asked}, but {name} is {status}", asked, name, status),
+    };
+    operation.end(now, Mark::Warning, text);
+}
+
+/// Outcome of the request of an operation without effect.
+pub(super) fn asked(operation: &Operation) -> &'static str {
+    if operation.accepted.is_some() { t!("the request succeeded") } else { t!("there was no response") }
+}

@@ -1,0 +1,149 @@
+//! Removes a server from the Raft configuration.
+
+use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::impact::{self, QuorumImpact};
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::OperationKind;
+use shared_cluster::quorum::Quorum;
+use shared_cluster::wording::consequences;
+use shared_events::{MemberStatus, Pool};
+use shared_text::{format, t};
+use shared_time::WallTime;
+
+use crate::actions::progress::{FOLLOW_US, asked};
+use crate::actions::target::{find_server, member_status, selected_server};
+use crate::actions::{Definition, DialogAction, Opening, Plan, Title};
+use crate::model::Model;
+use crate::model::operation::Operation;
+use crate::msg::Screen;
+use crate::view::dialog::{DialogView, Line};
+
+/// Leaders re-add a running server after at most a minute.
+const RETURN_US: u64 = 75_000_000;
+
+pub(crate) const DEFINITION: Definition = Definition {
+    offered_if: Some(|model| model.screen == Screen::Raft && open(model).is_ok()),
+    usage: |program, _| Some(format!("{program} operator raft remove-peer -id=ID")),
+    ..Definition::new(|| t!("Remove from Raft"), open)
+};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct RemovePeer {
+    name: String,
+    raft_id: String,
+    /// Time when the server disappeared from the Raft configuration.
+    removed_at: Option<WallTime>,
+}
+
+fn open(model: &Model) -> Result<Opening, String> {
+    match selected_server(model) {
+        None => Err(t!("no server is selected").to_owned()),
+        Some(row) if !row.in_raft => {
+            Err(t!("{name} is not in the Raft configuration: nothing to remove", name = row.name()))
+        }
+        // Without access to the configuration, the address replaces the ID.
+        Some(row) if row.id == row.address => {
+            Err(t!("the Raft ID of {name} is unknown: the token needs operator:read", name = row.name()))
+        }
+        Some(row) => Ok(RemovePeer { name: row.name().to_owned(), raft_id: row.id.clone(), removed_at: None }.into()),
+    }
+}
+
+impl DialogAction for RemovePeer {
+    fn kind(&self) -> OperationKind {
+        OperationKind::RemovePeer
+    }
+
+    fn subject(&self) -> &str {
+        &self.name
+    }
+
+    fn title(&self, model: &Model) -> Title {
+        member_status(model, &self.name)
+    }
+
+    fn button(&self) -> &'static str {
+        t!("Remove")
+    }
+
+    fn blocked_reason(&self, model: &Model) -> Option<String> {
+        let is_gone = find_server(model, &self.raft_id).is_none();
+        is_gone.then(|| t!("{name} is no longer in the Raft configuration", name = self.name))
+    }
+
+    fn impact(&self, model: &Model) -> Option<QuorumImpact> {
+        impact::leaving(&model.servers, &self.raft_id, true)
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let model = view.model();
+        let name = &self.name;
+        let mut lines = view.impact(self);
+        if let Some(why) = view.blocked_reason() {
+            lines.extend(view.marked(Mark::Failed, why));
+            return lines;
+        }
+        let up = find_server(model, &self.raft_id).and_then(|row| row.up);
+        let has_leader = model.raft.leader_info().is_some();
+        lines.extend(view.sentences(&consequences::remove_peer(name, up, has_leader)));
+        lines
+    }
+
+    fn plan(&self, model: &Model) -> Option<Plan> {
+        Some(Plan::request(model, ChangeRequest::RemovePeer { id: self.raft_id.clone() }))
+    }
+
+    fn operation_title(&self, _operation: &Operation) -> String {
+        t!("removal of {subject} from Raft", subject = self.name)
+    }
+
+    /// Ends when the server is gone from the configuration and is not added again.
+    fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
+        let now = model.now;
+        let is_there = find_server(model, &self.raft_id).is_some();
+        let name = operation.subject.clone();
+        let member = model.members.find(Pool::Lan, &name).map(|member| member.state.status);
+        let runs = matches!(member, Some(MemberStatus::Alive | MemberStatus::Suspect));
+        let quorum = Quorum::of(&model.servers);
+        let voters = quorum.voters;
+        let need = quorum.need();
+        let up = quorum.up;
+        let counts = match voters {
+            1 => t!("1 voter, {need} needed, {up} up", need, up),
+            _ => t!("{voters} voters, {need} needed, {up} up", voters, need, up),
+        };
+        let after = format::millis(now.micros_since(operation.started) / 1_000);
+        match (self.removed_at, is_there) {
+            (None, true) if now.micros_since(operation.started) > FOLLOW_US => {
+                let text = t!(
+                    "no effect within a minute: {asked}, but {name} is still in the Raft configuration",
+                    asked = asked(operation),
+                    name
+                );
+                operation.end(now, Mark::Warning, text);
+            }
+            (None, true) => {}
+            (None, false) if runs => {
+                self.removed_at = Some(now);
+                let text =
+                    t!("removed from Raft: {counts}; its agent is running, so the leader may add it again", counts);
+                operation.step(now, Mark::Quiet, text);
+            }
+            (None, false) => {
+                self.removed_at = Some(now);
+                let text = t!("{name} was removed from Raft after {after}: {counts}", name, after, counts);
+                operation.end(now, Mark::Good, text);
+            }
+            (Some(_), true) => {
+                let text =
+                    t!("the leader added {name} again, because its agent is running: use L to make it leave", name);
+                operation.end(now, Mark::Warning, text);
+            }
+            (Some(gone), false) if !runs || now.micros_since(gone) > RETURN_US => {
+                let text = t!("{name} was removed from Raft and not added again: {counts}", name, counts);
+                operation.end(now, Mark::Good, text);
+            }
+            (Some(_), false) => {}
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! Transfers the leadership to another voter.
+
+use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::election::{Election, OutageDuration, Outcome};
+use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_cluster::operation::OperationKind;
+use shared_cluster::server::{ServerRole, ServerRow};
+use shared_cluster::wording::consequences;
+use shared_events::Pool;
+use shared_text::{format, t};
+
+use crate::actions::progress::FOLLOW_US;
+use crate::actions::target::{find_server, selected_server};
+use crate::actions::{Definition, DialogAction, Opening, Plan, Title};
+use crate::connection::AgentKind;
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::model::operation::Operation;
+use crate::msg::Screen;
+use crate::text_width;
+use crate::theme::Part;
+use crate::view::dialog::{DialogView, Line};
+use crate::widget::{Piece, piece};
+
+/// The first version of Consul with `/v1/operator/raft/transfer-leader`.
+const TRANSFER_SINCE: (u32, u32) = (1, 15);
+/// Time within which even a polled agent reports a new leader.
+const TRANSFER_US: u64 = 15_000_000;
+/// Time for a new leader's first commit, before the transfer is reported without the time that it took.
+const FIRST_COMMIT_US: u64 = 1_000_000;
+
+pub(crate) const DEFINITION: Definition = Definition {
+    offered_if: Some(|model| model.screen == Screen::Raft && open(model).is_ok()),
+    needs_local_agent: true,
+    usage: |program, _| Some(format!("{program} operator raft transfer-leader")),
+    ..Definition::new(|| t!("Transfer leadership"), open)
+};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Transfer {
+    /// Name of the leader.
+    from: String,
+    /// Raft ID of the new leader; `None` lets the current leader choose.
+    pub target: Option<String>,
+    /// Raft ID or name of the leader at the time of the request, and its term.
+    leader_before: Option<String>,
+    term_before: Option<u64>,
+}
+
+fn open(model: &Model) -> Result<Opening, String> {
+    if model.raft.leader_info().is_none() {
+        return Err(t!("there is no leader: nothing to transfer").to_owned());
+    }
+    if transfer_targets(model).next().is_none() {
+        return Err(t!("there is no other voter to transfer to").to_owned());
+    }
+    let from = model.raft.leader_name().unwrap_or_default().to_owned();
+    let target = selected_server(model).filter(|row| row.in_raft).map(|row| row.id.clone());
+    let mut action = Transfer { from, target, leader_before: None, term_before: None };
+    if action.blocked_reason(model).is_some() {
+        action.target = None;
+    }
+    Ok(action.into())
+}
+
+impl DialogAction for Transfer {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Transfer
+    }
+
+    fn subject(&self) -> &str {
+        &self.from
+    }
+
+    fn title(&self, model: &Model) -> Title {
+        Title { rest: current_leader(model), ..Title::default() }
+    }
+
+    fn sent_title(&self, _model: &Model) -> Title {
+        Title { rest: t!("from {leader}", leader = self.from), ..Title::default() }
+    }
+
+    fn button(&self) -> &'static str {
+        t!("Transfer")
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        vec![Field::Choice]
+    }
+
+    fn first_focus(&self) -> Field {
+        Field::Do
+    }
+
+    fn next_choice(&mut self, model: &Model) {
+        let ids: Vec<&str> = transfer_targets(model).map(|row| row.id.as_str()).collect();
+        let at = self.target.as_deref().and_then(|target| ids.iter().position(|id| *id == target));
+        let next = at.map_or(0, |at| at + 1);
+        self.target = ids.get(next).map(|id| (*id).to_owned());
+    }
+
+    fn retarget(&mut self, model: &Model) -> bool {
+        let leader = model.raft.leader_name().unwrap_or_default();
+        std::mem::replace(&mut self.from, leader.to_owned()) != leader
+    }
+
+    fn blocked_reason(&self, model: &Model) -> Option<String> {
+        if model.raft.leader_info().is_none() {
+            return Some(t!("there is no leader: wait for the election").to_owned());
+        }
+        if !model.raft.has_leader() {
+            return Some(t!("the leader has no quorum: it cannot transfer the leadership").to_owned());
+        }
+        let target = self.target.as_deref()?;
+        let Some(row) = find_server(model, target) else {
+            return Some(t!("the new leader is no longer in the Raft configuration").to_owned());
+        };
+        let name = row.name();
+        match () {
+            () if row.role == ServerRole::Leader => Some(t!("{name} leads already", name)),
+            () if row.vote != Some(true) => Some(t!("{name} has no vote", name)),
+            () if row.up == Some(false) => {
+                let member = model.members.find(Pool::Lan, &row.node);
+                let word = member.map_or("down", |member| status_word(member.state.status));
+                Some(t!("{name} is {word}: it cannot lead", name, word))
+            }
+            () => None,
+        }
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let model = view.model();
+        let mut lines = self.candidates(view);
+        lines.push(Vec::new());
+        if let Some(why) = view.blocked_reason() {
+            lines.extend(view.marked(Mark::Failed, why));
+        } else if let Some(row) = self.target.as_deref().and_then(|id| find_server(model, id)) {
+            lines.extend(view.sentences(&consequences::successor(Some(row))));
+        } else {
+            lines.extend(view.sentences(&consequences::successor(None)));
+        }
+        let last_gap = match model.raft.last_outage {
+            Some(OutageDuration::Millis(ms)) => Some(ms),
+            Some(OutageDuration::Unknown) | None => None,
+        };
+        lines.extend(view.sentences(&[consequences::transfer(last_gap)]));
+        if let Some(version) = version_without_transfer(model) {
+            let text = t!("Consul {version} cannot transfer the leadership: that needs 1.15 or later", version);
+            lines.extend(view.marked(Mark::Warning, &text));
+        }
+        lines
+    }
+
+    fn plan(&self, model: &Model) -> Option<Plan> {
+        Some(Plan::request(model, ChangeRequest::Transfer { to: self.target.clone() }))
+    }
+
+    fn begin(&mut self, model: &mut Model) {
+        self.leader_before = leader(model);
+        self.term_before = model.raft.term;
+    }
+
+    fn operation_title(&self, _operation: &Operation) -> String {
+        t!("leadership transfer").to_owned()
+    }
+
+    /// Ends when a new leader is known, or when the old one stays.
+    fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
+        let now = model.now;
+        let after = format::millis(now.micros_since(operation.started) / 1_000);
+        let Some(leads) = leader(model) else {
+            let text = "no leader: an election is running";
+            if !operation.has(text) {
+                operation.step(now, Mark::Candidate, text.to_owned());
+            }
+            if now.micros_since(operation.started) > FOLLOW_US {
+                operation.end(now, Mark::Failed, t!("no leader {after} after the request", after));
+            }
+            return;
+        };
+        let name = model.raft.leader_name().unwrap_or_default().to_owned();
+        let is_new_term = model.raft.term > self.term_before;
+        let term = model.raft.term.filter(|_| is_new_term).map_or(String::new(), |term| t!(" term {term}", term));
+        let wanted = self.target.as_deref().filter(|to| *to != leads);
+        if self.leader_before.as_ref() != Some(&leads) {
+            let since = model.raft.leader_info().and_then(|leader| leader.since);
+            let gap = match outage_before(model, model.raft.term) {
+                Some(OutageDuration::Millis(ms)) => t!(", no writes for {time}", time = format::millis(ms)),
+                None if since.is_some_and(|since| now.micros_since(since) < FIRST_COMMIT_US) => return,
+                Some(OutageDuration::Unknown) | None => String::new(),
+            };
+            return match wanted {
+                None => {
+                    let text = t!("{name} leads{term} now, after {after}{gap}", name, term, after, gap);
+                    operation.end(now, Mark::Good, text);
+                }
+                Some(wanted) => {
+                    let wanted = find_server(model, wanted).map_or(wanted, |row| row.name());
+                    let text = t!("{name} leads{term} now, not {wanted}{gap}", name, term, wanted, gap);
+                    operation.end(now, Mark::Warning, text);
+                }
+            };
+        }
+        if operation.accepted.is_some_and(|taken| now.micros_since(taken) > TRANSFER_US) {
+            operation.end(now, Mark::Warning, t!("the request succeeded, but {name} still leads{term}", name, term));
+        } else if now.micros_since(operation.started) > FOLLOW_US {
+            operation.end(now, Mark::Warning, t!("no response, and {name} still leads", name));
+        }
+    }
+}
+
+impl Transfer {
+    /// `to   (•) newest log   ( ) srv-2   ( ) srv-3`, wrapped.
+    fn candidates(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let model = view.model();
+        let servers = transfer_targets(model).map(|row| (Some(row.id.as_str()), row.name()));
+        let all = std::iter::once((None, t!("newest log"))).chain(servers);
+        let is_here = view.has_focus(Field::Choice);
+        let mut lines: Vec<Line> = vec![vec![view.faint(t!("to  "))]];
+        let mut used = 4;
+        for (id, name) in all {
+            let is_chosen = self.target.as_deref() == id;
+            let text = format!("({}) {}", view.radio(is_chosen), format::clean(name));
+            let width = text_width::of(&text) + 3;
+            if used + width > view.columns && used > 4 {
+                lines.push(vec![view.faint("    ")]);
+                used = 4;
+            }
+            used += width;
+            let part = if is_here && is_chosen { Part::Selected } else { Part::Text };
+            let last = lines.len() - 1;
+            lines[last].extend::<[Piece<'static>; 2]>([piece(text, view.theme().part(part)), view.text("   ")]);
+        }
+        lines
+    }
+}
+
+/// `from srv-1, which leads term 41 for 3h12m`
+fn current_leader(model: &Model) -> String {
+    let raft = &model.raft;
+    let Some(name) = raft.leader_name() else { return t!("no server leads now").to_owned() };
+    let term = raft.term.map_or(String::new(), |term| t!(" term {term}", term));
+    let since = raft.leader_info().and_then(|leader_info| leader_info.since);
+    let age = since.map(|at| format::age_whole(model.now.micros_since(at)));
+    let since = age.map_or(String::new(), |age| t!(" for {age}", age));
+    t!("from {name}, which leads{term}{since}", name, term, since)
+}
+
+/// Voters other than the leader, in row order.
+fn transfer_targets(model: &Model) -> impl Iterator<Item = &ServerRow> {
+    model.servers.iter().filter(|row| row.vote == Some(true) && model.raft.leader_id() != Some(&row.id))
+}
+
+/// Raft ID of the leader, or its name or address while the ID is unknown.
+fn leader(model: &Model) -> Option<String> {
+    let info = model.raft.leader_info()?;
+    info.id.clone().or_else(|| info.node.clone()).or_else(|| info.address.clone())
+}
+
+/// How long no write succeeded before the leader of this term committed; `None` until it has.
+fn outage_before(model: &Model, term: Option<u64>) -> Option<OutageDuration> {
+    let won = |election: &&Election| Some(election.term) == term && election.outcome == Outcome::Won;
+    model.raft.elections.newest().find(won)?.outage
+}
+
+/// The version of the agent in use, if it is one of HashiCorp's that has no endpoint for a leadership transfer.
+pub fn version_without_transfer(model: &Model) -> Option<&str> {
+    model.agent().filter(|agent| agent.kind == Some(AgentKind::HashiCorp))?;
+    let version = &model.identity()?.version;
+    let mut numbers = version.split('.').map(|part| part.parse::<u32>().ok());
+    ((numbers.next()??, numbers.next()??) < TRANSFER_SINCE).then_some(version)
+}

@@ -1,0 +1,3 @@
+//! Actions on service instances.
+
+pub mod deregister;

@@ -1,0 +1,101 @@
+//! Targets of actions: the object on the selected row, and whether an action applies to it.
+
+use shared_cluster::member::status_word;
+use shared_cluster::operation::OperationKind;
+use shared_cluster::server::ServerRow;
+use shared_events::{MemberStatus, Pool};
+use shared_text::{format, t};
+
+use crate::actions::Title;
+use crate::model::Model;
+use crate::model::members::Member;
+use crate::model::panes::Pane;
+
+/// Name of the pinned node, or of the member on the selected row.
+pub(crate) fn selected_member(model: &Model) -> Option<String> {
+    match model.pane() {
+        _ if model.pinned_node.is_some() => model.pinned_node.clone(),
+        Pane::Members => model.members.selected().map(|member| member.state.name.clone()),
+        Pane::Servers | Pane::Replication => {
+            model.servers.get(model.raft.table.selected()?).map(|row| row.node.clone()).filter(|node| !node.is_empty())
+        }
+        Pane::Compare => {
+            model.compare.other.map(|agent| model.node_of(agent).to_owned()).filter(|node| !node.is_empty())
+        }
+        Pane::Suspicions | Pane::RoundTrips => model.network.nodes.get(model.network.list.selected_index()?).cloned(),
+        Pane::Attention => model.attention.selected()?.member.clone(),
+        Pane::Checks => model.checks.selected().map(|check| check.node.clone()),
+        Pane::Instances => model.instances.selected().map(|row| row.node.clone()),
+        Pane::Sessions => model.access.selected_session(Pane::Sessions).map(|session| session.node.clone()),
+        Pane::Versions | Pane::Backup | Pane::Diff => None,
+        Pane::Findings | Pane::Metrics | Pane::Tokens | Pane::Policies | Pane::AuthMethods => None,
+        Pane::Elections | Pane::Events | Pane::RecentEvents | Pane::Services | Pane::Keys | Pane::Value => None,
+    }
+}
+
+/// The selected member, if it is one of the LAN pool to which the action applies.
+pub(super) fn lan_member(model: &Model, kind: OperationKind) -> Result<String, String> {
+    let name = selected_member(model).ok_or(t!("no member is selected"))?;
+    if model.members.pool == Pool::Wan && model.pane() == Pane::Members {
+        return Err(t!("this works in the LAN pool only: press tab").to_owned());
+    }
+    unavailable_reason(model, kind, &name).map_or(Ok(name), Err)
+}
+
+/// Why an operation is unavailable for this member, if it is.
+pub(crate) fn unavailable_reason(model: &Model, kind: OperationKind, name: &str) -> Option<String> {
+    let Some(member) = model.members.find(Pool::Lan, name) else {
+        return Some(t!("{name} is not a member", name));
+    };
+    let status = member.state.status;
+    let word = status_word(status);
+    match (kind, status) {
+        _ if kind.applies_to(status) => None,
+        (OperationKind::Leave, _) => Some(t!("{name} is {word}: only a running agent can leave", name, word)),
+        (OperationKind::ForceLeave, MemberStatus::Left) => {
+            Some(t!("{name} has already left: P removes it from the list", name))
+        }
+        (OperationKind::ForceLeave, _) => {
+            Some(t!("{name} is {word}: force-leave is for failed members, use L", name, word))
+        }
+        (OperationKind::Prune, _) => {
+            Some(t!("{name} is {word}: only failed or left members can be pruned", name, word))
+        }
+        _ => None,
+    }
+}
+
+/// `srv-3: failed 2m ago`
+pub(super) fn member_status(model: &Model, node: &str) -> Title {
+    let since = |member: &Member| {
+        let age = member.since.map(|at| format::age_whole(model.now.micros_since(at)));
+        let status = status_word(member.state.status);
+        match (age, member.state.status) {
+            (Some(age), MemberStatus::Alive) => t!("{status} for {age}", status, age),
+            (Some(age), _) => t!("{status} {age} ago", status, age),
+            (None, _) => status.to_owned(),
+        }
+    };
+    let member = model.members.find(Pool::Lan, node);
+    let is = member.map_or(t!("no longer listed").to_owned(), since);
+    Title { target: node.to_owned(), rest: t!(": {is}", is) }
+}
+
+/// The server on the selected row.
+pub(super) fn selected_server(model: &Model) -> Option<&ServerRow> {
+    match model.pane() {
+        Pane::Servers | Pane::Replication => model.servers.get(model.raft.table.selected()?),
+        _ => {
+            let node = selected_member(model)?;
+            model.servers.iter().find(|row| row.node == node)
+        }
+    }
+}
+
+pub(super) fn find_server<'m>(model: &'m Model, id: &str) -> Option<&'m ServerRow> {
+    model.servers.iter().find(|row| row.in_raft && row.id == id)
+}
+
+pub(super) fn selected_key(model: &Model) -> Result<String, &'static str> {
+    model.keys.selected().map(str::to_owned).ok_or(t!("no key or folder is selected"))
+}

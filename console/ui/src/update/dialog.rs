@@ -1,0 +1,282 @@
+//! The dialog of any action: opening, input, sending. The only place that sends a change request.
+
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{Confirmation, OperationKind};
+use shared_events::Level;
+use shared_text::t;
+use shared_time::WallTime;
+
+use super::{editor, operation, panes, task};
+use crate::actions::target::selected_member;
+use crate::actions::{self, AnyAction, Opening, Plan};
+use crate::change_request::{AddressProbe, ProbeResult};
+use crate::model::dialog::{Dialog, Field, Form, InsertResult};
+use crate::model::event_log::{Kind, NewEntry};
+use crate::model::operation::Operation;
+use crate::model::task::{TaskRun, TaskState};
+use crate::model::{Model, Overlay, StatusMessage};
+use crate::msg::{DemoAction, DemoFault, DialogKey, Effect};
+use crate::text_field::Edit;
+
+/// Opens the dialog of an action for the selected row, or reports why that is impossible.
+pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
+    let definition = actions::definition(kind);
+    if let Some(why) = definition.route_refusal(model) {
+        return reject(model, why.to_owned());
+    }
+    // There is one task at a time.
+    let is_busy = model.task.as_ref().is_some_and(|run| !run.has_ended());
+    if is_busy && matches!(kind, OperationKind::Task(_)) {
+        set(model, Some(Dialog::Running { subject: String::new() }));
+        return Vec::new();
+    }
+    match (definition.open)(model) {
+        Ok(Opening::Dialog(action)) => {
+            show(model, *action);
+            let unverified = model.form().filter(|form| !form.action.get().has_target());
+            probe_effect(model, unverified.and_then(Form::probe))
+        }
+        Ok(Opening::Editor(draft)) => editor::open(model, draft),
+        Err(why) => reject(model, why),
+    }
+}
+
+pub(super) fn show(model: &mut Model, action: AnyAction) {
+    if !action.get().subject().is_empty()
+        && let Some(node) = selected_member(model)
+    {
+        panes::pin(model, &node);
+    }
+    let form = Form::new(model, action);
+    set(model, Some(Dialog::Asking(Box::new(form))));
+}
+
+fn set(model: &mut Model, dialog: Option<Dialog>) {
+    model.overlay = if dialog.is_some() { Overlay::Dialog } else { Overlay::None };
+    model.overlay_top = 0;
+    model.dialog = dialog;
+}
+
+pub(super) fn reject(model: &mut Model, text: String) -> Vec<Effect> {
+    model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
+    Vec::new()
+}
+
+fn probe_effect(model: &Model, probe: Option<AddressProbe>) -> Vec<Effect> {
+    probe.map(|probe| Effect::Probe { agent: model.active, probe }).into_iter().collect()
+}
+
+/// Handles a key in the open dialog.
+pub(super) fn key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
+    match &model.dialog {
+        Some(Dialog::Asking(_)) => return form_key(model, key),
+        Some(Dialog::Running { .. }) => return task_key(model, key),
+        Some(Dialog::Sent(_)) if key == DialogKey::Confirm => close(model),
+        Some(Dialog::Sent(_)) | None => {}
+    }
+    Vec::new()
+}
+
+/// Handles a key in a dialog that shows the steps of a task.
+fn task_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
+    match (key, model.task.as_ref().map(|run| &run.state)) {
+        (DialogKey::Char('y'), Some(TaskState::Asking { .. } | TaskState::Planned)) => return task::proceed(model),
+        (DialogKey::Char('s'), _) => return task::stop(model),
+        (DialogKey::Confirm, Some(TaskState::Ended { .. })) => close(model),
+        _ => {}
+    }
+    Vec::new()
+}
+
+fn form_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
+    let Some(form) = model.form() else { return Vec::new() };
+    let is_on_choice = matches!(form.focus, Field::Choice | Field::Checkbox);
+    let letters_choose = form.focus == Field::Choice && form.action.get().default_text_field().is_none();
+    let awaits_yes = form.confirmation == Confirmation::Yes && !form.focus.is_text();
+    match key {
+        DialogKey::NextField => input(model, |form, _| form.move_focus(1)),
+        DialogKey::PreviousField => input(model, |form, _| form.move_focus(-1)),
+        DialogKey::Char(' ') | DialogKey::Edit(Edit::Left | Edit::Right) if is_on_choice => next_choice(model),
+        DialogKey::Char('h' | 'l') if letters_choose => next_choice(model),
+        DialogKey::Char('y') if awaits_yes && form.is_unlocked() => send(model),
+        DialogKey::Char('y') if awaits_yes => Vec::new(),
+        DialogKey::Char(c) => insert_char(model, c),
+        DialogKey::Edit(edit) => input(model, |form, _| {
+            if let Some(field) = form.text_field() {
+                field.edit(edit);
+            }
+        }),
+        DialogKey::Confirm => confirm(model),
+    }
+}
+
+/// Inserts a character as text, whatever has the focus.
+pub(super) fn insert_char(model: &mut Model, c: char) -> Vec<Effect> {
+    input(model, |form, model| {
+        if !c.is_control() && form.insert(c.encode_utf8(&mut [0; 4])) == InsertResult::NoTextField {
+            // The user is typing without reading the question.
+            form.unread_since = model.now;
+        }
+    })
+}
+
+/// Inserts pasted text, which is already cleaned.
+pub(super) fn paste(model: &mut Model, text: &str) -> Vec<Effect> {
+    let mut result = InsertResult::Accepted;
+    let effects = input(model, |form, _| result = form.insert(text));
+    let why = match result {
+        InsertResult::Accepted => return effects,
+        InsertResult::NoTextField => t!("paste ignored: no text field has the focus").to_owned(),
+        InsertResult::TooLong => too_long(text),
+    };
+    reject(model, why)
+}
+
+/// Message for text that does not fit. Inserting only its beginning could yield another valid address.
+pub(super) fn too_long(text: &str) -> String {
+    t!("paste ignored: {count} characters are too long for this field", count = text.chars().count())
+}
+
+fn next_choice(model: &mut Model) -> Vec<Effect> {
+    input(model, |form, model| {
+        form.action.get_mut().next_choice(model);
+        form.refresh(model);
+    })
+}
+
+/// Changes the open form, with the rest of the model at hand.
+fn with_form<T>(model: &mut Model, change: impl FnOnce(&mut Form, &Model) -> T) -> Option<T> {
+    let mut dialog = model.dialog.take();
+    let result = if let Some(Dialog::Asking(form)) = &mut dialog { Some(change(form, model)) } else { None };
+    model.dialog = dialog;
+    result
+}
+
+/// Applies the user's input, and probes a changed address.
+fn input(model: &mut Model, change: impl FnOnce(&mut Form, &Model)) -> Vec<Effect> {
+    let probe = with_form(model, |form, model| {
+        let before = form.probe();
+        change(form, model);
+        form.follow_typed_words();
+        let probe = form.probe();
+        if probe == before {
+            return None;
+        }
+        form.action.get_mut().set_probe_result(None);
+        probe
+    });
+    probe_effect(model, probe.flatten())
+}
+
+fn confirm(model: &mut Model) -> Vec<Effect> {
+    let Some(form) = model.form() else { return Vec::new() };
+    let is_harmless_task = matches!(form.kind(), OperationKind::Task(_)) && form.confirmation == Confirmation::Enter;
+    match form.focus {
+        Field::Cancel => {
+            close(model);
+            Vec::new()
+        }
+        // Enter does not replace the confirmation `y`.
+        Field::Do if form.is_unlocked() && form.confirmation != Confirmation::Yes => send(model),
+        Field::Do => Vec::new(),
+        _ if form.action.get().is_sent_from_fields() && form.is_unlocked() => send(model),
+        Field::Text(_) if is_harmless_task => send(model),
+        Field::Text(_) => input(model, |form, _| form.move_focus(1)),
+        Field::Choice | Field::Checkbox => next_choice(model),
+    }
+}
+
+pub(super) fn close(model: &mut Model) {
+    match model.dialog.take() {
+        Some(Dialog::Asking(form)) => form.action.get().cancel(model),
+        Some(Dialog::Sent(ids)) => {
+            let is_unanswered = |operation: &&Operation| operation.finished.is_none() && operation.accepted.is_none();
+            if let Some(operation) = ids.filter_map(|id| model.operations.find(id)).find(is_unanswered) {
+                let title = operation.title();
+                let text = t!("{title}: stopped waiting, the change may still happen", title);
+                model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
+            }
+        }
+        Some(Dialog::Running { .. }) | None => {}
+    }
+    set(model, None);
+}
+
+/// Carries out the action after checking it against the current state.
+fn send(model: &mut Model) -> Vec<Effect> {
+    refresh(model);
+    let Some(form) = model.form().filter(|form| form.is_unlocked()) else { return Vec::new() };
+    if let Some(why) = form.rejection(model) {
+        return reject(model, why);
+    }
+    let Some(plan) = form.action.get().plan(model) else { return Vec::new() };
+    let mut action = form.action.clone();
+    action.get_mut().begin(model);
+    if let OperationKind::Task(task) = action.get().kind() {
+        model.task = Some(TaskRun::new(task, None));
+        set(model, Some(Dialog::Running { subject: action.get().subject().to_owned() }));
+    }
+    match plan {
+        Plan::Send(delivery) => {
+            let first = model.operations.next_id();
+            let effects =
+                delivery.requests.iter().map(|request| operation::begin(model, &action, &delivery, request)).collect();
+            set(model, Some(Dialog::Sent(first..model.operations.next_id())));
+            effects
+        }
+        Plan::Run(job) => task::run(model, job),
+        Plan::Restart(rollout) => task::restart(model, rollout),
+        Plan::Migrate => task::migrate(model),
+        Plan::Editor(draft) => {
+            set(model, None);
+            editor::open(model, draft)
+        }
+    }
+}
+
+/// Stores a probe result, unless the address has changed since.
+pub(super) fn probed(model: &mut Model, probe: &AddressProbe, result: ProbeResult) -> bool {
+    match model.form_mut() {
+        Some(form) if form.probe().as_ref() == Some(probe) => {
+            form.action.get_mut().set_probe_result(Some(result));
+            true
+        }
+        _ => false,
+    }
+}
+
+/// Re-evaluates the open dialog.
+pub(super) fn refresh(model: &mut Model) {
+    with_form(model, Form::refresh);
+}
+
+/// Injects a fault into the selected demo node, without confirmation.
+pub(super) fn demo(model: &mut Model, action: DemoAction) -> Vec<Effect> {
+    match selected_member(model) {
+        Some(node) => {
+            // Keep the row selected: the next key may remove the fault after the rows have moved.
+            panes::pin(model, &node);
+            vec![Effect::Demo { node, action }]
+        }
+        None => reject(model, t!("no demo node is selected: press tab for the servers").to_owned()),
+    }
+}
+
+pub(super) fn demo_done(
+    model: &mut Model,
+    at: WallTime,
+    node: &str,
+    result: Result<String, String>,
+    faults: Vec<DemoFault>,
+) -> bool {
+    model.now = model.now.max(at);
+    model.demo_faults = faults;
+    let (mark, level, text) = match result {
+        Ok(text) => (Mark::Warning, Level::Warn, text),
+        Err(text) => (Mark::Unknown, Level::Info, text),
+    };
+    let text = format!("{node} {text}");
+    model.status_message = Some(StatusMessage { at, mark, text: text.clone() });
+    model.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text });
+    true
+}

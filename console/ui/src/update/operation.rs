@@ -1,0 +1,118 @@
+//! Tracks started operations to their end.
+//!
+//! A response with status 200 only means that the request was accepted. An operation ends when members and Raft
+//! show its effect, as reported by events or polling.
+
+use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::OperationKind;
+use shared_events::Level;
+use shared_text::{format, t};
+use shared_time::WallTime;
+
+use crate::actions::own_agent::agent_address;
+use crate::actions::{AnyAction, Delivery};
+use crate::change_request::Response;
+use crate::model::Model;
+use crate::model::event_log::{Kind, NewEntry};
+use crate::model::operation::Operation;
+use crate::msg::Effect;
+
+/// Starts tracking a request, and returns the effect that sends it.
+pub(super) fn begin(model: &mut Model, action: &AnyAction, delivery: &Delivery, request: &ChangeRequest) -> Effect {
+    let id = model.operations.next_id();
+    let name = if let ChangeRequest::Join { address, .. } = request { address } else { action.get().subject() };
+    let address = delivery.to.address.clone().unwrap_or_else(|| agent_address(model).to_owned());
+    let mut operation = Operation {
+        id,
+        action: action.clone(),
+        subject: name.to_owned(),
+        request: request.clone(),
+        agent_address: address.clone(),
+        started: model.now,
+        accepted: None,
+        steps: Vec::new(),
+        finished: None,
+    };
+    operation.step(model.now, Mark::Candidate, t!("sent to {address}: {line}", address, line = request.line()));
+    model.operations.begin(operation);
+    Effect::Send { id, to: delivery.to.clone(), node: delivery.node.clone(), request: request.clone() }
+}
+
+/// Handles the response to a change request, or its absence.
+pub(super) fn answered(model: &mut Model, id: u64, at: WallTime, took_us: u64, response: &Response) -> bool {
+    model.now = model.now.max(at);
+    let took = format::rtt(took_us);
+    let Some(operation) = model.operations.find_mut(id) else { return false };
+    let line = operation.request.line();
+    let address = operation.agent_address.clone();
+    let conflict = operation.action.get().refusal(&operation.request, response);
+    let (level, mark, told) = match response {
+        _ if let Some(why) = conflict => {
+            operation.end(at, Mark::Failed, why.to_owned());
+            (Level::Warn, Mark::Failed, format!("{line} → {why}"))
+        }
+        Response::Answered { status: 200..300, warning: Some(warning), .. } => {
+            operation.end(at, Mark::Warning, warning.clone());
+            (Level::Warn, Mark::Warning, format!("{line} → 200, {took}: {warning}"))
+        }
+        Response::Answered { status: status @ 200..300, .. } => {
+            operation.accepted = Some(at);
+            // The effect may be visible before the response arrives.
+            if operation.finished.is_none() {
+                operation.step(at, Mark::Good, t!("accepted: {status} after {took}", status, took));
+            }
+            (Level::Info, Mark::Good, format!("{line} → {status}, {took}"))
+        }
+        // Consul 1.8 has no endpoint for leadership transfers.
+        Response::Answered { status: status @ (404 | 405), .. } if operation.kind() == OperationKind::Transfer => {
+            operation.end(at, Mark::Failed, t!("not supported by this agent: status {status}", status));
+            let text = t!("{line} → {status}, {took}: not supported by this agent", line, status, took);
+            (Level::Warn, Mark::Failed, text)
+        }
+        Response::Answered { status, text, .. } => {
+            let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+            operation.end(at, Mark::Failed, t!("refused: {status} {text}", status, text));
+            (Level::Warn, Mark::Failed, format!("{line} → {status}, {took}: {text}"))
+        }
+        Response::NotSent(why) => {
+            let text = t!("not sent: {why}", why);
+            operation.end(at, Mark::Failed, text.clone());
+            (Level::Warn, Mark::Failed, format!("{line} → {text}"))
+        }
+        Response::NoAnswer(error) => {
+            // The connection may have failed after the request was received.
+            let text = t!("no response: {address} {error}; the change may still happen", address, error = error.text());
+            operation.step(at, Mark::Warning, text);
+            let text =
+                t!("{line}: no response after {took}, {address} {error}", line, took, address, error = error.text());
+            (Level::Warn, Mark::Warning, text)
+        }
+    };
+    model.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text: told });
+    advance(model);
+    true
+}
+
+/// Updates all unfinished operations from the current state.
+pub(super) fn advance(model: &mut Model) {
+    let open: Vec<u64> = model.operations.open().collect();
+    for id in open {
+        let Some(mut operation) = model.operations.find(id).cloned() else { continue };
+        let mut action = operation.action.clone();
+        action.get_mut().follow(model, &mut operation);
+        operation.action = action;
+        if operation.finished.is_some()
+            && let Some(last) = operation.last()
+        {
+            let mark = last.mark;
+            let text = format!("{}: {}", operation.title(), last.text);
+            let level = if mark == Mark::Good { Level::Info } else { Level::Warn };
+            let at = last.at;
+            model.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text });
+        }
+        if let Some(kept) = model.operations.find_mut(id) {
+            *kept = operation;
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! The dialogs that ask for confirmation before a change to the cluster, and then show its progress.
+//!
+//! The impact is above and the confirmation below, where it stays visible in small terminals.
+
+mod progress;
+mod quorum;
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind};
+use shared_cluster::wording::consequences::{Lead, Sentence};
+use shared_text::t;
+
+use super::Scene;
+use super::popup::{Popup, WIDTH_MAX};
+use crate::actions::{self, DialogAction, Title};
+use crate::model::Model;
+use crate::model::dialog::{Dialog, Field, Form};
+use crate::model::operation::Operation;
+use crate::text_field::TextField;
+use crate::text_width;
+use crate::theme::{Part, Theme};
+use crate::widget::{Piece, piece, text_field};
+
+/// The node's name gets at least this width in the title.
+const NAME_WIDTH_MIN: usize = 16;
+/// The typed confirmation gets at least this width, or else a line of its own.
+const TYPED_WIDTH_MIN: usize = 8;
+
+pub(crate) type Line = Vec<Piece<'static>>;
+
+pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let model = scene.model;
+    let view = DialogView { scene, columns: usize::from(area.width.min(WIDTH_MAX)).saturating_sub(4) };
+    let (title, lines, footer, hint) = match &model.dialog {
+        None => return,
+        Some(Dialog::Asking(form)) => {
+            let action = form.action.get();
+            (
+                view.title(action.kind(), action.title(model)),
+                view.lines(action),
+                view.footer(form),
+                t!("tab next field"),
+            )
+        }
+        Some(Dialog::Sent(ids)) => {
+            let operations: Vec<&Operation> = ids.clone().filter_map(|id| model.operations.find(id)).collect();
+            let Some(first) = operations.first() else { return };
+            let title = view.title(first.kind(), first.action.get().sent_title(model));
+            (title, view.progress_of_all(&operations), vec![view.close()], t!("continues when closed"))
+        }
+        Some(Dialog::Running { subject }) => {
+            let Some(run) = &model.task else { return };
+            let title = Title { target: subject.clone(), ..Title::default() };
+            let (lines, footer) = view.task_progress(run);
+            (view.title(OperationKind::Task(run.task), title), lines, footer, "")
+        }
+    };
+    // Shows why a key was refused: in small terminals the dialog covers the status line.
+    let remark = scene
+        .model
+        .status_message
+        .as_ref()
+        .map(|remark| text_width::fit(&remark.text, view.columns.saturating_sub(2), scene.ellipsis()));
+    let hint = remark.as_deref().unwrap_or(hint);
+    Popup { title, lines: &lines, footer: &footer, hint }.draw(scene, area, buf);
+}
+
+/// The parts from which actions build their lines.
+pub(crate) struct DialogView<'a> {
+    scene: Scene<'a>,
+    pub(crate) columns: usize,
+}
+
+impl DialogView<'_> {
+    pub(crate) fn model(&self) -> &Model {
+        self.scene.model
+    }
+
+    pub(crate) fn theme(&self) -> &Theme {
+        self.scene.theme
+    }
+
+    pub(crate) fn has_focus(&self, field: Field) -> bool {
+        self.model().form().is_some_and(|form| form.focus == field)
+    }
+
+    pub(crate) fn blocked_reason(&self) -> Option<&str> {
+        self.model().form()?.blocked_reason.as_deref()
+    }
+
+    pub(crate) fn text(&self, text: impl Into<String>) -> Piece<'static> {
+        piece(text.into(), self.scene.theme.part(Part::Text))
+    }
+
+    pub(crate) fn faint(&self, text: impl Into<String>) -> Piece<'static> {
+        piece(text.into(), self.scene.theme.part(Part::Faint))
+    }
+
+    /// `● text`, wrapped with a hanging indent.
+    pub(crate) fn marked(&self, mark: Mark, text: &str) -> Vec<Line> {
+        let theme = self.scene.theme;
+        let parts = text_width::wrap(text, self.columns.saturating_sub(2));
+        let line = |(at, part): (usize, String)| {
+            let lead = if at == 0 { format!("{} ", theme.glyph(mark)) } else { "  ".to_owned() };
+            vec![piece(lead, theme.mark(mark)), self.text(part)]
+        };
+        parts.into_iter().enumerate().map(line).collect()
+    }
+
+    /// `label text`, wrapped with a hanging indent.
+    pub(crate) fn labelled(&self, label: &str, text: &str) -> Vec<Line> {
+        let parts = text_width::wrap(text, self.columns.saturating_sub(9));
+        let line = |(at, part): (usize, String)| {
+            vec![self.faint(padded(if at == 0 { label } else { "" }, 9)), self.text(part)]
+        };
+        parts.into_iter().enumerate().map(line).collect()
+    }
+
+    pub(crate) fn sentences(&self, sentences: &[Sentence]) -> Vec<Line> {
+        let lines = |sentence: &Sentence| match sentence.lead {
+            Lead::Mark(mark) => self.marked(mark, &sentence.text),
+            Lead::Label(label) => self.labelled(label, &sentence.text),
+        };
+        sentences.iter().flat_map(lines).collect()
+    }
+
+    /// The content of a radio button.
+    pub(crate) fn radio(&self, is_chosen: bool) -> &'static str {
+        match (is_chosen, self.scene.theme.is_ascii()) {
+            (false, _) => " ",
+            (true, true) => "x",
+            (true, false) => "•",
+        }
+    }
+
+    pub(crate) fn note_unless_blocked(&self, mark: Mark, text: &str) -> Vec<Line> {
+        match self.blocked_reason() {
+            Some(why) => self.marked(Mark::Failed, why),
+            None => self.marked(mark, text),
+        }
+    }
+
+    pub(crate) fn field(&self, label: &str, input: &TextField, field: Field) -> Line {
+        self.field_beside(label, input, field, 0)
+    }
+
+    /// A text field that leaves `reserved` columns of its line free.
+    pub(crate) fn field_beside(&self, label: &str, input: &TextField, field: Field, reserved: usize) -> Line {
+        let cursor = self.has_focus(field).then_some(input.cursor());
+        let part = if cursor.is_some() { Part::Strong } else { Part::Text };
+        let room = self.columns.saturating_sub(text_width::of(label) + 2 + reserved);
+        let mut line = vec![self.faint(format!("{label}  "))];
+        line.extend(text_field::pieces(self.theme(), part, input.text(), cursor, room));
+        line
+    }
+
+    /// A text field above a note, or above the objection to its text. Before any input, that is only a hint.
+    pub(crate) fn prompt(&self, label: &str, input: &TextField, field: Field, (mark, note): (Mark, &str)) -> Vec<Line> {
+        let is_untouched = self.model().form().is_some_and(|form| ["", form.subject()].contains(&input.text()));
+        let mut lines = vec![self.field(label, input, field), Vec::new()];
+        lines.extend(match self.blocked_reason() {
+            Some(hint) if is_untouched => self.marked(Mark::Quiet, hint),
+            _ => self.note_unless_blocked(mark, note),
+        });
+        lines
+    }
+
+    fn title(&self, kind: OperationKind, Title { target, rest }: Title) -> Line {
+        let head = (actions::definition(kind).name)();
+        let room = self.columns.saturating_sub(text_width::of(head) + text_width::of(&rest) + 5);
+        let target = text_width::fit(&target, room.max(NAME_WIDTH_MIN), self.scene.ellipsis());
+        vec![piece(head, self.scene.theme.part(Part::Strong)), self.text(format!("   {target}{rest}"))]
+    }
+
+    fn lines(&self, action: &dyn DialogAction) -> Vec<Line> {
+        let mut lines = action.lines(self);
+        lines.push(Vec::new());
+        lines.extend(action.command(self.model()).iter().flat_map(|command| self.labelled(t!("command"), command)));
+        lines
+    }
+
+    /// `type  srv-3  to confirm:  sr▏`
+    fn typed_words(&self, form: &Form, words: &str) -> Vec<Line> {
+        let theme = self.theme();
+        let style = theme.part(if words == LOSE_QUORUM { Part::Alarm } else { Part::Strong });
+        let label = vec![self.faint(t!("type  ")), piece(words.to_owned(), style), self.faint(t!("  to confirm:  "))];
+        let room = self.columns.saturating_sub(label.iter().map(|(text, _)| text_width::of(text)).sum());
+        let typed = &form.typed_confirmation;
+        let cursor = (!form.focus.is_text()).then_some(typed.cursor());
+        let field = |columns| text_field::pieces(theme, Part::Strong, typed.text(), cursor, columns);
+        if room < TYPED_WIDTH_MIN { vec![label, field(self.columns)] } else { vec![[label, field(room)].concat()] }
+    }
+
+    /// The text to type for confirmation, and the buttons.
+    fn footer(&self, form: &Form) -> Vec<Line> {
+        let theme = self.scene.theme;
+        let mut footer = vec![Vec::new()];
+        if let Confirmation::Words(words) = &form.confirmation {
+            footer.extend(self.typed_words(form, words));
+        }
+        let word = form.action.get().button();
+        let label = match (&form.confirmation, form.is_unlocked()) {
+            (_, false) => t!("{word} (locked)", word),
+            (Confirmation::Yes, true) => format!("{word}  y"),
+            (_, true) => format!("{word}  enter"),
+        };
+        let button = |text: &str, field: Field| {
+            let part = if form.focus == field { Part::Selected } else { Part::Text };
+            piece(format!("[ {text} ]"), theme.part(part))
+        };
+        let buttons = [button(t!("Cancel  esc"), Field::Cancel), self.text("    "), button(&label, Field::Do)];
+        let used: usize = buttons.iter().map(|(text, _)| text_width::of(text)).sum();
+        let mut line = vec![self.text(" ".repeat(self.columns.saturating_sub(used)))];
+        line.extend(buttons);
+        footer.push(line);
+        footer
+    }
+}
+
+/// The text with blanks up to this width. Format strings count characters, not columns.
+fn padded(text: &str, columns: usize) -> String {
+    format!("{text}{}", " ".repeat(columns.saturating_sub(text_width::of(text))))
+}

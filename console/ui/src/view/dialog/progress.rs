@@ -1,0 +1,96 @@
+//! The steps of a confirmed action.
+
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::Task;
+use shared_text::{format, t};
+
+use super::{DialogView, Line};
+use crate::model::operation::{Operation, Step};
+use crate::model::task::{TaskRun, TaskState};
+use crate::text_width;
+use crate::theme::Part;
+use crate::widget::piece;
+
+impl DialogView<'_> {
+    /// Several joins get a line each, with their last step, so that no failure is scrolled out of sight.
+    pub(super) fn progress_of_all(&self, operations: &[&Operation]) -> Vec<Line> {
+        if let [operation] = operations {
+            return self.progress(operation);
+        }
+        let last = |operation: &&Operation| {
+            let step = operation.last()?;
+            Some(self.marked(step.mark, &format!("{}: {}", operation.subject, step.translated())))
+        };
+        operations.iter().filter_map(last).flatten().collect()
+    }
+
+    /// The progress of the operation.
+    fn progress(&self, operation: &Operation) -> Vec<Line> {
+        let model = self.scene.model;
+        let mut lines = self.steps(&operation.steps);
+        if operation.finished.is_none() {
+            let age = format::age_whole(model.now.micros_since(operation.started));
+            let text = match operation.accepted {
+                Some(_) => t!("waiting for the result, {age}", age),
+                None => t!("waiting for the response, {age}", age),
+            };
+            lines.push(vec![self.faint(format!("{:13}{text}", ""))]);
+        }
+        lines
+    }
+
+    /// The steps, and the keys that work now.
+    pub(super) fn task_progress(&self, run: &TaskRun) -> (Vec<Line>, Vec<Line>) {
+        let mut footer = vec![Vec::new()];
+        let keys = match &run.state {
+            TaskState::Running(_) if run.rollout.is_none() || run.is_stopping => t!("running   esc hides this"),
+            TaskState::Migrating if run.is_stopping => t!("running   esc hides this"),
+            TaskState::Running(_) | TaskState::Waiting | TaskState::Migrating => t!("s stops   esc hides this"),
+            TaskState::Asking { question, .. } => {
+                footer.extend(self.marked(Mark::Candidate, question));
+                t!("y goes on   s stops   esc hides this")
+            }
+            TaskState::Planned => {
+                footer.extend(self.marked(Mark::Candidate, t!("Carry out this plan?")));
+                t!("y goes on   s stops   esc hides this")
+            }
+            TaskState::Ended { .. } => return self.task_result(run),
+        };
+        footer.push(vec![self.faint(keys)]);
+        // The newest steps matter while it runs.
+        let mut lines = self.steps(&run.steps);
+        let room = usize::from(self.scene.model.height).saturating_sub(footer.len() + 4);
+        (lines.split_off(lines.len().saturating_sub(room)), footer)
+    }
+
+    /// The last step of a migration has its result, and stays in view while the others scroll.
+    fn task_result(&self, run: &TaskRun) -> (Vec<Line>, Vec<Line>) {
+        let pinned = usize::from(matches!(run.task, Task::Migrate));
+        let (earlier, last) = run.steps.split_at(run.steps.len().saturating_sub(pinned));
+        let mut footer = self.steps(last);
+        footer.push(self.close());
+        (self.steps(earlier), footer)
+    }
+
+    fn steps(&self, steps: &[Step]) -> Vec<Line> {
+        let model = self.scene.model;
+        let theme = self.scene.theme;
+        let mut lines = Vec::new();
+        for step in steps {
+            let at = format::clock_millis(step.at, model.setup.utc_offset_s);
+            let parts = text_width::wrap(&step.translated(), self.columns.saturating_sub(15));
+            for (row, part) in parts.into_iter().enumerate() {
+                let lead = if row == 0 { format!("{at} ") } else { " ".repeat(13) };
+                let glyph = if row == 0 { theme.glyph(step.mark) } else { " " };
+                lines.push(vec![self.faint(lead), piece(glyph, theme.mark(step.mark)), self.text(format!(" {part}"))]);
+            }
+        }
+        lines
+    }
+
+    pub(super) fn close(&self) -> Line {
+        let text = t!("[ Close  esc ]");
+        let pad = " ".repeat(self.columns.saturating_sub(text_width::of(text)));
+        vec![self.text(pad), piece(text, self.scene.theme.part(Part::Selected))]
+    }
+}

@@ -1,0 +1,107 @@
+//! The effect of an action on the quorum, in sentences and as a table.
+
+use shared_cluster::impact::QuorumImpact;
+use shared_cluster::mark::Mark;
+use shared_cluster::quorum::Quorum;
+use shared_cluster::wording::consequences::{self, Lead};
+use shared_text::t;
+
+use super::{DialogView, Line, padded};
+use crate::actions::DialogAction;
+use crate::text_width;
+use crate::theme::Part;
+use crate::widget::piece;
+
+/// Width of the labels, and of the columns in the table of quorums.
+const LABEL_WIDTH: usize = 14;
+const COLUMN_WIDTH: usize = 20;
+
+impl DialogView<'_> {
+    /// The impact on the quorum.
+    pub(crate) fn impact(&self, action: &dyn DialogAction) -> Vec<Line> {
+        let model = self.scene.model;
+        let theme = self.scene.theme;
+        let node = action.subject();
+        let impact = action.impact(model);
+        let cluster = model.datacenter.as_deref().unwrap_or(t!("the cluster"));
+        let sentences = consequences::quorum(node, cluster, impact.as_ref());
+        let Some(impact) = &impact else {
+            let mut lines = self.sentences(&sentences);
+            lines.push(Vec::new());
+            return lines;
+        };
+        let mut lines = Vec::new();
+        if model.form().is_some_and(|form| form.is_worse) {
+            let text = t!("The impact got worse while this dialog was open: confirm it again.");
+            lines.extend(self.marked(Mark::Failed, text));
+        }
+        for sentence in &sentences {
+            if sentence.lead == Lead::Mark(Mark::Failed) {
+                let text = format!("{} {}", theme.glyph(Mark::Failed), sentence.text);
+                let parts = text_width::wrap(&text, self.columns).into_iter();
+                lines.extend(parts.map(|part| vec![piece(part, theme.part(Part::Alarm))]));
+            } else {
+                lines.extend(self.sentences(std::slice::from_ref(sentence)));
+            }
+        }
+        if !lines.is_empty() {
+            lines.push(Vec::new());
+        }
+        lines.extend(self.table(action, impact));
+        lines.push(Vec::new());
+        lines.extend(self.sentences(consequences::safer(impact).as_slice()));
+        lines
+    }
+
+    /// The quorum now, after the change, and after a safer alternative if there is room.
+    fn table(&self, action: &dyn DialogAction, impact: &QuorumImpact) -> Vec<Line> {
+        let mut columns = consequences::quorum_columns(action.subject(), action.kind(), impact);
+        columns.truncate((self.columns.saturating_sub(LABEL_WIDTH) / COLUMN_WIDTH).max(1));
+        let row = |label: &str, cell: &dyn Fn(&Quorum) -> Line| {
+            let mut line = vec![self.faint(padded(label, LABEL_WIDTH))];
+            for (_, quorum) in &columns {
+                let cell = cell(quorum);
+                let used: usize = cell.iter().map(|(text, _)| text_width::of(text)).sum();
+                line.extend(cell);
+                line.push(self.text(" ".repeat(COLUMN_WIDTH.saturating_sub(used))));
+            }
+            line
+        };
+        let mut head = vec![self.faint(" ".repeat(LABEL_WIDTH))];
+        for (text, _) in &columns {
+            let text = text_width::fit(text, COLUMN_WIDTH - 1, self.scene.ellipsis()).into_owned();
+            let pad = " ".repeat(COLUMN_WIDTH.saturating_sub(text_width::of(&text)));
+            head.push(self.faint(format!("{text}{pad}")));
+        }
+        vec![
+            head,
+            row(t!("voters"), &|quorum| self.voters(quorum)),
+            row(t!("needs / up"), &|quorum| vec![self.text(format!("{} / {}", quorum.need(), quorum.up))]),
+            row(t!("can lose"), &|quorum| self.spare_voters(quorum)),
+        ]
+    }
+
+    /// `3  ● ● ✖`
+    fn voters(&self, quorum: &Quorum) -> Line {
+        let theme = self.scene.theme;
+        let mut line = vec![self.text(format!("{}  ", quorum.voters))];
+        let down = quorum.voters.saturating_sub(quorum.up + quorum.unseen);
+        for (count, mark) in [(quorum.up, Mark::Good), (quorum.unseen, Mark::Unknown), (down, Mark::Failed)] {
+            // The number in front covers larger clusters.
+            for _ in 0..count.min(5) {
+                line.push(piece(format!("{} ", theme.glyph(mark)), theme.mark(mark)));
+            }
+        }
+        line
+    }
+
+    fn spare_voters(&self, quorum: &Quorum) -> Line {
+        let theme = self.scene.theme;
+        if quorum.is_met() {
+            vec![self.text(quorum.spare().to_string())]
+        } else {
+            let text = format!("{} {}", theme.glyph(Mark::Failed), t!("no quorum"));
+            vec![piece(text, theme.mark(Mark::Failed))]
+        }
+    }
+}
