@@ -56,7 +56,8 @@ def killed(site: Site, to: str) -> None:
 
 def interrupted(site: Site, to: str) -> None:
     for how in (signal.SIGINT, signal.SIGHUP):
-        line, done = signalled(site, to, 4, how)
+        # The stop that ends the quorum.
+        line, done = signalled(site, to, 4 + ("--trial" in site.commands(to)), how)
         expect(done.returncode == UNDONE, done.stdout)
         judge(site, f"{how.name} at {line!r}", to, done)
 
