@@ -4,68 +4,12 @@
 //! and says how to add one. A handler turns an `ApiRequest` into a response or an `ErrorResponse`. All state comes from
 //! the backend and from handles of other modules: nothing here knows Raft, SWIM or the tables of the store.
 
-mod access;
-mod acl;
-mod agent;
-mod agent_access;
-mod agent_definition;
-mod agent_health;
-mod agent_register;
-mod agent_services;
-mod agent_token;
-mod audit;
-mod autopilot;
-mod ca;
-mod catalog;
-mod catalog_read;
-mod catalog_register;
-mod connection;
-mod content_hash;
-mod convert;
-mod coordinate;
-mod dashboard;
-mod encoded_response;
 mod endpoints;
-mod error;
-mod event_access;
-mod event_stream;
-mod fast_path;
-mod health;
-mod host;
-mod http2;
-mod http2_target;
-mod https;
-mod keyring;
-mod kv;
-mod kv_history;
-mod kv_json;
-mod large_json;
-mod memory_budget;
-mod metrics;
-mod monitor;
-mod node_path;
-mod operator;
-mod prepared_query;
-mod relay;
-mod request;
-mod request_body;
-mod request_coalescing;
-mod request_target;
-mod response;
-mod router;
-mod server;
-mod session;
-mod shared_stream;
-mod snapshot;
-mod status;
+mod handler;
+mod routing;
 #[cfg(test)]
 mod tests;
-mod txn;
-pub mod unix_socket;
-mod unsupported;
-mod user_event;
-mod uuid_param;
-mod wire;
+mod transport;
 
 use std::sync::Arc;
 
@@ -87,18 +31,19 @@ use axum::http::{HeaderName, HeaderValue};
 use futures_util::future::BoxFuture;
 use shared_go::network::Network;
 
-pub use self::access::header_token;
-pub use self::event_access::may_read as may_read_event;
-pub use self::https::Https;
-pub use self::memory_budget::MemoryBudget;
-pub use self::metrics::{metrics_text, push_gauges, record_host_gauges};
-pub use self::relay::handler as relay_handler;
-pub use self::router::{Caller, Routes, Ui};
-pub use self::server::{serve, serve_unix};
+pub use self::endpoints::agent::event_access::may_read as may_read_event;
+pub use self::endpoints::agent::metrics::{metrics_text, push_gauges, record_host_gauges};
+pub use self::handler::access::header_token;
+pub use self::handler::memory_budget::MemoryBudget;
+pub use self::routing::relay::handler as relay_handler;
+pub use self::routing::router::{Caller, Routes, Ui};
+pub use self::transport::https::Https;
+pub use self::transport::server::{serve, serve_unix};
+pub use self::transport::unix_socket;
 
 /// Everything that handlers need from the agent.
 pub struct Context {
-    /// Acts for the agent itself. Handlers use [`request::ApiRequest::backend`], which has the request's token.
+    /// Acts for the agent itself. Handlers use [`handler::request::ApiRequest::backend`], which has the request's token.
     pub backend: Backend,
     pub prepared_queries: PreparedQueries,
     pub memory: MemoryBudget,

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use Without::{Answered, Filtered, Public, Refused};
 use agent_backend::acl::agent_tokens::AgentTokens;
 use agent_backend::{AccessControl, AccessSettings};
 use agent_store::command::{
@@ -20,7 +21,7 @@ use uuid::Uuid;
 
 use super::test_server::TestServer;
 use crate::Context;
-use crate::endpoints::ENDPOINTS;
+use crate::endpoints::table::ENDPOINTS;
 
 /// The answer to a token with too few permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +34,6 @@ enum Without {
     Filtered(&'static str),
     Refused,
 }
-use Without::{Answered, Filtered, Public, Refused};
 
 /// IDs of what the test creates.
 const SESSION: &str = "00000000-0000-0000-0000-0000000000aa";

@@ -9,7 +9,7 @@ use shared_go::network::Network;
 
 use super::test_server::{NODE_ID, TestServer};
 use crate::Context;
-use crate::endpoints::ENDPOINTS;
+use crate::endpoints::table::ENDPOINTS;
 
 #[tokio::test]
 async fn unprintable_paths_are_accepted_if_the_filter_is_disabled() {

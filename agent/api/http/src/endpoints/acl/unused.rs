@@ -1,0 +1,18 @@
+//! The state of the replication, and the API of before Consul 1.4, which does not exist here.
+
+use axum::response::Response;
+
+use crate::handler::error::{Error, ErrorResponse};
+use crate::handler::request::ApiRequest;
+use crate::handler::response;
+
+/// The API of before Consul 1.4.
+pub(crate) async fn legacy(_: ApiRequest) -> Result<Response, ErrorResponse> {
+    Err(Error::NotImplemented("tokens of Consul before 1.4").into())
+}
+
+/// `/v1/acl/replication`. Needs no token.
+pub(crate) async fn replication(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    request.check_consistency()?;
+    response::json(&request, &agent_acl_replication::status(&request.backend).await?)
+}

@@ -1,0 +1,262 @@
+//! `/v1/agent/metrics`: telemetry as Consul's JSON or in Prometheus' text format.
+//!
+//! `gauges` reads current values, on request or to send them, `process` reads `/proc`.
+
+mod declared;
+mod gauges;
+mod host;
+mod process;
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_telemetry::{QUANTILES, Role, Series, Snapshot, Summary};
+use axum::body::Body;
+use axum::http::HeaderValue;
+use axum::http::header::{ACCEPT, CONTENT_TYPE, HeaderMap};
+use axum::response::Response;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use jiff::Timestamp;
+use serde::Serialize;
+use shared_time::WallTime;
+use tokio_util::sync::CancellationToken;
+
+pub use self::host::record_host_gauges;
+use crate::Context;
+use crate::handler::access::Needs;
+use crate::handler::error::ErrorResponse;
+use crate::handler::request::ApiRequest;
+use crate::handler::response;
+
+/// Consul: how often gauges are sent.
+const PUSH_INTERVAL: Duration = Duration::from_secs(1);
+/// Consul: the interval that a report covers.
+const STREAM_INTERVAL: Duration = Duration::from_secs(10);
+/// Consul: it samples the queues of the gossip pools every 30 seconds.
+const PUSHES_PER_QUEUE_SAMPLE: u64 = 30;
+
+/// Sends the gauges that are not recorded when they change to the servers for metrics.
+pub async fn push_gauges(context: Arc<Context>, end: CancellationToken) {
+    let push = async {
+        for count in 0.. {
+            if count % PUSHES_PER_QUEUE_SAMPLE == 0 {
+                gauges::sample_queues(&context);
+            }
+            context.telemetry.push_gauges(gauges::read_gauges(&context).await);
+            tokio::time::sleep(PUSH_INTERVAL).await;
+        }
+    };
+    end.run_until_cancelled(push).await;
+}
+
+/// All metrics in Prometheus' format.
+pub fn metrics_text(context: &Context) -> BoxFuture<'_, String> {
+    async { prometheus(&snapshot(context, true).await) }.boxed()
+}
+
+pub(crate) async fn metrics(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let is_prometheus = request.params.get("format") == Some("prometheus") || accepts_prometheus(&request.headers);
+    let snapshot = snapshot(&request.context, is_prometheus).await;
+    if is_prometheus {
+        let mut response = Response::new(prometheus(&snapshot).into());
+        let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+        response.headers_mut().insert(CONTENT_TYPE, kind);
+        return Ok(response);
+    }
+    response::json(&request, &Report::of(&snapshot))
+}
+
+/// Sends a line of JSON for each interval, while the token may read the agent.
+pub(crate) async fn stream(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let lines = futures_util::stream::unfold((request, Duration::ZERO), async |(request, pause)| {
+        request.stop.run_until_cancelled(tokio::time::sleep(pause)).await?;
+        request.require_needed(Needs::AgentRead).await.ok()?;
+        let line = serde_json::to_string(&Report::of(&snapshot(&request.context, false).await));
+        Some((line.map(|line| line + "\n"), (request, STREAM_INTERVAL)))
+    });
+    Ok(response::json_body(Body::from_stream(lines)))
+}
+
+async fn snapshot(context: &Context, with_process: bool) -> Snapshot {
+    gauges::sample_queues(context);
+    let mut snapshot = context.telemetry.snapshot();
+    snapshot.gauges.extend(gauges::read_gauges(context).await);
+    let node_name = context.node_name.clone();
+    let is_leader = context.backend.is_leader();
+    snapshot.complete(&Role { node_name, is_server: context.server, is_leader });
+    declared::add(&mut snapshot, &context.node_name, context.server);
+    context.telemetry.rename(&mut snapshot);
+    if with_process {
+        process::add(&mut snapshot);
+    }
+    snapshot.gauges.sort_by(|a, b| a.0.cmp(&b.0));
+    snapshot.counters.sort_by(|a, b| a.0.cmp(&b.0));
+    snapshot.samples.sort_by(|a, b| a.0.cmp(&b.0));
+    snapshot
+}
+
+/// Whether `Accept` names one of Prometheus' formats. Plain text without a version is what other clients accept too.
+fn accepts_prometheus(headers: &HeaderMap) -> bool {
+    let mut kinds =
+        headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|all| all.split(','));
+    kinds.any(|kind| {
+        let kind = kind.replace([' ', '\t'], "").to_ascii_lowercase();
+        kind.starts_with("application/openmetrics-text") || kind.starts_with("text/plain;version=")
+    })
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Report<'a> {
+    timestamp: String,
+    gauges: Vec<GaugeRow<'a>>,
+    points: [(); 0],
+    counters: Vec<SampleRow<'a>>,
+    samples: Vec<SampleRow<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct GaugeRow<'a> {
+    name: &'a str,
+    value: f64,
+    labels: &'a BTreeMap<String, String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct SampleRow<'a> {
+    name: &'a str,
+    count: u64,
+    rate: f64,
+    sum: f64,
+    min: f64,
+    max: f64,
+    mean: f64,
+    stddev: f64,
+    labels: &'a BTreeMap<String, String>,
+}
+
+impl<'a> Report<'a> {
+    fn of(snapshot: &'a Snapshot) -> Self {
+        let samples =
+            |all: &'a [(Series, Summary)]| all.iter().filter(|(_, s)| s.count > 0).map(SampleRow::of).collect();
+        Self {
+            timestamp: go_time(snapshot.start),
+            gauges: snapshot
+                .gauges
+                .iter()
+                .map(|(series, value)| GaugeRow { name: &series.name, value: *value, labels: &series.labels })
+                .collect(),
+            points: [],
+            counters: samples(&snapshot.counters),
+            samples: samples(&snapshot.samples),
+        }
+    }
+}
+
+impl<'a> SampleRow<'a> {
+    fn of((series, summary): &'a (Series, Summary)) -> Self {
+        Self {
+            name: &series.name,
+            count: summary.count,
+            rate: summary.rate(),
+            sum: summary.sum,
+            min: summary.min,
+            max: summary.max,
+            mean: summary.mean(),
+            stddev: summary.deviation(),
+            labels: &series.labels,
+        }
+    }
+}
+
+/// Formats a time as Go does: `2006-01-02 15:04:05 +0000 UTC`.
+fn go_time(at: WallTime) -> String {
+    Timestamp::from_microsecond(at.micros()).unwrap_or_default().strftime("%Y-%m-%d %H:%M:%S +0000 UTC").to_string()
+}
+
+/// Encodes metrics in the text format of Prometheus. Samples become summaries.
+fn prometheus(snapshot: &Snapshot) -> String {
+    let mut text = String::with_capacity(4096);
+    let mut last = String::new();
+    let mut head = |text: &mut String, name: &str, kind: &str| {
+        if last != name {
+            let _ = write!(text, "# HELP {name} {name}\n# TYPE {name} {kind}\n");
+            name.clone_into(&mut last);
+        }
+    };
+    for (series, value) in &snapshot.gauges {
+        let name = sanitize_name(&series.name);
+        head(&mut text, &name, "gauge");
+        let _ = writeln!(text, "{name}{} {value}", label_set(&series.labels));
+    }
+    for (series, summary) in &snapshot.counters {
+        let name = sanitize_name(&series.name);
+        head(&mut text, &name, "counter");
+        let _ = writeln!(text, "{name}{} {}", label_set(&series.labels), summary.total_sum);
+    }
+    for (series, summary) in &snapshot.samples {
+        let name = sanitize_name(&series.name);
+        head(&mut text, &name, "summary");
+        for (at, quantile) in QUANTILES.into_iter().enumerate() {
+            let mut labels = series.labels.clone();
+            labels.insert("quantile".to_owned(), quantile.to_string());
+            let value = summary.quantiles.map_or(f64::NAN, |quantiles| quantiles[at]);
+            let _ = writeln!(text, "{name}{} {value}", label_set(&labels));
+        }
+        let labels = label_set(&series.labels);
+        let _ = writeln!(text, "{name}_sum{labels} {}", summary.total_sum);
+        let _ = writeln!(text, "{name}_count{labels} {}", summary.total_count);
+    }
+    text
+}
+
+/// Replaces characters that are invalid in Prometheus names.
+fn sanitize_name(name: &str) -> String {
+    name.chars().map(|c| if c.is_ascii_alphanumeric() || c == ':' { c } else { '_' }).collect()
+}
+
+fn label_set(labels: &BTreeMap<String, String>) -> String {
+    if labels.is_empty() {
+        return String::new();
+    }
+    let escape = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+    let pairs: Vec<_> = labels.iter().map(|(k, v)| format!("{}=\"{}\"", sanitize_name(k), escape(v))).collect();
+    format!("{{{}}}", pairs.join(","))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prometheus_text_has_names_labels_and_totals() {
+        let mut labelled = Series::named("consul.members");
+        labelled.labels.insert("status".to_owned(), "a\"b".to_owned());
+        let summary = Summary { total_count: 2, total_sum: 0.5, ..Summary::default() };
+        let snapshot = Snapshot {
+            gauges: vec![(labelled, 1.0)],
+            counters: vec![(Series::named("consul.rpc.request"), summary)],
+            samples: vec![(
+                Series::named("consul.http.GET.v1.kv._"),
+                Summary { quantiles: Some([0.1, 0.2, 0.3]), ..summary },
+            )],
+            ..Snapshot::default()
+        };
+        let expected = "# HELP consul_members consul_members\n# TYPE consul_members gauge\nconsul_members{status=\"a\\\"b\"} 1\n\
+            # HELP consul_rpc_request consul_rpc_request\n# TYPE consul_rpc_request counter\nconsul_rpc_request 0.5\n\
+            # HELP consul_http_GET_v1_kv__ consul_http_GET_v1_kv__\n# TYPE consul_http_GET_v1_kv__ summary\n\
+            consul_http_GET_v1_kv__{quantile=\"0.5\"} 0.1\nconsul_http_GET_v1_kv__{quantile=\"0.9\"} 0.2\n\
+            consul_http_GET_v1_kv__{quantile=\"0.99\"} 0.3\nconsul_http_GET_v1_kv___sum 0.5\nconsul_http_GET_v1_kv___count 2\n";
+        assert_eq!(prometheus(&snapshot), expected);
+    }
+
+    #[test]
+    fn time_is_formatted_as_by_go() {
+        assert_eq!(go_time(WallTime::from_micros(1_795_226_780_000_000)), "2026-11-21 02:06:20 +0000 UTC");
+    }
+}

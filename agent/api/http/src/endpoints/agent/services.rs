@@ -1,0 +1,131 @@
+//! `/v1/agent/services`, `/v1/agent/service/ID` and `/v1/agent/checks`: lists what is registered with this agent.
+
+use std::collections::BTreeMap;
+
+use agent_definitions::mesh;
+use agent_filter::Filter;
+use agent_store::command::{CheckFields, ServiceFields};
+use agent_store::query::Check;
+use axum::http::{HeaderName, HeaderValue};
+use axum::response::Response;
+use shared_acl::{Access, ReadFilter, Resource};
+use shared_api::agent::AgentService;
+use shared_api::catalog::{ServiceAddress, Weights};
+use shared_api::health::HealthCheck;
+use tokio::time::{Instant, timeout_at};
+
+use super::content_hash;
+use crate::endpoints::convert;
+use crate::handler::error::{Error, ErrorResponse};
+use crate::handler::request::ApiRequest;
+use crate::handler::response;
+
+const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash");
+
+pub(crate) async fn services(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let token = request.authorizer().await?;
+    let token = ReadFilter::new(&token);
+    let readable = request.context.local.services().into_iter();
+    let readable = readable.filter(|service| token.reads(Resource::Service, &service.name));
+    let mut services: BTreeMap<_, _> =
+        readable.map(|service| (service.id.clone(), agent_service(service, &request.context.datacenter))).collect();
+    if let Some(text) = request.params.non_empty("filter") {
+        let filter = Filter::compile(text, &agent_filter::SERVICE).map_err(Error::InvalidFilter)?;
+        services.retain(|_, service| serde_json::to_value(service).is_ok_and(|row| filter.matches(&row)));
+    }
+    response::json_filtered(&request, &token, &services)
+}
+
+/// With `?hash=`, blocks until the definition has a different hash.
+pub(crate) async fn service(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let id = request.tail.clone();
+    let known_hash = request.params.non_empty("hash");
+    let (wait, _) = request.blocking_params()?;
+    let until = Instant::now() + request.backend.options().wait(wait);
+    // Consul: an unknown token does not learn what is registered.
+    request.authorizer().await?;
+    let mut changes = request.context.local.changes();
+    let (mut row, hash) = loop {
+        changes.mark_unchanged();
+        let service = request.context.local.service(&id).ok_or_else(|| Error::UnknownService(id.clone()))?;
+        request.require(Resource::Service, &service.name, Access::Read).await?;
+        let row = agent_service(service, &request.context.datacenter);
+        let hash = content_hash::compute(&row);
+        if known_hash != Some(hash.as_str()) {
+            break (row, hash);
+        }
+        tokio::select! {
+            changed = timeout_at(until, changes.changed()) => if !matches!(changed, Ok(Ok(()))) {
+                break (row, hash);
+            },
+            () = request.stop.cancelled() => break (row, hash),
+        }
+    };
+    let header = HeaderValue::from_str(&hash);
+    row.content_hash = hash;
+    let mut response = response::json(&request, &row)?;
+    if let Ok(header) = header {
+        response.headers_mut().insert(CONTENT_HASH, header);
+    }
+    Ok(response)
+}
+
+pub(crate) async fn checks(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let token = request.authorizer().await?;
+    let token = ReadFilter::new(&token);
+    let is_readable = |service: Option<&ServiceFields>| match service {
+        Some(service) => token.reads(Resource::Service, &service.name),
+        None => token.reads(Resource::Node, &request.context.node_name),
+    };
+    let mut checks = BTreeMap::new();
+    for (check, service) in request.context.local.checks() {
+        if !is_readable(service.as_ref()) {
+            continue;
+        }
+        let (service_name, service_tags) = service.map(|service| (service.name, service.tags)).unwrap_or_default();
+        let node = request.context.node_name.clone();
+        // Consul: the definition is not shown.
+        let fields = CheckFields { definition: String::new(), ..check };
+        let row = convert::check(&Check { node, fields, service_name, service_tags, ..Check::default() });
+        checks.insert(row.check_id.clone(), row);
+    }
+    if let Some(text) = request.params.non_empty("filter") {
+        filter_checks(text, &mut checks)?;
+    }
+    response::json_filtered(&request, &token, &checks)
+}
+
+/// Consul evaluates the filter for each check, so that without checks it reports only syntax errors.
+fn filter_checks(text: &str, checks: &mut BTreeMap<String, HealthCheck>) -> Result<(), Error> {
+    match Filter::compile(text, &agent_filter::CHECK) {
+        Ok(filter) => {
+            checks.retain(|_, check| serde_json::to_value(check).is_ok_and(|row| filter.matches(&row)));
+            Ok(())
+        }
+        Err(error) if error.is_syntax() => Err(Error::InvalidFilter(error)),
+        Err(_) if checks.is_empty() => Ok(()),
+        Err(error) => Err(Error::RejectedByServer(error.to_string())),
+    }
+}
+
+/// Converts a service to the agent API's JSON.
+pub(super) fn agent_service(service: ServiceFields, datacenter: &str) -> AgentService {
+    let (passing, warning) = service.weights;
+    let address = |(tag, (address, port))| (tag, ServiceAddress { address, port: i64::from(port) });
+    AgentService {
+        port: service.default_port(),
+        proxy: mesh::agent_proxy(&service),
+        connect: serde_json::from_str(&service.connect).ok(),
+        kind: service.kind,
+        id: service.id,
+        service: service.name,
+        tags: service.tags,
+        meta: service.meta,
+        address: service.address,
+        tagged_addresses: service.tagged_addresses.into_iter().map(address).collect(),
+        weights: Weights { passing: passing.into(), warning: warning.into() },
+        options: service.options,
+        content_hash: String::new(),
+        datacenter: datacenter.to_owned(),
+    }
+}

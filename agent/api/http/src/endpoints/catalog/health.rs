@@ -1,0 +1,110 @@
+//! `/v1/health/…`: checks of nodes and services, and service instances with their health.
+
+use std::sync::Arc;
+
+use agent_backend::calls::Call;
+use agent_backend::calls::catalog::has_tags;
+use agent_backend::calls::health::{ChecksInState, ConnectHealth, NodeChecks, ServiceChecks, ServiceHealth};
+use agent_cache::Encoded;
+use agent_filter::{CHECK, INSTANCE};
+use agent_store::command::CheckStatus;
+use agent_store::query::{Check, InstanceHealth};
+use axum::response::Response;
+
+use super::read::{CatalogRead, RowRenderer};
+use crate::endpoints::convert;
+use crate::handler::error::{Error, ErrorResponse};
+use crate::handler::request::{ApiRequest, ReadParams};
+
+async fn checks_of(
+    request: &ApiRequest,
+    call: impl Call<Reply = Vec<Arc<Check>>>,
+    params: ReadParams,
+) -> Result<Response, ErrorResponse> {
+    let render = |mut checks: Vec<Arc<Check>>, renderer: &RowRenderer| {
+        renderer.sort(&mut checks, |check| &check.node);
+        renderer.shared_rows(checks, |check| convert::check(check))
+    };
+    request.read_rows(params, CatalogRead { view: "checks", call, schema: Some(&CHECK), render: &render }).await
+}
+
+pub(crate) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let params = request.discovery_params()?;
+    checks_of(&request, NodeChecks { node: request.require_tail("node name")? }, params).await
+}
+
+pub(crate) async fn checks(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let params = request.discovery_params()?;
+    let call = ServiceChecks { service: request.require_tail("service name")?, node_meta: request.node_meta() };
+    checks_of(&request, call, params).await
+}
+
+pub(crate) async fn state(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let params = request.discovery_params()?;
+    let name = request.require_tail("check state")?;
+    let state = match name.as_str() {
+        "any" => None,
+        "passing" => Some(CheckStatus::Passing),
+        "warning" => Some(CheckStatus::Warning),
+        "critical" => Some(CheckStatus::Critical),
+        // Consul: an unknown state matches no checks. The index is that of all checks.
+        _ => {
+            let call = ChecksInState::default();
+            let render = |_, renderer: &RowRenderer| renderer.rows(std::iter::empty::<()>());
+            let read = CatalogRead { view: "no checks", call, schema: Some(&CHECK), render: &render };
+            return request.read_rows(params, read).await;
+        }
+    };
+    checks_of(&request, ChecksInState { state, node_meta: request.node_meta() }, params).await
+}
+
+pub(crate) async fn service(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let params = request.discovery_params()?;
+    let tags = request.tags();
+    let passing_only = passing_only(&request);
+    let call = ServiceHealth {
+        node_meta: request.node_meta(),
+        service: request.require_tail("service name")?,
+        tag: tags.first().cloned(),
+        passing_only: *passing_only.as_ref().unwrap_or(&false),
+    };
+    let render = |answer, renderer: &RowRenderer| render_tagged(answer, &tags, renderer);
+    let read = CatalogRead { view: "health", call, schema: Some(&INSTANCE), render: &render };
+    let response = request.read_cacheable_rows(params, read).await?;
+    // Consul 1.8.7 validates this parameter last, and 1.21 before it reads.
+    passing_only?;
+    Ok(response)
+}
+
+fn render_tagged(
+    mut instances: Vec<InstanceHealth>,
+    tags: &[String],
+    renderer: &RowRenderer,
+) -> Result<Encoded, Error> {
+    renderer.sort(&mut instances, |instance| &instance.node.fields.name);
+    instances.retain(|instance| has_tags(tags, &instance.service.fields.tags));
+    renderer.shared_rows(instances, convert::entry)
+}
+
+pub(crate) async fn connect(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let params = request.discovery_params()?;
+    let tags = request.tags();
+    let call = ConnectHealth { service: request.require_tail("service name")?, node_meta: request.node_meta() };
+    let passing_only = passing_only(&request)?;
+    let render = |mut instances: Vec<InstanceHealth>, renderer: &RowRenderer| {
+        instances.retain(|instance| !passing_only || instance.is_passing());
+        render_tagged(instances, &tags, renderer)
+    };
+    request
+        .read_cacheable_rows(params, CatalogRead { view: "mesh", call, schema: Some(&INSTANCE), render: &render })
+        .await
+}
+
+/// Parses `?passing`, which is true without a value.
+fn passing_only(request: &ApiRequest) -> Result<bool, Error> {
+    match request.params.get("passing") {
+        None => Ok(false),
+        Some("") => Ok(true),
+        Some(text) => shared_go::strconv::to_bool(text).ok_or(Error::InvalidPassing),
+    }
+}

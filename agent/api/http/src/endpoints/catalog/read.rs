@@ -1,0 +1,282 @@
+//! The reads of the catalog and health endpoints, from the parameters to the response body.
+//!
+//! [`ApiRequest::read_rows`] applies `?filter` and `?near`, and lets the endpoint render the rows. Bodies
+//! that do not depend on the client come from the backend's cache of replies.
+
+use std::fmt::{Debug, Write};
+
+use agent_backend::calls::catalog::ServiceNodes;
+use agent_backend::calls::health::ServiceHealth;
+use agent_backend::calls::{Call, Read};
+use agent_backend::views::{FromView, VIEW_AGE_MAX, Viewed};
+use agent_cache::{Cached, Encoded, SharedRow};
+use agent_filter::{Filter, Schema};
+use agent_gossip::Distances;
+use agent_store::query::NodeMeta;
+use axum::response::Response;
+use futures_util::FutureExt;
+use serde::Serialize;
+
+use crate::endpoints::coordinate;
+use crate::handler::error::{Error, ErrorResponse};
+use crate::handler::request::{ApiRequest, ConsistencyMode, ReadParams};
+use crate::handler::response::{self, Layout, QueryMeta};
+
+/// How the response to a read of the catalog is rendered.
+pub(super) struct CatalogRead<'a, C: Call> {
+    /// Distinguishes the endpoints that render the same call differently. Part of the cache key.
+    pub(super) view: &'static str,
+    pub(super) call: C,
+    /// The rows that `?filter` applies to; none if the endpoint has no filter.
+    pub(super) schema: Option<&'static Schema>,
+    pub(super) render: &'a Render<'a, C::Reply>,
+}
+
+type Render<'a, T> = dyn Fn(T, &RowRenderer) -> Result<Encoded, Error> + Sync + 'a;
+
+/// Renders rows with the request's filter, order and indentation.
+#[derive(Default)]
+pub(super) struct RowRenderer {
+    filter: Option<Filter>,
+    near: Option<Distances>,
+    layout: Layout,
+    /// The last response to the same request.
+    last: Encoded,
+}
+
+impl RowRenderer {
+    fn after(self, last: Option<&Encoded>) -> Self {
+        Self { last: last.cloned().unwrap_or_default(), ..self }
+    }
+
+    /// Sorts by distance if `?near` is given.
+    pub(super) fn sort<T>(&self, rows: &mut [T], node: impl Fn(&T) -> &str) {
+        if let Some(near) = &self.near {
+            near.sort(rows, node);
+        }
+    }
+
+    pub(super) fn has_filter(&self) -> bool {
+        self.filter.is_some()
+    }
+
+    pub(super) fn matches<R: Serialize>(&self, row: &R) -> bool {
+        let Some(filter) = &self.filter else { return true };
+        serde_json::to_value(row).is_ok_and(|row| filter.matches(&row))
+    }
+
+    /// Encodes the rows that match the filter.
+    pub(super) fn rows<R: Serialize>(&self, rows: impl Iterator<Item = R>) -> Result<Encoded, Error> {
+        let rows: Vec<R> = rows.filter(|row| self.matches(row)).collect();
+        self.json(&rows)
+    }
+
+    /// Like [`Self::rows`], but converts only the rows that the last response did not have.
+    pub(super) fn shared_rows<T: SharedRow, R: Serialize>(
+        &self,
+        rows: Vec<T>,
+        convert: fn(&T) -> R,
+    ) -> Result<Encoded, Error> {
+        let close = self.layout.list_end();
+        let encode = |row: &T| {
+            let row = convert(row);
+            if !self.matches(&row) {
+                return Ok::<_, Error>(Vec::new());
+            }
+            // As an element, it has its indentation.
+            let list = self.layout.encode(&[row])?;
+            Ok(list[1..list.len() - close.len()].to_vec())
+        };
+        let list = self.last.next(rows, [b"[", b",", close], encode)?;
+        if list.count == 0 { self.json::<[()]>(&[]) } else { Ok(list) }
+    }
+
+    pub(super) fn json<T: Serialize + ?Sized>(&self, value: &T) -> Result<Encoded, Error> {
+        Ok(self.layout.encode(value)?.into())
+    }
+}
+
+/// Parameters that change the rendered rows and are not part of the query.
+const RENDER_PARAMS: &[&str] = &["filter", "passing", "tag"];
+/// Room for the usual key of a rendering.
+const KEY_BYTES_EXPECTED: usize = 256;
+
+impl ApiRequest {
+    /// Compiles `?filter`, and finds the distances for `?near`.
+    pub(super) async fn renderer<C: Call>(
+        &self,
+        call: &C,
+        params: ReadParams,
+        schema: Option<&'static Schema>,
+    ) -> Result<RowRenderer, ErrorResponse> {
+        let filter = schema.zip(self.params.non_empty("filter")).map(|(schema, text)| Filter::compile(text, schema));
+        let filter = match filter.transpose() {
+            Ok(filter) => filter,
+            Err(error) => {
+                // Consul: a server reports this error, so errors of reaching the server come first. It looks at the
+                // token later, except for the instances of a service.
+                let is_of_service = [ServiceNodes::METHOD, ServiceHealth::METHOD].contains(&C::METHOD);
+                let read = self.read_catalog(call.clone(), ReadParams { index: 0, ..params }).boxed().await;
+                return Err(match read {
+                    Err(failure) if is_of_service || !failure.error.is_refused_token() => failure,
+                    _ => self.server_error(Error::InvalidFilter(error)),
+                });
+            }
+        };
+        let near = match self.params.non_empty("near") {
+            Some(_) => coordinate::near(self).boxed().await,
+            None => None,
+        };
+        Ok(RowRenderer { filter, near, layout: self.layout(), last: Encoded::default() })
+    }
+
+    pub(super) async fn read_rows<C: Call>(
+        &self,
+        mut params: ReadParams,
+        read: CatalogRead<'_, C>,
+    ) -> Result<Response, ErrorResponse> {
+        let CatalogRead { view, call, schema, render } = read;
+        let renderer = self.renderer(&call, params, schema).await?;
+        // Distances change without a change of the index.
+        if renderer.near.is_some() {
+            let (meta, answer) = self.read_catalog(call, params).boxed().await?;
+            return Ok(response::json_bytes(meta, render(answer, &renderer)?.bytes, false));
+        }
+        let is_gzip = response::accepts_gzip(&self.headers);
+        let key = self.rendering_key(view, &call, is_gzip);
+        let render = |answer, last: Option<&Encoded>| compressed_if(is_gzip, render(answer, &renderer.after(last))?);
+        let reply = self.read_lazy(&call, &mut params).await.map_err(ErrorResponse::with_query_meta)?;
+        let meta = QueryMeta::with_consistency(&reply, params.consistency);
+        let body = self.context.replies.render(&key, reply, render).await?;
+        Ok(response::json_bytes(meta, body.bytes.clone(), is_gzip))
+    }
+
+    fn rendering_key(&self, view: &str, call: &dyn Debug, is_gzip: bool) -> String {
+        let mut key = String::with_capacity(KEY_BYTES_EXPECTED);
+        let _ = write!(key, "{view} {call:?} {:?} {is_gzip}", self.layout());
+        for (name, value) in self.params.pairs().iter().filter(|(name, _)| RENDER_PARAMS.contains(&name.as_str())) {
+            let _ = write!(key, " {name}={value:?}");
+        }
+        key
+    }
+
+    /// Like [`Self::read_rows`], from the agent cache if the request has `?cached`, or from a view if it blocks.
+    pub(super) async fn read_cacheable_rows<C: Call<Reply: Clone + Sync>>(
+        &self,
+        mut params: ReadParams,
+        read: CatalogRead<'_, C>,
+    ) -> Result<Response, ErrorResponse> {
+        if self.is_cached() {
+            return self.read_cached_rows(params, read).boxed().await;
+        }
+        if let Some(from_view) = C::FROM_VIEW
+            && self.may_stream(params)
+            && let Some(response) = self.read_streamed_rows(&mut params, &read, from_view).boxed().await?
+        {
+            return Ok(response);
+        }
+        self.read_rows(params, read).await
+    }
+
+    /// Consul has the same conditions, but ignores `?consistent` and `?max_stale`.
+    fn may_stream(&self, params: ReadParams) -> bool {
+        params.index > 0
+            && !self.backend.is_server()
+            && (params.max_stale.is_zero() || params.max_stale >= VIEW_AGE_MAX)
+            && params.consistency != ConsistencyMode::Consistent
+            && self.params.non_empty("near").is_none()
+            && !self.params.has("merge-central-config")
+    }
+
+    /// None: no view answers, and `params` have the rest of the wait.
+    async fn read_streamed_rows<C: Call>(
+        &self,
+        params: &mut ReadParams,
+        read: &CatalogRead<'_, C>,
+        from_view: FromView<C>,
+    ) -> Result<Option<Response>, ErrorResponse> {
+        let Some(view) = self.backend.view((from_view.query)(&read.call)) else { return Ok(None) };
+        let renderer = self.renderer(&read.call, *params, read.schema).await?;
+        let state = match self.stop.run_until_cancelled(view.block(&self.backend, params.to_options())).await {
+            Some(Viewed::Answer(state)) => state,
+            Some(Viewed::AskServers { wait }) => {
+                params.wait = wait;
+                return Ok(None);
+            }
+            None => return Ok(None),
+        };
+        let is_gzip = response::accepts_gzip(&self.headers);
+        let key = self.rendering_key(read.view, &read.call, is_gzip);
+        let render = |last: Option<&Encoded>| {
+            compressed_if(is_gzip, (read.render)(state.reply_to(&read.call, &from_view).answer, &renderer.after(last))?)
+        };
+        let body = self.context.replies.cached_or(&key, state.version, render).await?;
+        let meta = QueryMeta::with_consistency(&state.reply, params.consistency).streamed_if(true);
+        Ok(Some(response::json_bytes(meta, body.bytes.clone(), is_gzip)))
+    }
+
+    async fn read_cached_rows<C: Call<Reply: Clone + Sync>>(
+        &self,
+        params: ReadParams,
+        read: CatalogRead<'_, C>,
+    ) -> Result<Response, ErrorResponse> {
+        let renderer = self.renderer(&read.call, params, read.schema).await?;
+        let reading = self
+            .stop
+            .run_until_cancelled(self.context.cache.call(&self.backend, &read.call, params.to_options()))
+            .await;
+        let failed = |error: agent_backend::Error| ErrorResponse::with_query_meta(error.into());
+        let Cached { reply, age, is_streamed } = reading.ok_or(Error::ShuttingDown)?.map_err(failed)?;
+        let meta = QueryMeta::with_consistency(&reply, params.consistency).streamed_if(is_streamed);
+        Ok(response::from_cache(response::json_bytes(meta, (read.render)(reply.answer, &renderer)?.bytes, false), age))
+    }
+
+    /// The pairs of all `?node-meta=name:value`.
+    pub(super) fn node_meta(&self) -> NodeMeta {
+        let pair = |text: &str| {
+            let (name, value) = text.split_once(':').unwrap_or((text, ""));
+            (name.to_owned(), value.to_owned())
+        };
+        self.params.all("node-meta").map(pair).collect()
+    }
+
+    /// Reads from the catalog without a cache. Errors have the query headers.
+    pub(crate) async fn read_catalog<C: Call>(
+        &self,
+        call: C,
+        mut params: ReadParams,
+    ) -> Result<(QueryMeta, C::Reply), ErrorResponse> {
+        let reply = self.read_lazy(&call, &mut params).await.map_err(ErrorResponse::with_query_meta)?;
+        Ok((QueryMeta::with_consistency(&reply, params.consistency), reply.answer.evaluate()))
+    }
+
+    /// An error that a Consul server reports, with the query headers.
+    pub(crate) fn server_error(&self, error: Error) -> ErrorResponse {
+        ErrorResponse::with_query_meta(self.as_leader_error(error))
+    }
+
+    /// Consul: an agent that is not the leader forwards the request, and prefixes the leader's error. A request for
+    /// an unknown datacenter reaches no leader.
+    pub(crate) fn as_leader_error(&self, error: Error) -> Error {
+        if let Err(no_path) = self.backend.check_path() {
+            return no_path.into();
+        }
+        if self.backend.is_leader() && !self.backend.is_remote() {
+            return error;
+        }
+        let is_refused_token = error.is_refused_token();
+        let error = match error {
+            // Keeps its status.
+            Error::Backend(error) if is_refused_token => error,
+            error => agent_backend::Error::Refused(error.to_string()),
+        };
+        agent_backend::Error::Remote(Box::new(error)).into()
+    }
+}
+
+fn compressed_if(is_gzip: bool, body: Encoded) -> Result<Encoded, Error> {
+    if !is_gzip {
+        return Ok(body);
+    }
+    response::compress(&body.bytes).map(|bytes| body.replaced(bytes)).ok_or(Error::Compress)
+}

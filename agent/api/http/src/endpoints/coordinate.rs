@@ -1,0 +1,161 @@
+//! `/v1/coordinate/…` and `?near=`: network coordinates of nodes, and sorting by distance.
+//!
+//! The gossip pools of this agent provide the coordinates, since members exchange them while probing. Nodes outside the
+//! pool have the coordinates that clients set here.
+
+use std::time::Duration;
+
+use agent_backend::Consistency;
+use agent_backend::operations::topology;
+use agent_gossip::Distances;
+use axum::http::StatusCode;
+use axum::response::Response;
+use shared_acl::{Access, ReadFilter, Resource};
+use shared_api::coordinate::{Coordinate, CoordinateEntry, DIMENSIONS};
+use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, field};
+
+use crate::handler::error::{Error, ErrorResponse};
+use crate::handler::request::{ApiRequest, ReadParams};
+use crate::handler::response::{self, QueryMeta};
+
+/// A client asks a server for the leader. The coordinates are its own, and do not wait for a server that hangs.
+const LEADER_TIME_MAX: Duration = Duration::from_millis(250);
+/// Far above the size of an update.
+const UPDATE_BYTES_MAX: usize = 64 << 10;
+
+fn check_coordinates_enabled(request: &ApiRequest) -> Result<(), Error> {
+    if request.context.coordinates { Ok(()) } else { Err(Error::CoordinatesDisabled) }
+}
+
+/// Waits as the blocking parameters ask, then returns the coordinates of all nodes, and whether the ACLs of another
+/// datacenter left any out.
+async fn entries(request: &ApiRequest, params: ReadParams) -> Result<(QueryMeta, Vec<CoordinateEntry>, bool), Error> {
+    if request.backend.is_remote() {
+        let reading = request.stop.run_until_cancelled(request.backend.remote_coordinates(params.to_options()));
+        let reply = reading.await.ok_or(Error::ShuttingDown)??;
+        return Ok((QueryMeta::of_gossip(reply.index, reply.known_leader), reply.answer, reply.is_filtered));
+    }
+    let lan = &request.context.lan;
+    if params.index > 0 {
+        let wait = request.backend.options().wait(params.wait);
+        tokio::select! {
+            () = lan.coordinates_after(params.index, wait) => {}
+            () = request.stop.cancelled() => {}
+        }
+    }
+    let (index, entries) = topology::node_coordinates(lan, &request.backend).await;
+    let within = request.backend.widen(LEADER_TIME_MAX);
+    let peers = tokio::time::timeout(within, request.backend.raft_peers(Consistency::Stale)).await;
+    let has_leader = matches!(peers, Ok(Ok(raft)) if !raft.leader.is_empty());
+    Ok((QueryMeta::of_gossip(index, has_leader), entries, false))
+}
+
+/// Whether `?segment=` names another segment than the only one, whose name is empty.
+fn is_other_segment(request: &ApiRequest) -> bool {
+    request.params.non_empty("segment").is_some()
+}
+
+/// Refuses a request as the server would that has the coordinates in Consul.
+async fn require_node(request: &ApiRequest, name: &str, access: Access) -> Result<(), Error> {
+    request.require(Resource::Node, name, access).await.map_err(|error| request.as_leader_error(error))
+}
+
+pub(super) async fn nodes(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    check_coordinates_enabled(&request)?;
+    let params = request.read_params()?;
+    request.check_servers().map_err(ErrorResponse::with_query_meta)?;
+    let (meta, mut entries, is_filtered) = entries(&request, params).await.map_err(ErrorResponse::with_query_meta)?;
+    let token = request.authorizer().await.map_err(|error| request.server_error(error))?;
+    let token = ReadFilter::new(&token);
+    entries.retain(|entry| !is_other_segment(&request) && token.reads(Resource::Node, &entry.node));
+    response::json_with_meta(&request, meta.filtered_if(is_filtered || token.is_filtered()), &entries)
+}
+
+pub(super) async fn node(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    check_coordinates_enabled(&request)?;
+    let params = request.read_params()?;
+    request.check_servers().map_err(ErrorResponse::with_query_meta)?;
+    require_node(&request, &request.tail, Access::Read).await?;
+    let (meta, mut entries, _) = entries(&request, params).await.map_err(ErrorResponse::with_query_meta)?;
+    require_node(&request, &request.tail, Access::Read).await?;
+    entries.retain(|entry| agent_store::is_same_name(&entry.node, &request.tail) && !is_other_segment(&request));
+    if entries.is_empty() {
+        return Ok(response::status(StatusCode::NOT_FOUND));
+    }
+    response::json_with_meta(&request, meta, &entries)
+}
+
+pub(super) async fn datacenters(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    check_coordinates_enabled(&request)?;
+    request.check_servers()?;
+    response::json(&request, &request.context.backend.server_coordinates().await?)
+}
+
+static UPDATE: Struct = Struct {
+    name: "CoordinateUpdateRequest",
+    go_type: "structs.CoordinateUpdateRequest",
+    decoding: Decoding::Inline,
+    fields: &[
+        field("Datacenter", TEXT),
+        field("Node", TEXT),
+        field("Segment", TEXT),
+        field("Coord", GoType::Struct(&COORDINATE)),
+        field("Token", TEXT),
+    ],
+};
+
+static COORDINATE: Struct = Struct {
+    name: "Coordinate",
+    go_type: "coordinate.Coordinate",
+    decoding: Decoding::Inline,
+    fields: &[
+        field("Vec", GoType::List("[]float64", &GoType::Float)),
+        field("Error", GoType::Float),
+        field("Adjustment", GoType::Float),
+        field("Height", GoType::Float),
+    ],
+};
+
+/// Converts a coordinate with the expected number of dimensions.
+fn to_coordinate(fields: &Fields) -> Result<Coordinate, Error> {
+    let vec = <[f64; DIMENSIONS]>::try_from(fields.floats("Vec"));
+    let vec = vec.map_err(|_| Error::InvalidCoordinate("incompatible coordinate"))?;
+    Ok(Coordinate {
+        vec,
+        error: fields.float("Error"),
+        adjustment: fields.float("Adjustment"),
+        height: fields.float("Height"),
+    })
+}
+
+pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
+    check_coordinates_enabled(&request)?;
+    let update = request.take_fields(UPDATE_BYTES_MAX, &UPDATE).await?;
+    if request.params.datacenter().is_none() && !update.str("Datacenter").is_empty() {
+        request.backend = request.backend.clone().in_datacenter(update.str("Datacenter"));
+    }
+    let coordinate = update.object("Coord").ok_or(Error::InvalidCoordinate("invalid coordinate"));
+    let coordinate = coordinate.and_then(|fields| to_coordinate(&fields));
+    let coordinate = coordinate.map_err(|error| request.as_leader_error(error))?;
+    // Updates for a segment are ignored without an error. Consul stores them.
+    require_node(&request, update.str("Node"), Access::Write).await?;
+    let node = if update.text("Segment").is_empty() { update.text("Node") } else { String::new() };
+    if request.backend.is_remote() {
+        request.backend.send_coordinate(&node, &coordinate).await?;
+        Ok(response::empty())
+    } else if request.context.lan.set_coordinate(node, coordinate).await {
+        Ok(response::empty())
+    } else {
+        Err(Error::InvalidCoordinate("invalid coordinate").into())
+    }
+}
+
+/// Distances from the node that `?near=` names. None without the parameter, or if the node has no coordinate.
+pub(super) async fn near(request: &ApiRequest) -> Option<Distances> {
+    // Consul: nodes of two datacenters have no distance.
+    let name = match request.params.non_empty("near").filter(|_| !request.backend.is_remote())? {
+        "_agent" => &request.context.node_name,
+        name => name,
+    };
+    request.context.lan.distances_from(name).await
+}

@@ -1,0 +1,154 @@
+//! `/v1/kv-history/…`, `/v1/kv-purge/…` and `/v1/kv-restore/…`. Quorate's own.
+
+use agent_runtime::clock;
+use agent_store::history::{HistoryCommand, HistoryQuery, Point, RestoreTarget, Selection};
+use axum::http::Method;
+use axum::response::Response;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use shared_api::kv_history::{Limits, View};
+use shared_time::WallTime;
+
+use crate::handler::error::{Error, ErrorResponse};
+use crate::handler::request::ApiRequest;
+use crate::handler::response::{self, QueryMeta};
+
+const PAGE_ROWS: u64 = 100;
+const PAGE_ROWS_MAX: u64 = 100_000;
+
+const COMMON_PARAMS: [&str; 6] = ["datacenter", "dc", "ns", "partition", "pretty", "token"];
+const READ_PARAMS: [&str; 5] = ["consistent", "index", "max_stale", "stale", "wait"];
+
+pub(crate) async fn history(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let prefix = request.tail.clone();
+    let command = match request.method {
+        Method::GET => return list(&request).await,
+        Method::PUT => {
+            admit(&request, &["max-age", "max-bytes", "max-versions"])?;
+            HistoryCommand::Enable { prefix, limits: limits(&request).await? }
+        }
+        _ => {
+            admit(&request, &[])?;
+            HistoryCommand::Disable { prefix }
+        }
+    };
+    write(&request, command).await
+}
+
+pub(crate) async fn purge(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    admit(&request, &["recurse"])?;
+    write(&request, HistoryCommand::Purge(selection(&request)?)).await
+}
+
+/// GET previews what PUT does.
+pub(crate) async fn restore(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let target = RestoreTarget { keys: selection(&request)?, point: point(&request)? };
+    if request.method == Method::PUT {
+        admit(&request, &["at", "cas", "recurse", "to-index"])?;
+        let preview_index = number(&request, "cas", 1, u64::MAX)?;
+        return write(&request, HistoryCommand::Restore { target, preview_index }).await;
+    }
+    admit(&request, &["at", "recurse", "to-index"])?;
+    let reply = request.read(target, request.read_params()?).await.map_err(conflict)?;
+    let meta = QueryMeta::new(&reply);
+    let plan = reply.answer.map_err(|reason| Error::Conflict(reason.to_string()))?;
+    response::json_with_meta(&request, meta, &plan)
+}
+
+async fn list(request: &ApiRequest) -> Result<Response, ErrorResponse> {
+    admit(request, &["limit", "offset", "recurse", "view"])?;
+    let view = request.params.get("view").map(|name| serde_json::from_value(name.into())).transpose();
+    let query = HistoryQuery {
+        keys: selection(request)?,
+        view: view.map_err(|_| invalid("view", "versions, writes or deleted"))?.unwrap_or_default(),
+        offset: number(request, "offset", 0, u32::MAX.into())?.unwrap_or(0) as usize,
+        limit: number(request, "limit", 0, PAGE_ROWS_MAX)?.unwrap_or(PAGE_ROWS) as usize,
+    };
+    let reply = request.read(query, request.read_params()?).await.map_err(conflict)?;
+    response::json_with_meta(request, QueryMeta::new(&reply), &reply.answer)
+}
+
+fn write(request: &ApiRequest, command: HistoryCommand) -> BoxFuture<'_, Result<Response, ErrorResponse>> {
+    async move {
+        match request.backend.apply(command).await.map_err(|error| conflict(error.into()))? {
+            Some(plan) => response::json(request, &plan),
+            None => response::json(request, &true),
+        }
+    }
+    .boxed()
+}
+
+/// Refuses keys that `block_endpoints` hides below `/v1/kv/`, and unknown parameters: a `?dry-run` must not restore.
+fn admit(request: &ApiRequest, params: &[&str]) -> Result<(), Error> {
+    let path = format!("/v1/kv/{}", request.tail);
+    let is_tree = request.params.get("recurse").is_some_and(|value| value != "false");
+    let hides = |blocked: &String| path.starts_with(blocked) || (is_tree && blocked.starts_with(&path));
+    if request.context.block_endpoints.iter().any(hides) {
+        return Err(Error::EndpointBlocked);
+    }
+    let of_reads: &[&str] = if request.method == Method::GET { &READ_PARAMS } else { &[] };
+    let known = [params, of_reads, &COMMON_PARAMS].concat();
+    match request.params.pairs().iter().find(|(name, _)| !known.contains(&name.as_str())) {
+        Some((name, _)) => Err(Error::BadRequest(format!("unknown parameter {name:?}: use {}", known.join(", ")))),
+        None => Ok(()),
+    }
+}
+
+fn selection(request: &ApiRequest) -> Result<Selection, Error> {
+    match request.params.get("recurse") {
+        None | Some("false") => request.require_tail("key name").map(Selection::Key),
+        Some("" | "true") => Ok(Selection::Prefix(request.tail.clone())),
+        Some(_) => Err(invalid("recurse", "true, false or no value")),
+    }
+}
+
+fn point(request: &ApiRequest) -> Result<Point, Error> {
+    match (number(request, "to-index", 1, u64::MAX)?, request.params.get("at")) {
+        (Some(index), None) => Ok(Point::Index(index)),
+        (None, Some(text)) => {
+            let time = shared_go::time::parse(text).map(WallTime::from_micros).filter(|time| *time <= clock::wall());
+            time.map(Point::Time).ok_or_else(|| invalid("at", "a past time with its zone, as 2026-01-31T14:00:00Z"))
+        }
+        _ => Err(Error::BadRequest("give either to-index or at".to_owned())),
+    }
+}
+
+/// A limit that is not given stays as it is: a lower default would drop versions.
+async fn limits(request: &ApiRequest) -> Result<Limits, ErrorResponse> {
+    let versions = number(request, "max-versions", 1, Limits::VERSIONS_MAX)?;
+    let bytes = number(request, "max-bytes", 1 << 10, Limits::BYTES_MAX)?;
+    let age = request.params.get("max-age").map(age).transpose()?;
+    let query = HistoryQuery { keys: Selection::Key(request.tail.clone()), view: View::Versions, offset: 0, limit: 0 };
+    let prefixes = request.read(query, request.read_params()?).await.map_err(conflict)?.answer.prefixes;
+    let current = prefixes.iter().find(|it| it.prefix == request.tail).map_or(Limits::DEFAULT, |it| it.limits);
+    Ok(Limits {
+        versions: versions.unwrap_or(current.versions),
+        age: age.unwrap_or(current.age),
+        bytes: bytes.unwrap_or(current.bytes),
+    })
+}
+
+fn age(text: &str) -> Result<i64, Error> {
+    let age = shared_go::duration::parse(text).ok().filter(|age| age.as_secs() >= 1);
+    age.map(shared_go::duration::to_nanos).ok_or_else(|| invalid("max-age", "a duration of at least 1s, as 720h"))
+}
+
+fn number(request: &ApiRequest, name: &str, min: u64, max: u64) -> Result<Option<u64>, Error> {
+    let Some(text) = request.params.get(name) else { return Ok(None) };
+    let number = text.parse().ok().filter(|number| (min..=max).contains(number));
+    number.map(Some).ok_or_else(|| invalid(name, &format!("a number from {min} to {max}")))
+}
+
+fn invalid(name: &str, expected: &str) -> Error {
+    Error::BadRequest(format!("invalid {name}: give {expected}"))
+}
+
+/// Consul's endpoints answer a refusal of the servers with status 500, which clients would retry.
+fn conflict(error: Error) -> Error {
+    if let Error::Backend(backend) = &error
+        && let agent_backend::Error::Refused(reason) = backend.origin()
+    {
+        return Error::Conflict(reason.clone());
+    }
+    error
+}

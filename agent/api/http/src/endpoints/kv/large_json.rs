@@ -1,0 +1,125 @@
+//! JSON responses with the values of keys, which can be as large as the state. One is rendered as a whole, which
+//! coalesced requests share, if there is memory for it; otherwise piece by piece as its client reads.
+
+use std::io;
+use std::sync::Arc;
+
+use agent_store::query::KvEntry;
+use axum::body::{Body, Bytes};
+use axum::response::Response;
+use serde::Serialize;
+
+use crate::handler::error::ErrorResponse;
+use crate::handler::memory_budget::Reservation;
+use crate::handler::request::ApiRequest;
+use crate::handler::response;
+
+/// The JSON of a key without its name and value.
+const KV_PAIR_BYTES: usize = 128;
+/// A piece ends with the item that takes it beyond this size.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// Renders a body in pieces, as often as it is asked to. An extension of the response, for `fast_path`.
+#[derive(Clone)]
+pub(crate) struct Pieces(Arc<dyn Fn() -> PieceIterator + Send + Sync>);
+
+type PieceIterator = Box<dyn Iterator<Item = io::Result<Bytes>> + Send>;
+
+impl Pieces {
+    pub(crate) fn render(&self) -> PieceIterator {
+        (self.0)()
+    }
+}
+
+/// Estimates the JSON of a key.
+pub(crate) fn key_bytes(entry: &KvEntry) -> usize {
+    KV_PAIR_BYTES + entry.key.len() + entry.value.len() / 3 * 4
+}
+
+/// Responds with `document(items)`, which must have one element for each item in one of its arrays. `bytes_of` estimates
+/// the JSON of an item.
+pub(crate) fn respond<I: Send + Sync + 'static, T: Serialize>(
+    request: &ApiRequest,
+    items: Vec<I>,
+    bytes_of: fn(&I) -> usize,
+    document: impl Fn(&[I]) -> T + Send + Sync + 'static,
+) -> Result<Response, ErrorResponse> {
+    let layout = request.layout();
+    let render = move |items: &[I]| layout.encode(&document(items));
+    if let Some(memory) = request.context.memory.sending.try_reserve(items.iter().map(bytes_of).sum()) {
+        let whole = Reserved { json: render(&items)?, _memory: memory };
+        return Ok(response::json_body(Body::from(Bytes::from_owner(whole))));
+    }
+    metrics::counter!("quorate.http.rendered_in_pieces").increment(1);
+    let pieces = in_pieces(items, bytes_of, render);
+    let mut response = response::json_body(Body::from_stream(futures_util::stream::iter(pieces.render())));
+    response.extensions_mut().insert(pieces);
+    Ok(response)
+}
+
+struct Reserved {
+    json: Vec<u8>,
+    _memory: Reservation,
+}
+
+impl AsRef<[u8]> for Reserved {
+    fn as_ref(&self) -> &[u8] {
+        &self.json
+    }
+}
+
+/// Renders the document for a few items at a time, and cuts off what surrounds their array, but for the first and the
+/// last piece.
+fn in_pieces<I: Send + Sync + 'static>(
+    items: Vec<I>,
+    bytes_of: fn(&I) -> usize,
+    render: impl Fn(&[I]) -> serde_json::Result<Vec<u8>> + Send + Sync + 'static,
+) -> Pieces {
+    let mut bytes = 0;
+    let is_last_of_piece = |at: &usize| {
+        bytes += bytes_of(&items[*at]);
+        let is_last = bytes >= PIECE_BYTES || at + 1 == items.len();
+        bytes = if is_last { 0 } else { bytes };
+        is_last
+    };
+    let ends: Vec<usize> = (0..items.len()).filter(is_last_of_piece).map(|at| at + 1).collect();
+    let count = ends.len();
+    let piece = Arc::new(move |number: usize| {
+        let start = number.checked_sub(1).map_or(0, |before| ends[before]);
+        let empty = render(&[])?;
+        let mut json = render(&items[start..ends[number]])?;
+        let head = empty.iter().zip(&json).take_while(|(a, b)| a == b).count();
+        if number + 1 < count {
+            json.truncate(json[..json.len() - (empty.len() - head)].trim_ascii_end().len());
+            json.push(b',');
+        }
+        Ok(Bytes::from(json).slice(if number == 0 { 0 } else { head }..))
+    });
+    Pieces(Arc::new(move || {
+        let piece = Arc::clone(&piece);
+        Box::new((0..count).map(move |number| piece(number)))
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use shared_go::json::encode;
+
+    use super::*;
+
+    #[test]
+    fn the_pieces_are_the_whole_document() {
+        for (is_pretty, is_nested, count) in [(false, false, 1), (true, false, 5), (false, true, 4), (true, true, 5)] {
+            let render = move |items: &[u32]| {
+                let list: Vec<_> = items.iter().map(|item| json!({ "Value": [item] })).collect();
+                encode(&if is_nested { json!({ "Results": list, "Errors": null }) } else { json!(list) }, is_pretty)
+            };
+            let items: Vec<u32> = (0..count).collect();
+            let pieces = in_pieces(items.clone(), |_| PIECE_BYTES / 2, render);
+            let pieces: Vec<_> = pieces.render().map(|piece| piece.expect("rendered")).collect();
+            assert_eq!(pieces.len(), items.len().div_ceil(2));
+            assert_eq!(String::from_utf8(pieces.concat()), String::from_utf8(render(&items).expect("rendered")));
+        }
+    }
+}

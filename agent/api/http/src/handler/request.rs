@@ -1,0 +1,468 @@
+//! [`ApiRequest`]: the parsed HTTP request that `router` passes to each handler. It has the decoded path and query
+//! parameters, Consul's read options (`?stale`, `?index`, `?wait`) and a body with a size limit. Escapes and numbers
+//! are parsed as in Go.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_backend::calls::Call;
+use agent_backend::{Backend, Consistency, LazyAnswer, ReadOptions, Reply, SharedWatch};
+use agent_cache::CacheControl;
+use axum::body::{Body, Bytes};
+use axum::http::Method;
+use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, HeaderMap};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use parking_lot::Mutex;
+use shared_go::strconv::parse_uint;
+use shared_go::unmarshal::{self, Fields, Struct};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::error::{Error, ErrorResponse};
+use super::memory_budget::{self, Reservation, Stage};
+use super::response::Layout;
+use crate::Context;
+
+/// Time limit for receiving a body without any progress.
+pub(crate) const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a blocking query may take to read the current state at shutdown.
+const SHUTDOWN_READ_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// A request whose endpoint accepts its method.
+pub(crate) struct ApiRequest {
+    pub(crate) context: Arc<Context>,
+    /// The state, with the token and in the datacenter of the request.
+    pub(crate) backend: Backend,
+    pub(crate) method: Method,
+    /// The decoded rest of the path after the endpoint's prefix. Empty unless the endpoint's path ends in `/`.
+    pub(crate) tail: String,
+    pub(crate) params: Params,
+    pub(crate) headers: HeaderMap,
+    /// In a mutex because a body is not `Sync`, and handlers hold references to the request across `.await`.
+    pub(crate) body: Mutex<Body>,
+    /// The memory of the body, and of its decoded form.
+    pub(crate) reserved: [Reservation; 2],
+    /// The other end of the connection, which may be a proxy: see [`Self::client_address`].
+    pub(crate) peer: IpAddr,
+    /// Cancelled at shutdown, or when the client is gone: blocking queries and streams end.
+    pub(crate) stop: CancellationToken,
+    /// The watch that identical blocking queries share.
+    pub(crate) shared_watch: Option<Arc<dyn SharedWatch>>,
+}
+
+/// Decoded query parameters in their original order.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Params(Vec<(String, String)>);
+
+impl Params {
+    /// Parses a query such as `a=1&b;c=%20`. None for an invalid escape.
+    pub(crate) fn parse(query: &str) -> Option<Self> {
+        let mut pairs = Vec::new();
+        for pair in query.split(['&', ';']).filter(|pair| !pair.is_empty()) {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            pairs.push((unescape(name)?, unescape(value)?));
+        }
+        Some(Self(pairs))
+    }
+
+    pub(crate) fn pairs(&self) -> &[(String, String)] {
+        &self.0
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|(key, _)| key == name)
+    }
+
+    /// The first value of a parameter.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    /// The first value of a parameter, unless that is empty.
+    pub(crate) fn non_empty(&self, name: &str) -> Option<&str> {
+        self.get(name).filter(|value| !value.is_empty())
+    }
+
+    /// Consul: `?datacenter=` takes precedence over `?dc=`.
+    pub(crate) fn datacenter(&self) -> Option<&str> {
+        self.non_empty("datacenter").or_else(|| self.non_empty("dc"))
+    }
+
+    pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Encodes the parameters like Go's `url.Values`, sorted by name.
+    pub(crate) fn encode(&self) -> String {
+        let mut pairs: Vec<_> = self.0.iter().collect();
+        pairs.sort_by(|a, b| a.0.cmp(&b.0));
+        let pairs: Vec<_> =
+            pairs.iter().map(|(k, v)| format!("{}={}", shared_go::url::query(k), shared_go::url::query(v))).collect();
+        pairs.join("&")
+    }
+}
+
+/// Decodes the percent escapes of a path. None for an invalid escape; an error with the bytes if they are not UTF-8.
+pub(crate) fn unescape_path(path: &str) -> Option<Result<String, Vec<u8>>> {
+    if path.contains('%') { unescape_bytes(path, false) } else { Some(Ok(path.to_owned())) }
+}
+
+/// Decodes a query component. None for an invalid escape. Invalid UTF-8 becomes U+FFFD.
+fn unescape(text: &str) -> Option<String> {
+    Some(match unescape_bytes(text, true)? {
+        Ok(text) => text,
+        Err(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+    })
+}
+
+fn unescape_bytes(text: &str, plus_is_space: bool) -> Option<Result<String, Vec<u8>>> {
+    let mut bytes = Vec::with_capacity(text.len());
+    let mut rest = text.as_bytes();
+    while let [first, tail @ ..] = rest {
+        rest = tail;
+        match first {
+            b'%' => {
+                let [high, low, tail @ ..] = rest else { return None };
+                let digit = |byte: &u8| char::from(*byte).to_digit(16);
+                bytes.push(u8::try_from(digit(high)? * 16 + digit(low)?).ok()?);
+                rest = tail;
+            }
+            b'+' if plus_is_space => bytes.push(b' '),
+            byte => bytes.push(*byte),
+        }
+    }
+    Some(String::from_utf8(bytes).map_err(std::string::FromUtf8Error::into_bytes))
+}
+
+/// Consul's consistency modes, with their names in the header `X-Consul-Effective-Consistency`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ConsistencyMode {
+    /// Consul's default: the leader answers without confirming its leadership.
+    Leader,
+    Consistent,
+    Stale,
+}
+
+impl ConsistencyMode {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Leader => "leader",
+            Self::Consistent => "consistent",
+            Self::Stale => "stale",
+        }
+    }
+}
+
+/// The parameters that all reads have in common.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ReadParams {
+    pub(crate) consistency: ConsistencyMode,
+    /// A stale reply from an older state is read again from the leader. 0: no limit.
+    pub(crate) max_stale: Duration,
+    /// A blocking query waits for a higher index. 0: respond immediately.
+    pub(crate) index: u64,
+    /// How long a blocking query waits. 0: the default.
+    pub(crate) wait: Duration,
+}
+
+impl ReadParams {
+    /// Turns to the leader if a reply is too stale. True: it has to be read again.
+    pub(crate) fn fall_back_to_leader(&mut self, last_contact_ms: u64) -> bool {
+        let is_too_stale = !self.max_stale.is_zero() && Duration::from_millis(last_contact_ms) > self.max_stale;
+        if is_too_stale {
+            *self = Self { consistency: ConsistencyMode::Leader, max_stale: Duration::ZERO, index: 0, ..*self };
+        }
+        is_too_stale
+    }
+
+    pub(crate) fn to_options(self) -> ReadOptions {
+        let consistency = match self.consistency {
+            ConsistencyMode::Leader => Consistency::Default,
+            ConsistencyMode::Consistent => Consistency::Consistent,
+            ConsistencyMode::Stale => Consistency::Stale,
+        };
+        ReadOptions { consistency, min_index: self.index, wait: self.wait }
+    }
+}
+
+impl ApiRequest {
+    /// The address of the client, as a proxy names it or as the connection has it.
+    pub(crate) fn client_address(&self) -> IpAddr {
+        let forwarded = self.headers.get("x-forwarded-for").and_then(|value| value.to_str().ok());
+        let first = forwarded.and_then(|list| list.split(',').next()?.trim().parse().ok());
+        first.unwrap_or(self.peer)
+    }
+
+    pub(crate) fn layout(&self) -> Layout {
+        if self.params.has("pretty") {
+            Layout::Pretty
+        } else if self.context.always_pretty {
+            Layout::Indented
+        } else {
+            Layout::Compact
+        }
+    }
+
+    /// Parses the read parameters in Consul's order, so that of several errors the same one is reported.
+    pub(crate) fn read_params(&self) -> Result<ReadParams, ErrorResponse> {
+        let consistency = self.consistency()?;
+        self.check_cache_control()?;
+        let (wait, index) = self.blocking_params()?;
+        Ok(ReadParams { consistency, max_stale: self.max_stale()?, index, wait })
+    }
+
+    /// The same for catalog and health, which `discovery_max_stale` makes stale unless the request names a mode.
+    pub(crate) fn discovery_params(&self) -> Result<ReadParams, ErrorResponse> {
+        let params = self.read_params()?;
+        let max_stale = self.context.discovery_max_stale;
+        if max_stale.is_zero() {
+            return Ok(params);
+        }
+        let names_mode = params.consistency != ConsistencyMode::Leader || self.params.has("leader") || self.is_cached();
+        Ok(if names_mode { params } else { ReadParams { consistency: ConsistencyMode::Stale, max_stale, ..params } })
+    }
+
+    /// Whether the agent cache may answer.
+    pub(crate) fn is_cached(&self) -> bool {
+        self.params.has("cached") && self.context.use_cache
+    }
+
+    /// Validates the consistency parameters, for endpoints without blocking queries.
+    pub(crate) fn check_consistency(&self) -> Result<(), Error> {
+        self.consistency()?;
+        self.check_cache_control()
+    }
+
+    fn check_cache_control(&self) -> Result<(), Error> {
+        if self.headers.contains_key(CACHE_CONTROL) { self.cache_control().map(drop) } else { Ok(()) }
+    }
+
+    fn max_stale(&self) -> Result<Duration, Error> {
+        let Some(text) = self.params.non_empty("max_stale") else { return Ok(Duration::ZERO) };
+        shared_go::duration::parse_signed(text).map_err(|_| Error::InvalidMaxStale(text.to_owned()))
+    }
+
+    pub(crate) fn consistency(&self) -> Result<ConsistencyMode, Error> {
+        let stale = !self.max_stale()?.is_zero() || self.params.has("stale");
+        let consistent = self.params.has("consistent");
+        if stale && consistent {
+            return Err(Error::StaleAndConsistent);
+        }
+        if self.is_cached() && consistent {
+            return Err(Error::CachedAndConsistent);
+        }
+        Ok(match (stale, consistent) {
+            (true, _) => ConsistencyMode::Stale,
+            (_, true) => ConsistencyMode::Consistent,
+            _ => ConsistencyMode::Leader,
+        })
+    }
+
+    /// Parses `Cache-Control`. Consul: it has no effect on entries that are refreshed in the background.
+    pub(crate) fn cache_control(&self) -> Result<CacheControl, Error> {
+        let header = self.headers.get(CACHE_CONTROL).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let seconds = |text: &str| {
+            let seconds: i64 = text.parse().map_err(|_| Error::InvalidCacheControl)?;
+            Ok::<_, Error>(Duration::from_secs(seconds.try_into().unwrap_or(0)))
+        };
+        let mut max_age = None;
+        let mut stale_if_error = None;
+        let mut must_revalidate = false;
+        for directive in header.to_ascii_lowercase().split(',').map(str::trim) {
+            match directive.split_once('=') {
+                Some(("max-age", text)) => max_age = Some(seconds(text)?),
+                Some(("stale-if-error", text)) => stale_if_error = Some(seconds(text)?),
+                _ => must_revalidate |= directive == "must-revalidate",
+            }
+        }
+        let max_age = if must_revalidate { Some(Duration::ZERO) } else { max_age };
+        // A request without any limit takes a result of any age rather than an error.
+        let stale_if_error = stale_if_error.or(max_age).unwrap_or(Duration::MAX);
+        Ok(CacheControl { max_age: max_age.unwrap_or_default(), stale_if_error })
+    }
+
+    /// The parameters `wait` and `index` of a blocking query.
+    pub(crate) fn blocking_params(&self) -> Result<(Duration, u64), Error> {
+        let wait = match self.params.non_empty("wait") {
+            Some(text) => shared_go::duration::parse_signed(text).map_err(|_| Error::InvalidWait)?,
+            None => Duration::ZERO,
+        };
+        let index = match self.params.non_empty("index") {
+            Some(text) => parse_uint(text).map_err(|_| Error::InvalidIndex)?,
+            None => 0,
+        };
+        Ok((wait, index))
+    }
+
+    /// Fails where a request to a server would: for an unknown datacenter, and on a client agent that knows no server.
+    pub(crate) fn check_servers(&self) -> Result<(), Error> {
+        self.backend.check_path()?;
+        if self.backend.knows_servers() { Ok(()) } else { Err(agent_backend::Error::NoServers.into()) }
+    }
+
+    /// Reads the state. At shutdown, a blocking query returns the current answer.
+    pub(crate) async fn read<C: Call>(&self, call: C, mut params: ReadParams) -> Result<Reply<C::Reply>, Error> {
+        Ok(self.read_lazy(&call, &mut params).await?.map(LazyAnswer::evaluate))
+    }
+
+    /// Like [`Self::read`], without running the call yet. `params` become those of the reply.
+    pub(crate) async fn read_lazy<C: Call>(
+        &self,
+        call: &C,
+        params: &mut ReadParams,
+    ) -> Result<Reply<LazyAnswer<C>>, Error> {
+        loop {
+            let reply = self.read_once(call, *params).await?;
+            if !params.fall_back_to_leader(reply.last_contact_ms) {
+                return Ok(reply);
+            }
+        }
+    }
+
+    async fn read_once<C: Call>(&self, call: &C, params: ReadParams) -> Result<Reply<LazyAnswer<C>>, Error> {
+        let options = params.to_options();
+        let read = if params.max_stale.is_zero() { Backend::call_own_replica } else { Backend::call_lazy };
+        let mut reply = read(&self.backend, call, options, self.shared_watch.as_ref());
+        if options.min_index == 0 {
+            return Ok(reply.await?);
+        }
+        tokio::select! {
+            reply = &mut reply => return Ok(reply?),
+            () = self.stop.cancelled() => {}
+        }
+        let now = read(&self.backend, call, ReadOptions { min_index: 0, ..options }, None);
+        match timeout(SHUTDOWN_READ_TIMEOUT, now).await {
+            Ok(reply) => Ok(reply?),
+            Err(_) => Err(Error::ShuttingDown),
+        }
+    }
+
+    /// A numeric parameter. `None` if it is absent.
+    pub(crate) fn number(&self, name: &str) -> Result<Option<u64>, Error> {
+        self.params.get(name).map(parse_uint).transpose().map_err(Error::InvalidNumber)
+    }
+
+    /// The rest of the path after the endpoint's prefix, or [`Error::Missing`] with `what` if it is empty.
+    pub(crate) fn require_tail(&self, what: &'static str) -> Result<String, Error> {
+        if self.tail.is_empty() { Err(Error::Missing(what)) } else { Ok(self.tail.clone()) }
+    }
+
+    pub(crate) fn content_length(&self) -> Option<u64> {
+        self.headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok())
+    }
+
+    /// Receives the body. If its `Content-Length` exceeds the limit, fails without reading it.
+    pub(crate) async fn take_body(&mut self, limit: usize) -> Result<Bytes, Error> {
+        let length = self.content_length();
+        let body = std::mem::take(self.body.get_mut());
+        if let Some(length) = length.filter(|length| *length > limit as u64) {
+            return Err(Error::ValueTooLarge { length, limit });
+        }
+        let expected = length.and_then(|length| usize::try_from(length).ok()).unwrap_or(limit);
+        let (body, reserved) =
+            receive(body, limit, expected, &self.context.memory.receiving, self.context.limits.read_timeout).await?;
+        self.reserved[0] = reserved;
+        Ok(body)
+    }
+
+    /// Receives and parses the body.
+    pub(crate) async fn take_fields(&mut self, bytes_max: usize, target: &'static Struct) -> Result<Fields, Error> {
+        let body = self.take_json(bytes_max).await?;
+        Ok(unmarshal::parse(&body, target)?)
+    }
+
+    /// Like [`Self::take_body`], for a body that will be decoded.
+    pub(crate) async fn take_json(&mut self, limit: usize) -> Result<Bytes, Error> {
+        let body = self.take_body(limit).await.map_err(|error| match error {
+            Error::ValueTooLarge { .. } | Error::BodyTooLarge(_) => Error::DefinitionTooLarge(limit),
+            other => other,
+        })?;
+        self.reserved[1] = self.context.memory.decoding.reserve(memory_budget::decoded_bytes(&body)).await?;
+        Ok(body)
+    }
+}
+
+/// Reserves the `expected` bytes once the body turns out to be large.
+async fn receive(
+    body: Body,
+    limit: usize,
+    expected: usize,
+    memory: &Stage,
+    within: Duration,
+) -> Result<(Bytes, Reservation), Error> {
+    let timed_out = |_| Error::ReceiveBody("timed out".to_owned());
+    let mut body = Limited::new(body, limit);
+    let complete = async {
+        // Most bodies have one part. Further ones are copied, since each may keep a larger buffer alive.
+        let mut first = Bytes::new();
+        let mut all = Vec::new();
+        let mut reserved = None;
+        while let Some(frame) = timeout(BODY_IDLE_TIMEOUT, body.frame()).await.map_err(timed_out)? {
+            let frame = frame.map_err(|error| {
+                if error.is::<LengthLimitError>() {
+                    Error::BodyTooLarge(limit)
+                } else {
+                    Error::ReceiveBody(error.to_string())
+                }
+            })?;
+            let part = frame.into_data().unwrap_or_default();
+            if reserved.is_none() && first.len() + all.len() + part.len() > memory.small_bytes {
+                reserved = memory.reserve(expected).await?;
+            }
+            if first.is_empty() && all.is_empty() {
+                first = part;
+            } else {
+                all.extend_from_slice(&std::mem::take(&mut first));
+                all.extend_from_slice(&part);
+            }
+        }
+        Ok((if all.is_empty() { first } else { all.into() }, reserved))
+    };
+    timeout(within, complete).await.map_err(timed_out)?
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::StreamExt;
+
+    use super::*;
+
+    #[track_caller]
+    fn pairs(query: &str, expected: Option<&[(&str, &str)]>) {
+        let expected =
+            expected.map(|list| Params(list.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect()));
+        assert_eq!(Params::parse(query), expected, "{query}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_body_is_received_and_stalled_body_times_out() {
+        let memory = memory_budget::MemoryBudget::default();
+        let body = |pause: u64, count: usize| {
+            let parts = futures_util::stream::iter(0..count).then(move |_| async move {
+                tokio::time::sleep(Duration::from_secs(pause)).await;
+                Ok::<_, std::convert::Infallible>("ab")
+            });
+            receive(Body::from_stream(parts), 8, 8, &memory.receiving, Duration::from_secs(600))
+        };
+        assert_eq!(body(20, 4).await.expect("a body").0, "abababab");
+        assert_eq!(body(0, 0).await.expect("a body").0, "");
+        assert!(matches!(body(20, 5).await, Err(Error::BodyTooLarge(8))));
+        assert!(matches!(body(31, 1).await, Err(Error::ReceiveBody(_))));
+    }
+
+    #[test]
+    fn query_is_parsed_as_by_go() {
+        pairs("", Some(&[]));
+        pairs("a=1&b;c=%20+x&&a=2", Some(&[("a", "1"), ("b", ""), ("c", "  x"), ("a", "2")]));
+        pairs("a=%zz", None);
+        pairs("a=%2", None);
+        pairs("%ff=x=y", Some(&[("\u{fffd}", "x=y")]));
+    }
+
+    #[test]
+    fn parameters_are_encoded_in_order_of_their_names() {
+        let params = Params::parse("recurse&cas=1&token=a%20b&a=/é").expect("a query");
+        assert_eq!(params.encode(), "a=%2F%C3%A9&cas=1&recurse=&token=a+b");
+    }
+}

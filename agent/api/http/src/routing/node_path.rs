@@ -1,0 +1,75 @@
+//! `/v1/node/NAME/…`: a request for one node only, whichever agent a load balancer gives it to. Quorate's own.
+//!
+//! The agent of that name serves it as without the prefix. Any other passes it to `relay`, or refuses it.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::http::header::LOCATION;
+use axum::http::{Method, StatusCode, Uri};
+use axum::response::Response;
+
+use super::relay;
+use super::router::{decode_path, is_blocked, with_configured_headers};
+use crate::handler::error::Error;
+use crate::handler::request::unescape_path;
+use crate::handler::response;
+use crate::{Caller, Context};
+
+pub(super) const NODE_PREFIX: &str = "/v1/node/";
+
+/// A request target, split after the node.
+struct NodePath {
+    /// Decoded.
+    node: String,
+    /// `/v1/node/NAME`, as the client wrote it.
+    prefix: String,
+    /// The same target without a node.
+    plain: Uri,
+}
+
+impl NodePath {
+    fn parse(uri: &Uri) -> Option<Self> {
+        let (name, rest) = uri.path().strip_prefix(NODE_PREFIX)?.split_once('/')?;
+        let node = unescape_path(name)?.ok().filter(|node| !node.is_empty())?;
+        let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+        Some(Self { node, prefix: format!("{NODE_PREFIX}{name}"), plain: format!("/v1/{rest}{query}").parse().ok()? })
+    }
+}
+
+/// Serves a request whose path begins with [`NODE_PREFIX`].
+pub(super) async fn respond(caller: Caller, mut request: Request) -> Response {
+    let context = Arc::clone(&caller.context);
+    let Some(NodePath { node, prefix, plain }) = NodePath::parse(request.uri()) else {
+        return with_configured_headers(&context, response::status(StatusCode::NOT_FOUND));
+    };
+    *request.uri_mut() = plain;
+    let response = match decode_path(&context, &request) {
+        ControlFlow::Break(response) => redirect_below(&prefix, request.method(), response),
+        ControlFlow::Continue(path) if is_blocked_for(&context, &node, &path) => {
+            response::error(&Error::EndpointBlocked.into(), "")
+        }
+        ControlFlow::Continue(path) if node == context.node_name => caller.route(request, path).await,
+        ControlFlow::Continue(path) => match relay::send(&caller, &node, &path, &request.into_parts().0).await {
+            Ok(response) => return response,
+            Err(error) => response::error(&error.into(), ""),
+        },
+    };
+    with_configured_headers(&context, response)
+}
+
+/// Whether `block_endpoints` covers a decoded path, with or without the node.
+pub(super) fn is_blocked_for(context: &Context, node: &str, path: &str) -> bool {
+    let rest = path.strip_prefix("/v1").unwrap_or(path);
+    is_blocked(context, path) || is_blocked(context, &format!("{NODE_PREFIX}{node}{rest}"))
+}
+
+/// Keeps the node in a redirect. Without it, a client that follows would act on any agent.
+fn redirect_below(prefix: &str, method: &Method, response: Response) -> Response {
+    let Some(location) = response.headers().get(LOCATION) else { return response };
+    match location.to_str().ok().and_then(|to| to.strip_prefix("/v1/")) {
+        Some(rest) => response::redirect(method, &format!("{prefix}/{rest}")),
+        None => response::status(StatusCode::NOT_FOUND),
+    }
+}

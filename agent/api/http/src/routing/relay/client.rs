@@ -1,0 +1,233 @@
+//! The relaying end: finds the server, sends it the request, and streams its response to the HTTP client.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use agent_rpc::{Connection, DialError, Pool, RefusalCode, Service, Unsent, payload};
+use agent_runtime::clock;
+use axum::body::Body;
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, stream};
+use serde::de::DeserializeOwned;
+use shared_events::consul_server::ConsulServer;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::{
+    Get, Head, IN_PROGRESS_MAX, LONG_POLL_WAIT, Part, RelayRequest, admit, decode_headers, encode_headers,
+    is_request_header, is_response_header, relayed_endpoint,
+};
+use crate::handler::error::Error;
+use crate::handler::request::Params;
+use crate::handler::{access, response};
+use crate::routing::router::with_configured_headers;
+use crate::{Caller, Context};
+
+/// The time for a response, beyond that for which the server may hold the request.
+const RESPONSE_MARGIN: Duration = Duration::from_secs(4);
+
+static IN_PROGRESS: Semaphore = Semaphore::const_new(IN_PROGRESS_MAX);
+
+/// The reason why a request for another node is not relayed. Nothing was done.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Misdirected {
+    #[error("relays only reads of a server's own state")]
+    NotRelayed,
+    #[error("knows no server of that name in its datacenter")]
+    NoServer,
+    #[error("may not relay a request with Max-Forwards: 0")]
+    NoForwards,
+}
+
+/// The reason why a relayed request has no response. A retry is safe.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Failure {
+    #[error("its RPC port refused the connection")]
+    Refused,
+    #[error("no response in time")]
+    Timeout,
+    #[error("it runs HashiCorp's Consul or an earlier release: use its own HTTP address")]
+    Unsupported,
+    #[error("{IN_PROGRESS_MAX} relayed requests are in progress, try again later")]
+    OverLimit,
+    #[error("invalid response")]
+    InvalidResponse,
+    #[error(transparent)]
+    Rpc(agent_rpc::Error),
+}
+
+impl Failure {
+    /// The value of the header [`shared_api::query::RELAY_ERROR`].
+    pub(crate) fn code(&self) -> &'static str {
+        match self {
+            Self::Refused => "refused",
+            Self::Timeout => "timeout",
+            Self::Unsupported => "unsupported",
+            Self::OverLimit | Self::InvalidResponse | Self::Rpc(_) => "other",
+        }
+    }
+
+    fn is_lost_connection(&self) -> bool {
+        use agent_rpc::Error::{Closed, NeverSent};
+        matches!(self, Self::Rpc(Closed(_) | NeverSent { reason: Unsent::Closed, .. }))
+    }
+
+    fn count(&self) {
+        metrics::counter!("quorate.http.relay.failed", "reason" => self.code()).increment(1);
+    }
+}
+
+impl From<agent_rpc::Error> for Failure {
+    fn from(error: agent_rpc::Error) -> Self {
+        use agent_rpc::Error::{NeverSent, Refused, TimedOut};
+        match &error {
+            NeverSent { reason: Unsent::Dial(DialError::Refused), .. } => Self::Refused,
+            NeverSent { reason: Unsent::Dial(DialError::TimedOut(_)) | Unsent::Deadline, .. } | TimedOut(_) => {
+                Self::Timeout
+            }
+            // A request that has no positional form counts as malformed.
+            Refused { refusal, .. } if matches!(refusal.code, RefusalCode::NoService | RefusalCode::Malformed) => {
+                Self::Unsupported
+            }
+            _ => Self::Rpc(error),
+        }
+    }
+}
+
+struct Server {
+    address: SocketAddr,
+    is_quorate: bool,
+}
+
+/// Relays a request for another node. `path` is decoded, and without the node.
+pub(crate) async fn send(caller: &Caller, node: &str, path: &str, request: &Parts) -> Result<Response, Error> {
+    let context = &caller.context;
+    let misdirected = |reason| {
+        metrics::counter!("quorate.http.misdirected").increment(1);
+        Error::Misdirected { own: context.node_name.clone(), node: node.to_owned(), reason }
+    };
+    if request.headers.get(axum::http::header::MAX_FORWARDS).is_some_and(|hops| hops == "0") {
+        return Err(misdirected(Misdirected::NoForwards));
+    }
+    let query = request.uri.query().unwrap_or_default();
+    let is_relayed = |params: &Params| request.method == Method::GET && relayed_endpoint(path, params).is_some();
+    let params = Params::parse(query).filter(is_relayed).ok_or_else(|| misdirected(Misdirected::NotRelayed))?;
+    let server = find_server(context, node).ok_or_else(|| misdirected(Misdirected::NoServer))?;
+    let pool = context.backend.admit_call()?;
+    let token = context.backend.with_token(access::token(&params, &request.headers)).secret();
+    let get = RelayRequest::Get(Get {
+        node: node.to_owned(),
+        datacenter: context.datacenter.clone(),
+        path: path.to_owned(),
+        query: query.to_owned(),
+        token: (&*token).into(),
+        headers: encode_headers(&request.headers, is_request_header),
+    });
+    metrics::counter!("quorate.http.relay.sent").increment(1);
+    let relayed = exchange(caller, pool, server, &get).await.inspect_err(Failure::count);
+    let response = relayed.map_err(|failure| Error::Relay { node: node.to_owned(), failure })?;
+    Ok(response::finish(response, response::accepts_gzip(&request.headers)).await)
+}
+
+/// Finds a server of any status. Raft still lists one that gossip has reaped, or has not met since a restart.
+fn find_server(context: &Context, node: &str) -> Option<Server> {
+    let members = context.lan.members().borrow().clone();
+    if let Some(member) = members.iter().find(|member| member.name == node) {
+        let server = ConsulServer::from_member(member).filter(|it| it.tags.datacenter == context.datacenter)?;
+        return Some(Server { address: server.rpc_socket()?, is_quorate: server.tags.is_quorate });
+    }
+    let raft = context.backend.status().raft?;
+    let peer = raft.peers.iter().find(|peer| peer.node == node)?;
+    Some(Server { address: peer.address.parse().ok()?, is_quorate: true })
+}
+
+async fn exchange(caller: &Caller, pool: &Pool, server: Server, get: &RelayRequest) -> Result<Response, Failure> {
+    if !server.is_quorate {
+        return Err(Failure::Unsupported);
+    }
+    let permit = admit(&IN_PROGRESS).ok_or(Failure::OverLimit)?;
+    let hold = caller.context.backend.options().rpc_hold_timeout;
+    let (connection, head) = match open(pool, server.address, get, hold).await {
+        // A new connection shows whether the process has ended.
+        Err(failure) if failure.is_lost_connection() => open(pool, server.address, get, hold).await?,
+        opened => opened?,
+    };
+    let body = if head.first.rest.is_some() {
+        Body::from_stream(parts(connection, head.first, permit).take_until(caller.stop.clone().cancelled_owned()))
+    } else {
+        Body::from(head.first.bytes)
+    };
+    let mut response = with_configured_headers(&caller.context, Response::new(body));
+    *response.status_mut() = StatusCode::from_u16(head.status).map_err(|_| Failure::InvalidResponse)?;
+    response.headers_mut().extend(decode_headers(&head.headers, is_response_header));
+    Ok(response)
+}
+
+async fn open(
+    pool: &Pool,
+    address: SocketAddr,
+    get: &RelayRequest,
+    hold: Duration,
+) -> Result<(Connection, Head), Failure> {
+    let connection = pool.open_for_relay(address).await?;
+    let head = call(&connection, get, hold).await?;
+    Ok((connection, head))
+}
+
+/// Streams an open body. A failure cuts the HTTP response, as the death of the server would cut its own.
+fn parts(
+    connection: Connection,
+    first: Part,
+    permit: SemaphorePermit<'static>,
+) -> impl Stream<Item = Result<Bytes, Failure>> {
+    let rest = stream::try_unfold((first.rest, connection, permit), |(id, connection, permit)| async move {
+        let Some(id) = id else { return Ok(None) };
+        let part: Part =
+            call(&connection, &RelayRequest::Read(id), LONG_POLL_WAIT).await.inspect_err(Failure::count)?;
+        Ok(Some((part.bytes, (part.rest, connection, permit))))
+    });
+    // HTTP/2 clients take many empty frames for an attack.
+    let has_content = |part: &Result<Bytes, Failure>| std::future::ready(!part.as_ref().is_ok_and(Bytes::is_empty));
+    stream::iter([Ok(first.bytes)]).chain(rest).filter(has_content)
+}
+
+/// Sends one request, which the server may `hold` for that long.
+async fn call<T: DeserializeOwned>(
+    connection: &Connection,
+    request: &RelayRequest,
+    hold: Duration,
+) -> Result<T, Failure> {
+    let reply = connection.call(Service::Http, payload::encode(request), clock::now() + hold + RESPONSE_MARGIN).await?;
+    payload::decode(&reply).map_err(|_| Failure::InvalidResponse)
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_rpc::Error::{Closed, NeverSent, Refused, TimedOut};
+    use agent_rpc::Refusal;
+
+    use super::*;
+
+    #[test]
+    fn only_a_closed_port_is_reported_as_refused() {
+        let address = SocketAddr::from(([127, 0, 0, 1], 8300));
+        let dial = |error| NeverSent { address, reason: Unsent::Dial(error) };
+        let refusal = |code| Refused { address, refusal: Refusal::new(code, "") };
+        for (error, expected) in [
+            (dial(DialError::Refused), "refused"),
+            (dial(DialError::TimedOut(Duration::ZERO)), "timeout"),
+            (TimedOut(address), "timeout"),
+            (refusal(RefusalCode::NoService), "unsupported"),
+            (refusal(RefusalCode::Malformed), "unsupported"),
+            (dial(DialError::Closed), "other"),
+            (dial(DialError::Tls(String::new())), "other"),
+            (Closed(address), "other"),
+            (refusal(RefusalCode::Busy), "other"),
+            (refusal(RefusalCode::WrongServer), "other"),
+        ] {
+            assert_eq!(Failure::from(error.clone()).code(), expected, "{error}");
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The serving end: runs a relayed request through its endpoint, and keeps unfinished bodies between two reads.
+//!
+//! Trusts no check of the relaying agent, since any peer of the RPC port can send these requests.
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_rpc::{Call, Handler, HandlerResult, Refusal, RefusalCode, payload};
+use agent_runtime::clock;
+use agent_runtime::tasks::Tasks;
+use axum::body::{Body, BodyDataStream};
+use axum::extract::Request;
+use axum::http::header::{DATE, HOST, HeaderValue};
+use axum::response::Response;
+use futures_util::{FutureExt, StreamExt};
+use parking_lot::Mutex;
+use shared_go::url;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+use super::{
+    Get, Head, IN_PROGRESS_MAX, LONG_POLL_WAIT, Part, RelayRequest, admit, decode_headers, encode_headers,
+    is_request_header, is_response_header, relayed_endpoint,
+};
+use crate::handler::access::RelayedToken;
+use crate::handler::error::Error;
+use crate::handler::request::Params;
+use crate::handler::response;
+use crate::routing::node_path;
+use crate::{Caller, Context};
+
+/// A part takes no further frame of the body beyond this size.
+const PART_BYTES: usize = 256 << 10;
+/// A body that nobody reads is dropped after this time, or at most twice as long.
+const IDLE_MAX: Duration = Duration::from_secs(15);
+
+static IN_PROGRESS: Semaphore = Semaphore::const_new(IN_PROGRESS_MAX);
+
+/// The RPC handler of relayed requests. Its streams end with `tasks`.
+pub fn handler(context: Arc<Context>, tasks: &Tasks) -> Handler {
+    let server = Arc::new(Server { context, stop: tasks.token(), bodies: Mutex::default() });
+    tasks.spawn("relayed bodies", Arc::clone(&server).drop_idle_bodies());
+    Arc::new(move |call| Arc::clone(&server).answer(call).boxed())
+}
+
+struct Server {
+    context: Arc<Context>,
+    stop: CancellationToken,
+    /// Bodies with the time of their last read. A read takes its body out, so that cancelling it drops the body.
+    bodies: Mutex<HashMap<Uuid, (OpenBody, Instant)>>,
+}
+
+struct OpenBody {
+    frames: BodyDataStream,
+    _permit: SemaphorePermit<'static>,
+}
+
+impl Server {
+    async fn answer(self: Arc<Self>, call: Call) -> HandlerResult {
+        if call.payload.len() > self.context.head_bytes_max() {
+            return Err(Refusal::new(RefusalCode::Failed, "the request is too large"));
+        }
+        match payload::decode_untrusted(&call.payload)? {
+            RelayRequest::Get(get) => Ok(payload::encode(&self.open(get, call.peer).await?)),
+            RelayRequest::Read(id) => {
+                let found = self.bodies.lock().remove(&id);
+                let (body, _) = found.ok_or_else(|| Refusal::new(RefusalCode::Failed, "the response has expired"))?;
+                Ok(payload::encode(&self.read(body, LONG_POLL_WAIT).await?))
+            }
+        }
+    }
+
+    async fn open(&self, get: Get, peer: SocketAddr) -> Result<Head, Refusal> {
+        if get.node != self.context.node_name || get.datacenter != self.context.datacenter {
+            return Err(Refusal::new(RefusalCode::WrongServer, "another node has this address now"));
+        }
+        if self.stop.is_cancelled() {
+            return Err(Refusal::new(RefusalCode::Stopping, "the HTTP API has shut down"));
+        }
+        let permit = admit(&IN_PROGRESS).ok_or_else(|| Refusal::new(RefusalCode::Busy, "too many relayed requests"))?;
+        let (head, body) = self.respond(get, peer).await?.into_parts();
+        metrics::counter!("quorate.http.relay.served").increment(1);
+        let mut headers = encode_headers(&head.headers, is_response_header);
+        headers.push((DATE.to_string(), clock::wall().http_date()));
+        let first = self.read(OpenBody { frames: body.into_data_stream(), _permit: permit }, Duration::ZERO).await?;
+        Ok(Head { status: head.status.as_u16(), headers, first })
+    }
+
+    async fn respond(&self, get: Get, peer: SocketAddr) -> Result<Response, Refusal> {
+        let not_relayed = || Refusal::new(RefusalCode::NoService, "this request is not relayed");
+        let mut request = Request::new(Body::empty());
+        *request.uri_mut() = format!("{}?{}", url::path(&get.path), get.query).parse().map_err(|_| not_relayed())?;
+        let params = Params::parse(request.uri().query().unwrap_or_default());
+        let endpoint = params.and_then(|params| relayed_endpoint(&get.path, &params)).ok_or_else(not_relayed)?;
+        if node_path::is_blocked_for(&self.context, &get.node, &get.path) {
+            return Ok(response::error(&Error::EndpointBlocked.into(), ""));
+        }
+        *request.headers_mut() = decode_headers(&get.headers, is_request_header);
+        request.headers_mut().insert(HOST, HeaderValue::from_static("localhost"));
+        request.extensions_mut().insert(RelayedToken(get.token));
+        let caller = Caller { context: Arc::clone(&self.context), peer, stop: self.stop.clone() };
+        Ok(caller.respond_at(endpoint, request, None).boxed().await)
+    }
+
+    /// Waits for one frame, and adds those that are ready. Keeps the body unless it has ended.
+    async fn read(&self, mut body: OpenBody, wait: Duration) -> Result<Part, Refusal> {
+        let mut bytes = Vec::new();
+        let mut ready = timeout(wait, body.frames.next()).await.ok();
+        while let Some(next) = ready {
+            let Some(frame) = next else { return Ok(Part { bytes: bytes.into(), rest: None }) };
+            bytes.extend_from_slice(&frame.map_err(|error| Refusal::new(RefusalCode::Failed, error.to_string()))?);
+            ready = if bytes.len() < PART_BYTES { body.frames.next().now_or_never() } else { None };
+        }
+        let id = Uuid::new_v4();
+        self.bodies.lock().insert(id, (body, Instant::now()));
+        Ok(Part { bytes: bytes.into(), rest: Some(id) })
+    }
+
+    async fn drop_idle_bodies(self: Arc<Self>) {
+        while self.stop.run_until_cancelled(sleep(IDLE_MAX)).await.is_some() {
+            let mut bodies = self.bodies.lock();
+            let before = bodies.len();
+            bodies.retain(|_, (_, read_at)| read_at.elapsed() < IDLE_MAX);
+            if bodies.len() < before {
+                metrics::counter!("quorate.http.relay.expired").increment((before - bodies.len()) as u64);
+            }
+        }
+    }
+}

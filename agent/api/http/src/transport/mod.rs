@@ -1,0 +1,15 @@
+//! Connections: HTTP/1, HTTP/2, TLS, and the fast path with its coalescing of requests.
+
+mod connection;
+mod encoded_response;
+mod fast_path;
+mod http2;
+mod http2_target;
+pub(crate) mod https;
+mod request_body;
+mod request_coalescing;
+mod request_target;
+pub(crate) mod server;
+mod shared_stream;
+pub mod unix_socket;
+mod wire;

@@ -1,0 +1,282 @@
+//! HTTP/1 connections: limits, half-closed clients, graceful shutdown. The root calls [`serve`] for each listener.
+//!
+//! `fast_path` serves simple requests. At the first other request a connection moves to hyper for good.
+
+use std::convert::Infallible;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_runtime::tasks::Tasks;
+use agent_runtime::{clock, sockets};
+use axum::http::header::{CONNECTION, HeaderValue};
+use axum::response::Response;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::connection::{Client, Listener, RequestKind, SHUTDOWN_TIMEOUT};
+use super::https::{Https, accept};
+use super::request_target::TargetEscaper;
+use super::shared_stream::SharedStream;
+use super::unix_socket::UnixSocket;
+use super::wire::Wire;
+use super::{fast_path, http2, request_body};
+use crate::Context;
+
+/// The size up to which hyper's buffers grow, unless a head may be larger.
+const BUFFER_BYTES: usize = 256 << 10;
+/// Maximum number of request headers. hyper allocates space for this many in each request.
+const HEADERS_MAX: usize = 1_024;
+/// How long a blocking query or a stream continues after its client half-closed the connection. The client may still
+/// read the response, or may be gone.
+const HALF_CLOSED_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of half-closed connections that get this time. Beyond it, they end immediately.
+const HALF_CLOSED_MAX: usize = 256;
+/// Maximum number of connections beyond a client's limit that are being told so. Further ones are only closed.
+const REFUSALS_MAX: usize = 32;
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time for the last TLS alert, which a client that reads nothing holds up.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Shortest time between two log lines about such connections.
+const REFUSAL_LOG_PAUSE: Duration = Duration::from_secs(10);
+/// Consul: the text.
+const REFUSAL: &str = "Your IP is issuing too many concurrent connections, please rate limit your calls\n";
+
+/// The address of a client on a Unix socket, for logs and `allow_write_http_from`.
+const LOCAL_PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
+/// Serves connections of `listener` until the task group ends. Over TLS if `https` is given.
+pub fn serve(
+    listener: TcpListener,
+    context: Arc<Context>,
+    https: Option<Https>,
+    tasks: Tasks,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        serve_accepted(|| sockets::accept(&listener), context, https, tasks).await;
+    })
+}
+
+/// Serves connections of a Unix socket until the task group ends, then removes its file.
+pub fn serve_unix(
+    socket: UnixSocket,
+    context: Arc<Context>,
+    https: Option<Https>,
+    tasks: Tasks,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        serve_accepted(|| async { (socket.accept().await, LOCAL_PEER) }, context, https, tasks).await;
+    })
+}
+
+async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
+    accept: impl Fn() -> F,
+    context: Arc<Context>,
+    https: Option<Https>,
+    tasks: Tasks,
+) {
+    let connections = context.max_conns_per_client.with_own_counts();
+    let stop = tasks.token();
+    let https = https.map(Arc::new);
+    let shared = Arc::new(Listener {
+        context,
+        coalescer: Arc::default(),
+        stop: stop.clone(),
+        half_closed: Arc::new(Semaphore::new(HALF_CLOSED_MAX)),
+    });
+    let refusals = Arc::new(Semaphore::new(REFUSALS_MAX));
+    let mut refusal_logged_at = None;
+    loop {
+        let (stream, peer) = tokio::select! {
+            accepted = accept() => accepted,
+            () = stop.cancelled() => return,
+        };
+        let Some(connection_permit) = connections.try_acquire(peer.ip()) else {
+            ::metrics::counter!("quorate.http.over_client_limit").increment(1);
+            if refusal_logged_at.is_none_or(|at| clock::now().since(at) >= REFUSAL_LOG_PAUSE) {
+                refusal_logged_at = Some(clock::now());
+                tracing::warn!(target: "agent.http", from = %peer,
+                    "connection refused: limits.http_max_conns_per_client reached");
+            }
+            if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
+                let refusal = timeout(REFUSAL_TIMEOUT, refuse(stream, peer, https.clone(), tasks.clone()));
+                tasks.spawn("http refusal", refusal.map(|_| drop(permit)).boxed());
+            }
+            continue;
+        };
+        // The kernel counts the time in which sent data is not taken. Unix sockets lack the option.
+        #[cfg(target_os = "linux")]
+        if let Some(limit) = shared.context.limits.write_timeout {
+            let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(limit));
+        }
+        let shared = Arc::clone(&shared);
+        let https = https.clone().map(|https| (https, tasks.clone()));
+        // Boxed: a task holds its future twice.
+        let connection = Box::pin(async move {
+            let client = Client::new(peer, connection_permit, shared.stop.child_token());
+            match https {
+                Some((https, tasks)) => serve_https(stream, &client, &https, &shared, &tasks).boxed().await,
+                None => serve_connection(stream, &client, &shared).await,
+            }
+        });
+        tasks.spawn("http connection", connection);
+    }
+}
+
+/// Answers 429 on a connection beyond the limit.
+async fn refuse(stream: TcpStream, peer: SocketAddr, https: Option<Arc<Https>>, tasks: Tasks) -> std::io::Result<()> {
+    let Some(https) = https else { return write_refusal(stream).await };
+    let stream = Arc::new(stream);
+    match accept(&https, SharedStream(Arc::clone(&stream)), &stream, peer).await {
+        Some(accepted) if accepted.get_ref().1.alpn_protocol() != Some(b"h2") => write_refusal(accepted).await,
+        Some(accepted) => http2::refuse(accepted, REFUSAL, tasks).await.map_err(std::io::Error::other),
+        None => Ok(()),
+    }
+}
+
+async fn write_refusal(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::io::Result<()> {
+    // Clients discard a response that precedes their request.
+    stream.read_u8().await?;
+    let head = "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain\r\nConnection: close";
+    stream.write_all(format!("{head}\r\nContent-Length: {}\r\n\r\n{REFUSAL}", REFUSAL.len()).as_bytes()).await?;
+    stream.shutdown().await?;
+    // Closing with unread data would reset the connection, and lose the response.
+    tokio::io::copy(&mut stream.take(BUFFER_BYTES as u64), &mut tokio::io::sink()).await.map(drop)
+}
+
+async fn serve_connection(stream: TcpStream, client: &Client, listener: &Listener) {
+    // Without Nagle's algorithm, small responses do not wait for the acknowledgement of the previous one.
+    let _ = stream.set_nodelay(true);
+    let stream = Arc::new(stream);
+    let mut wire = Wire::Plain(Arc::clone(&stream));
+    if let Some(buffer) = serve_fast_path(&mut wire, &stream, client, listener).await {
+        let io = TargetEscaper::after(buffer, SharedStream(Arc::clone(&stream)));
+        serve_with_hyper(io, &stream, client, listener).boxed().await;
+    }
+}
+
+async fn serve_https(stream: TcpStream, client: &Client, https: &Https, listener: &Listener, tasks: &Tasks) {
+    let _ = stream.set_nodelay(true);
+    let stream = Arc::new(stream);
+    let accepted = tokio::select! {
+        accepted = accept(https, SharedStream(Arc::clone(&stream)), &stream, client.peer) => accepted,
+        () = listener.stop.cancelled() => return,
+    };
+    let Some(accepted) = accepted else { return };
+    if accepted.get_ref().1.alpn_protocol() == Some(b"h2") {
+        return http2::serve(accepted, client, listener, tasks).boxed().await;
+    }
+    let mut wire = Wire::Tls(Box::new(accepted));
+    let unserved = serve_fast_path(&mut wire, &stream, client, listener).await;
+    let Wire::Tls(mut accepted) = wire else { return };
+    if let Some(buffer) = unserved {
+        serve_with_hyper(TargetEscaper::after(buffer, &mut *accepted), &stream, client, listener).boxed().await;
+    }
+    // Without `close_notify`, OpenSSL takes the end of the connection for an attack.
+    let _ = timeout(CLOSE_TIMEOUT, accepted.shutdown()).await;
+}
+
+/// Returns the bytes read so far when a request needs hyper.
+async fn serve_fast_path(wire: &mut Wire, stream: &TcpStream, client: &Client, listener: &Listener) -> Option<Vec<u8>> {
+    // Biased: a write that arrives together with the end of its connection is read first.
+    let result = tokio::select! {
+        biased;
+        result = fast_path::serve(wire, client, listener) => result,
+        () = abandoned(stream, client, listener) => return None,
+        () = shutdown_timeout(&client.stop) => return None,
+    };
+    if let Err(error) = &result {
+        tracing::trace!(target: "agent.http", from = %client.peer, error = %error, "connection ended");
+    }
+    result.ok()?
+}
+
+async fn shutdown_timeout(stop: &CancellationToken) {
+    stop.cancelled().await;
+    tokio::time::sleep(SHUTDOWN_TIMEOUT).await;
+}
+
+/// Returns when the current request may be dropped. Consul: a write is executed even if its client is gone; the
+/// connection then ends at the response.
+async fn abandoned(stream: &TcpStream, client: &Client, listener: &Listener) {
+    client_gone(stream, client, listener).await;
+    if client.has_request(RequestKind::Write) {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Returns when the client is gone. A client that half-closed the connection still gets its response, but its blocking
+/// queries and streams end early: it cannot be distinguished from a client that closed the connection.
+async fn client_gone(stream: &TcpStream, client: &Client, listener: &Listener) {
+    let _ = sockets::read_closed(stream).await;
+    // Boxed: few connections get here, and all would need the memory.
+    Box::pin(async {
+        let may_wait = client.count_as_half_closed(listener);
+        if !may_wait {
+            ::metrics::counter!("quorate.http.half_closed_over_limit").increment(1);
+            if client.has_request(RequestKind::BlockingQuery) {
+                return;
+            }
+        }
+        let time = if may_wait { HALF_CLOSED_TIMEOUT } else { Duration::ZERO };
+        if timeout(time, stream.ready(Interest::ERROR)).await.is_err() {
+            client.cancel_waits.cancel();
+            let _ = stream.ready(Interest::ERROR).await;
+        }
+    })
+    .await;
+}
+
+/// Serves the rest of a connection. `io` carries HTTP over `stream`, in plain text or over TLS.
+async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
+    io: TargetEscaper<S>,
+    stream: &TcpStream,
+    client: &Client,
+    listener: &Listener,
+) {
+    let service = service_fn(|request: hyper::Request<Incoming>| {
+        client.set_request(RequestKind::of(&request));
+        let response = respond(request, client, &listener.context).boxed();
+        async move { Ok::<_, Infallible>(response.await) }
+    });
+    let mut http = hyper::server::conn::http1::Builder::new();
+    http.timer(TokioTimer::new())
+        .header_read_timeout(listener.context.limits.idle_timeout)
+        .max_buf_size(BUFFER_BYTES.max(listener.context.head_bytes_max()))
+        .max_header_size(listener.context.head_bytes_max())
+        .max_headers(HEADERS_MAX);
+    http.half_close(true).title_case_headers(true);
+    let io = io.with_head_timeout(listener.context.limits.read_header_timeout);
+    let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(io), service));
+    let ended = tokio::select! {
+        biased;
+        ended = connection.as_mut() => ended,
+        () = abandoned(stream, client, listener) => return,
+        () = client.stop.cancelled() => {
+            connection.as_mut().graceful_shutdown();
+            match timeout(SHUTDOWN_TIMEOUT, connection).await {
+                Ok(ended) => ended,
+                Err(_) => return,
+            }
+        }
+    };
+    if let Err(error) = ended {
+        tracing::trace!(target: "agent.http", from = %client.peer, error = %error, "connection ended");
+    }
+}
+
+async fn respond(request: hyper::Request<Incoming>, client: &Client, context: &Arc<Context>) -> Response {
+    let (mut response, is_drained) = request_body::respond(client.caller(context), request).await;
+    if !is_drained {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    response
+}
