@@ -6,7 +6,7 @@ mod ca;
 mod catalog;
 mod convert;
 mod coordinate;
-pub(crate) mod kv;
+mod kv;
 mod operator;
 mod prepared_query;
 mod session;

@@ -240,3 +240,16 @@ pub(crate) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/status/peers"                         GET                 : Nothing       => status::peers [FastPath Relayed],
     "/v1/txn"                                  PUT                 : ByRequest     => txn::txn [FastPath],
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_endpoint_is_found_by_its_path() {
+        for (at, endpoint) in ENDPOINTS.iter().enumerate() {
+            let found = candidates(endpoint.path).find(|(_, other)| other.matches(endpoint.path));
+            assert_eq!(found.map(|(at, _)| at), Some(at), "{}", endpoint.path);
+        }
+    }
+}

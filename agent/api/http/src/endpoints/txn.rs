@@ -13,9 +13,8 @@ use shared_api::txn::{self as api, TxnError};
 use super::convert;
 use super::kv::{large_json, validate_key};
 use crate::handler::error::{Error, ErrorResponse};
-use crate::handler::request::{self, ApiRequest};
+use crate::handler::request::{self, ApiRequest, parent_segments};
 use crate::handler::response::QueryMeta;
-use crate::routing::router::parent_segments;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]

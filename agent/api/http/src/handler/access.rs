@@ -10,11 +10,10 @@ use shared_acl::{Access, Authorizer, Denial, Resource, Scope};
 
 use super::error::Error;
 use super::request::{ApiRequest, Params};
-use crate::endpoints::agent::event_access::StreamAccess;
 
 static TOKEN: HeaderName = HeaderName::from_static(shared_api::query::TOKEN);
 
-/// The permissions that all requests to an endpoint need. `router` checks them before the handler runs.
+/// The permissions that all requests to an endpoint need. `routing` checks them before the handler runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Needs {
     /// Anybody may ask, even with a token that does not exist.
@@ -66,12 +65,6 @@ impl ApiRequest {
     /// The permissions of the token on this agent. Everything if access control is off.
     pub(crate) async fn authorizer(&self) -> Result<Arc<Authorizer>, Error> {
         Ok(self.backend.authorizer().await?)
-    }
-
-    /// The permissions of a response that does not end.
-    pub(crate) async fn stream_access(&self) -> Result<StreamAccess, Error> {
-        let token = self.authorizer().await?;
-        Ok(StreamAccess::new(self.backend.clone(), self.context.node_name.clone(), token))
     }
 
     /// Refuses the request unless its token has this access to a resource.

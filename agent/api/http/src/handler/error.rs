@@ -1,6 +1,6 @@
 //! Every error of the HTTP API, with its status code and text. Consul's errors have Consul's texts.
 //!
-//! Handlers return an [`ErrorResponse`] with `?`. Only `router` and `event_stream` reject some requests with status codes of their own.
+//! Handlers return an [`ErrorResponse`] with `?`. Only `routing` and `event_stream` reject some requests with status codes of their own.
 
 use agent_backend::Throttled;
 use agent_ca::NoMesh;
@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use shared_acl::Denial;
 use shared_go::unmarshal::JsonError;
 
-use crate::routing::relay;
+use super::relay_error::{Failure, Misdirected};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -25,9 +25,9 @@ pub(crate) enum Error {
     #[error("Access is restricted")]
     WriteRestricted,
     #[error("This agent is {own:?} and {reason}. Nothing was done: send the request to the agent of {node:?}")]
-    Misdirected { own: String, node: String, reason: relay::Misdirected },
+    Misdirected { own: String, node: String, reason: Misdirected },
     #[error("relay the request to {node:?}: {failure}")]
-    Relay { node: String, failure: relay::Failure },
+    Relay { node: String, failure: Failure },
     #[error("Missing {0}")]
     Missing(&'static str),
     #[error("Must specify either ?id with the server's ID or ?address with IP:port of peer to remove")]

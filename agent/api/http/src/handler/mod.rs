@@ -1,8 +1,11 @@
 //! The types that all handlers work with: the request and its permissions, responses and errors.
 
 pub(crate) mod access;
+pub(crate) mod context;
 pub(crate) mod error;
+pub(crate) mod layout;
 pub(crate) mod memory_budget;
+pub(crate) mod relay_error;
 pub(crate) mod request;
 pub(crate) mod response;
 pub(crate) mod uuid_param;

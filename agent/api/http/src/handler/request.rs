@@ -1,4 +1,4 @@
-//! [`ApiRequest`]: the parsed HTTP request that `router` passes to each handler. It has the decoded path and query
+//! [`ApiRequest`]: the parsed HTTP request that `routing` passes to each handler. It has the decoded path and query
 //! parameters, Consul's read options (`?stale`, `?index`, `?wait`) and a body with a size limit. Escapes and numbers
 //! are parsed as in Go.
 
@@ -19,10 +19,10 @@ use shared_go::unmarshal::{self, Fields, Struct};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::context::Context;
 use super::error::{Error, ErrorResponse};
+use super::layout::Layout;
 use super::memory_budget::{self, Reservation, Stage};
-use super::response::Layout;
-use crate::Context;
 
 /// Time limit for receiving a body without any progress.
 pub(crate) const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -106,6 +106,10 @@ impl Params {
 /// Decodes the percent escapes of a path. None for an invalid escape; an error with the bytes if they are not UTF-8.
 pub(crate) fn unescape_path(path: &str) -> Option<Result<String, Vec<u8>>> {
     if path.contains('%') { unescape_bytes(path, false) } else { Some(Ok(path.to_owned())) }
+}
+
+pub(crate) fn parent_segments(path: &str) -> usize {
+    path.split('/').filter(|segment| *segment == "..").count()
 }
 
 /// Decodes a query component. None for an invalid escape. Invalid UTF-8 becomes U+FFFD.
@@ -299,6 +303,29 @@ impl ApiRequest {
     pub(crate) fn check_servers(&self) -> Result<(), Error> {
         self.backend.check_path()?;
         if self.backend.knows_servers() { Ok(()) } else { Err(agent_backend::Error::NoServers.into()) }
+    }
+
+    /// An error that a Consul server reports, with the query headers.
+    pub(crate) fn server_error(&self, error: Error) -> ErrorResponse {
+        ErrorResponse::with_query_meta(self.as_leader_error(error))
+    }
+
+    /// Consul: an agent that is not the leader forwards the request, and prefixes the leader's error. A request for
+    /// an unknown datacenter reaches no leader.
+    pub(crate) fn as_leader_error(&self, error: Error) -> Error {
+        if let Err(no_path) = self.backend.check_path() {
+            return no_path.into();
+        }
+        if self.backend.is_leader() && !self.backend.is_remote() {
+            return error;
+        }
+        let is_refused_token = error.is_refused_token();
+        let error = match error {
+            // Keeps its status.
+            Error::Backend(error) if is_refused_token => error,
+            error => agent_backend::Error::Refused(error.to_string()),
+        };
+        agent_backend::Error::Remote(Box::new(error)).into()
     }
 
     /// Reads the state. At shutdown, a blocking query returns the current answer.

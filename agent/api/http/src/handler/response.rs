@@ -13,16 +13,14 @@ use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use futures_util::FutureExt;
-use http_body_util::BodyExt;
 use serde::Serialize;
 use shared_acl::ReadFilter;
 use shared_api::prepared_query::BodyMeta;
 use shared_api::query;
-use shared_go::json as encode;
 
 use super::error::{Error, ErrorResponse};
 use super::request::{ApiRequest, ConsistencyMode};
+use crate::transport::response_body::into_bytes;
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
@@ -46,36 +44,6 @@ const HEADERS_EXPECTED: usize = 12;
 const STORED_BYTES_MAX: u16 = 1_024;
 /// A header of gzip without a name or a time (RFC 1952), and that of a final stored block (RFC 1951).
 const STORED_HEADER: [u8; 11] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff, 1];
-
-/// The white space of a JSON body.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Layout {
-    #[default]
-    Compact,
-    /// With `-dev`. Has no final newline, since clients compare bodies with `true`.
-    Indented,
-    /// With `?pretty`: indented, and with a final newline.
-    Pretty,
-}
-
-impl Layout {
-    pub(crate) fn encode<T: Serialize + ?Sized>(self, value: &T) -> serde_json::Result<Vec<u8>> {
-        let mut json = encode::encode(value, self != Self::Compact)?;
-        if self == Self::Indented {
-            json.pop();
-        }
-        Ok(json)
-    }
-
-    /// The bytes after the last element of a list.
-    pub(crate) fn list_end(self) -> &'static [u8] {
-        match self {
-            Self::Compact => b"]",
-            Self::Indented => b"\n]",
-            Self::Pretty => b"\n]\n",
-        }
-    }
-}
 
 /// Consul's `QueryMeta`: the `X-Consul-…` headers about the state from which a read was answered.
 #[derive(Clone, Copy, Debug)]
@@ -313,16 +281,6 @@ pub(crate) async fn finish(mut response: Response, gzip: bool) -> Response {
     }
 }
 
-/// Takes a body that is in memory, and so needs no limit.
-pub(crate) async fn into_bytes(mut body: Body) -> Result<Bytes, axum::Error> {
-    let first = body.frame().await.transpose()?.and_then(|frame| frame.into_data().ok()).unwrap_or_default();
-    if body.is_end_stream() {
-        return Ok(first);
-    }
-    let rest = axum::body::to_bytes(body, usize::MAX).boxed().await?;
-    Ok([first, rest].concat().into())
-}
-
 /// Encodes a body as gzip.
 pub(crate) fn compress(bytes: &[u8]) -> Option<Bytes> {
     if let Ok(len @ ..=STORED_BYTES_MAX) = u16::try_from(bytes.len()) {
@@ -349,14 +307,6 @@ pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[tokio::test]
-    async fn a_body_is_taken_whole() {
-        let parts = futures_util::stream::iter(["a", "", "bc"].map(Ok::<_, std::io::Error>));
-        for (body, expected) in [(Body::empty(), ""), (Body::from("a"), "a"), (Body::from_stream(parts), "abc")] {
-            assert_eq!(into_bytes(body).await.expect("bytes"), expected);
-        }
-    }
 
     #[test]
     fn bodies_of_any_size_are_valid_gzip() {

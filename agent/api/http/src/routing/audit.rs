@@ -7,8 +7,8 @@ use axum::http::request::Parts;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
-use super::router::secret_in;
-use crate::Caller;
+use super::api::Caller;
+use super::request_log::secret_in;
 use crate::handler::request::{Params, unescape_path};
 
 /// The parameters that are logged. Others may have a secret or a value, even as their name.

@@ -1,6 +1,11 @@
 //! Takes a request to its endpoint, to the web view, or to another server.
 
+pub(crate) mod api;
 mod audit;
+mod dispatch;
 mod node_path;
 pub(crate) mod relay;
+mod request_head;
+mod request_log;
 pub(crate) mod router;
+mod service;

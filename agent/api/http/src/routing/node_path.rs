@@ -10,12 +10,13 @@ use axum::http::header::LOCATION;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::Response;
 
+use super::api::{Caller, is_blocked, with_configured_headers};
 use super::relay;
-use super::router::{decode_path, is_blocked, with_configured_headers};
+use super::request_head::decode_path;
+use crate::handler::context::Context;
 use crate::handler::error::Error;
 use crate::handler::request::unescape_path;
 use crate::handler::response;
-use crate::{Caller, Context};
 
 pub(super) const NODE_PREFIX: &str = "/v1/node/";
 

@@ -12,7 +12,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::request_coalescing::Coalescer;
-use crate::{Caller, Context};
+use crate::handler::context::Context;
+use crate::routing::api::Caller;
 
 /// Go: a head may exceed `max_header_bytes` by this much.
 const HEAD_SPARE_BYTES: usize = 4096;

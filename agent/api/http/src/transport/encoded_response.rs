@@ -12,8 +12,7 @@ use parking_lot::Mutex;
 use shared_api::query;
 use tokio::net::TcpStream;
 
-use crate::endpoints::kv::large_json::Pieces;
-use crate::handler::response;
+use super::response_body::{Pieces, into_bytes};
 
 /// Bodies up to this size are copied behind the head, so that one write suffices.
 const INLINE_BODY_MAX: usize = 16 << 10;
@@ -47,7 +46,7 @@ impl EncodedResponse {
         let (mut parts, body) = response.into_parts();
         let pieces = parts.extensions.remove::<Pieces>();
         let body = if pieces.is_some() { Body::empty() } else { body };
-        let body = response::into_bytes(body).await.map_err(io::Error::other)?;
+        let body = into_bytes(body).await.map_err(io::Error::other)?;
         let is_inline = body.len() <= INLINE_BODY_MAX;
         let mut head = Vec::with_capacity(HEAD_BYTES_EXPECTED + if is_inline { body.len() } else { 0 });
         head.extend_from_slice(b"HTTP/1.1 ");

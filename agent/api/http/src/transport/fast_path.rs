@@ -21,11 +21,11 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::connection::{Client, Listener, RequestKind};
 use super::encoded_response::EncodedResponse;
+use super::host_header::is_host;
 use super::request_coalescing::{Broadcast, CoalescedRequest, Completion, Delivery, Signal, Waiter};
 use super::request_target;
 use super::wire::Wire;
 use crate::endpoints::table;
-use crate::routing::router;
 
 /// Longer request heads go to hyper.
 const HEAD_BYTES_MAX: usize = 8 << 10;
@@ -223,7 +223,7 @@ fn parse(bytes: &[u8]) -> Option<Status<Simple>> {
                 request.headers_mut().append(name, HeaderValue::from_str(value).ok()?);
             }
             other if UNSUPPORTED_HEADERS.contains(&other) => return None,
-            "host" if !router::is_host(value.as_bytes()) || request.headers().contains_key(HOST) => return None,
+            "host" if !is_host(value.as_bytes()) || request.headers().contains_key(HOST) => return None,
             _ => {
                 request.headers_mut().append(name, HeaderValue::from_str(value).ok()?);
             }

@@ -25,8 +25,8 @@ use super::connection::{Client, Listener, SHUTDOWN_TIMEOUT};
 use super::http2_target::{FRAME_BYTES_MAX, PathEscaper};
 use super::request_body;
 use super::shared_stream::SharedStream;
-use crate::Caller;
 use crate::handler::response;
+use crate::routing::api::Caller;
 
 /// Requests in progress on one connection, as in Go's server. Clients open another connection for more.
 const STREAMS_MAX: u32 = 250;

@@ -3,12 +3,14 @@
 mod connection;
 mod encoded_response;
 mod fast_path;
+pub(crate) mod host_header;
 mod http2;
 mod http2_target;
 pub(crate) mod https;
 mod request_body;
 mod request_coalescing;
 mod request_target;
+pub(crate) mod response_body;
 pub(crate) mod server;
 mod shared_stream;
 pub mod unix_socket;

@@ -15,7 +15,7 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
-use crate::Caller;
+use crate::routing::api::Caller;
 
 /// Limits for draining an unread body. If the connection is closed while the client still sends, the client gets a
 /// connection error instead of the response.

@@ -29,7 +29,7 @@ use super::shared_stream::SharedStream;
 use super::unix_socket::UnixSocket;
 use super::wire::Wire;
 use super::{fast_path, http2, request_body};
-use crate::Context;
+use crate::handler::context::Context;
 
 /// The size up to which hyper's buffers grow, unless a head may be larger.
 const BUFFER_BYTES: usize = 256 << 10;

@@ -12,7 +12,7 @@ use shared_api::acl::Token;
 use shared_api::login::{AuthMethod, BindingRule, Login};
 use shared_go::unmarshal::{Decoding, GoType, INDEX, Struct, TEXT, TEXT_MAP, field, parse};
 
-use super::{TEMPLATE_VARIABLES, check_tail, delete, id, one, read, read_body, read_by_id, require_write, save};
+use super::crud::{TEMPLATE_VARIABLES, check_tail, delete, id, one, read, read_body, read_by_id, require_write, save};
 use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response::{self, QueryMeta};

@@ -12,7 +12,7 @@ use axum::response::Response;
 use shared_api::acl::{Policy, PolicyStub};
 use shared_go::unmarshal::{Decoding, INDEX, Struct, TEXT, TEXT_LIST, field};
 
-use super::{check_tail, delete, id, one, read, read_body, read_by_id, require_write, save};
+use super::crud::{check_tail, delete, id, one, read, read_body, read_by_id, require_write, save};
 use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response::{self, QueryMeta};

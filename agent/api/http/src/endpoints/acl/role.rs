@@ -10,7 +10,7 @@ use axum::response::Response;
 use shared_api::acl::Role;
 use shared_go::unmarshal::{Decoding, INDEX, Struct, TEXT, field};
 
-use super::{
+use super::crud::{
     LINKS, NODE_IDENTITIES, SERVICE_IDENTITIES, TEMPLATED_POLICIES, check_tail, delete, id, one, read, read_body,
     read_by_id, require_write, save,
 };

@@ -6,7 +6,7 @@ use serde::Serialize;
 use shared_acl::{Access, Authorizer, Resource, Scope};
 use shared_go::unmarshal::{Decoding, Fields, GoType, Struct, TEXT, field, parse_list};
 
-use super::BODY_BYTES_MAX;
+use super::crud::BODY_BYTES_MAX;
 use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;

@@ -7,7 +7,7 @@ use serde_json::json;
 use shared_acl::{TEMPLATES, Template};
 use shared_api::acl::{PolicyTemplate, TemplateVariables};
 
-use super::{TEMPLATE_VARIABLES, read_body, require_read};
+use super::crud::{TEMPLATE_VARIABLES, read_body, require_read};
 use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;

@@ -15,9 +15,9 @@ use shared_go::strconv::parse_bool;
 use shared_go::unmarshal::{Decoding, GoType, INDEX, Struct, TEXT, field};
 use uuid::Uuid;
 
-use super::{
+use super::crud::{
     LINKS, NODE_IDENTITIES, SERVICE_IDENTITIES, TEMPLATED_POLICIES, check_tail, delete, one, read, read_body,
-    read_by_id, rejected, require_write, save,
+    read_by_id, rejected, require_read, require_write, save,
 };
 use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
@@ -128,7 +128,7 @@ pub(crate) async fn tokens(request: ApiRequest) -> Result<Response, ErrorRespons
     let call = match TokenList::with_filters(filter("policy"), filter("role"), filter("authmethod")) {
         Ok(call) => call,
         Err(error) => {
-            super::require_read(&request).await?;
+            require_read(&request).await?;
             return Err(request.server_error(Error::RejectedByServer(error.to_string())));
         }
     };

@@ -8,19 +8,30 @@ use shared_acl::{Access, Authorizer, Resource};
 use shared_events::{Body, Event, LockEvent, UserEvent};
 use tokio::time::Instant;
 
+use crate::handler::error::Error;
+use crate::handler::request::ApiRequest;
+
 /// How often a stream asks again what its token may do.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The permissions behind a stream. It ends when its token may no longer read the agent.
-pub(crate) struct StreamAccess {
+pub(super) struct StreamAccess {
     backend: Backend,
     node_name: String,
     token: Arc<Authorizer>,
     next_check: Instant,
 }
 
+impl ApiRequest {
+    /// The permissions of a response that does not end.
+    pub(super) async fn stream_access(&self) -> Result<StreamAccess, Error> {
+        let token = self.authorizer().await?;
+        Ok(StreamAccess::new(self.backend.clone(), self.context.node_name.clone(), token))
+    }
+}
+
 impl StreamAccess {
-    pub(crate) fn new(backend: Backend, node_name: String, token: Arc<Authorizer>) -> Self {
+    pub(super) fn new(backend: Backend, node_name: String, token: Arc<Authorizer>) -> Self {
         backend.follow_events();
         Self { backend, node_name, token, next_check: Instant::now() + RECHECK_INTERVAL }
     }
@@ -43,7 +54,7 @@ impl StreamAccess {
     }
 
     /// Whether the token may read the event in this frame. Framing events have no data of the cluster.
-    pub(crate) fn may_read(&self, frame: &[u8]) -> bool {
+    pub(super) fn may_read(&self, frame: &[u8]) -> bool {
         let of_events = [Resource::Event, Resource::Key, Resource::Node, Resource::Service, Resource::Session];
         if of_events.into_iter().all(|resource| self.token.reads_all(resource)) {
             return true;

@@ -29,7 +29,7 @@ use shared_events::consul_server::ConsulServer;
 use shared_events::{MemberState, MemberStatus, RaftState, Role};
 
 use super::convert;
-use crate::Context;
+use crate::handler::context::Context;
 use crate::handler::error::{Error, ErrorResponse};
 use crate::handler::request::ApiRequest;
 use crate::handler::response;

@@ -19,8 +19,9 @@ use serde::Serialize;
 
 use crate::endpoints::coordinate;
 use crate::handler::error::{Error, ErrorResponse};
+use crate::handler::layout::Layout;
 use crate::handler::request::{ApiRequest, ConsistencyMode, ReadParams};
-use crate::handler::response::{self, Layout, QueryMeta};
+use crate::handler::response::{self, QueryMeta};
 
 /// How the response to a read of the catalog is rendered.
 pub(super) struct CatalogRead<'a, C: Call> {
@@ -248,29 +249,6 @@ impl ApiRequest {
     ) -> Result<(QueryMeta, C::Reply), ErrorResponse> {
         let reply = self.read_lazy(&call, &mut params).await.map_err(ErrorResponse::with_query_meta)?;
         Ok((QueryMeta::with_consistency(&reply, params.consistency), reply.answer.evaluate()))
-    }
-
-    /// An error that a Consul server reports, with the query headers.
-    pub(crate) fn server_error(&self, error: Error) -> ErrorResponse {
-        ErrorResponse::with_query_meta(self.as_leader_error(error))
-    }
-
-    /// Consul: an agent that is not the leader forwards the request, and prefixes the leader's error. A request for
-    /// an unknown datacenter reaches no leader.
-    pub(crate) fn as_leader_error(&self, error: Error) -> Error {
-        if let Err(no_path) = self.backend.check_path() {
-            return no_path.into();
-        }
-        if self.backend.is_leader() && !self.backend.is_remote() {
-            return error;
-        }
-        let is_refused_token = error.is_refused_token();
-        let error = match error {
-            // Keeps its status.
-            Error::Backend(error) if is_refused_token => error,
-            error => agent_backend::Error::Refused(error.to_string()),
-        };
-        agent_backend::Error::Remote(Box::new(error)).into()
     }
 }
 

@@ -1,7 +1,6 @@
 //! JSON responses with the values of keys, which can be as large as the state. One is rendered as a whole, which
 //! coalesced requests share, if there is memory for it; otherwise piece by piece as its client reads.
 
-use std::io;
 use std::sync::Arc;
 
 use agent_store::query::KvEntry;
@@ -13,23 +12,12 @@ use crate::handler::error::ErrorResponse;
 use crate::handler::memory_budget::Reservation;
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
+use crate::transport::response_body::Pieces;
 
 /// The JSON of a key without its name and value.
 const KV_PAIR_BYTES: usize = 128;
 /// A piece ends with the item that takes it beyond this size.
 const PIECE_BYTES: usize = 64 << 10;
-
-/// Renders a body in pieces, as often as it is asked to. An extension of the response, for `fast_path`.
-#[derive(Clone)]
-pub(crate) struct Pieces(Arc<dyn Fn() -> PieceIterator + Send + Sync>);
-
-type PieceIterator = Box<dyn Iterator<Item = io::Result<Bytes>> + Send>;
-
-impl Pieces {
-    pub(crate) fn render(&self) -> PieceIterator {
-        (self.0)()
-    }
-}
 
 /// Estimates the JSON of a key.
 pub(crate) fn key_bytes(entry: &KvEntry) -> usize {

@@ -18,10 +18,9 @@ use shared_acl::{Access, Resource};
 
 use self::json::KvJson;
 use crate::handler::error::{Error, ErrorResponse};
-use crate::handler::request::{ApiRequest, ReadParams, unescape_path};
+use crate::handler::request::{ApiRequest, ReadParams, parent_segments, unescape_path};
 use crate::handler::response::{self, QueryMeta};
 use crate::handler::uuid_param;
-use crate::routing::router::parent_segments;
 
 pub(crate) async fn kv(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use agent_rpc::{Connection, DialError, Pool, RefusalCode, Service, Unsent, payload};
+use agent_rpc::{Connection, Pool, Service, payload};
 use agent_runtime::clock;
 use axum::body::Body;
 use axum::http::request::Parts;
@@ -15,86 +15,21 @@ use serde::de::DeserializeOwned;
 use shared_events::consul_server::ConsulServer;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::{
+use super::protocol::{
     Get, Head, IN_PROGRESS_MAX, LONG_POLL_WAIT, Part, RelayRequest, admit, decode_headers, encode_headers,
     is_request_header, is_response_header, relayed_endpoint,
 };
+use crate::handler::context::Context;
 use crate::handler::error::Error;
+use crate::handler::relay_error::{Failure, Misdirected};
 use crate::handler::request::Params;
 use crate::handler::{access, response};
-use crate::routing::router::with_configured_headers;
-use crate::{Caller, Context};
+use crate::routing::api::{Caller, with_configured_headers};
 
 /// The time for a response, beyond that for which the server may hold the request.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(4);
 
 static IN_PROGRESS: Semaphore = Semaphore::const_new(IN_PROGRESS_MAX);
-
-/// The reason why a request for another node is not relayed. Nothing was done.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Misdirected {
-    #[error("relays only reads of a server's own state")]
-    NotRelayed,
-    #[error("knows no server of that name in its datacenter")]
-    NoServer,
-    #[error("may not relay a request with Max-Forwards: 0")]
-    NoForwards,
-}
-
-/// The reason why a relayed request has no response. A retry is safe.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
-    #[error("its RPC port refused the connection")]
-    Refused,
-    #[error("no response in time")]
-    Timeout,
-    #[error("it runs HashiCorp's Consul or an earlier release: use its own HTTP address")]
-    Unsupported,
-    #[error("{IN_PROGRESS_MAX} relayed requests are in progress, try again later")]
-    OverLimit,
-    #[error("invalid response")]
-    InvalidResponse,
-    #[error(transparent)]
-    Rpc(agent_rpc::Error),
-}
-
-impl Failure {
-    /// The value of the header [`shared_api::query::RELAY_ERROR`].
-    pub(crate) fn code(&self) -> &'static str {
-        match self {
-            Self::Refused => "refused",
-            Self::Timeout => "timeout",
-            Self::Unsupported => "unsupported",
-            Self::OverLimit | Self::InvalidResponse | Self::Rpc(_) => "other",
-        }
-    }
-
-    fn is_lost_connection(&self) -> bool {
-        use agent_rpc::Error::{Closed, NeverSent};
-        matches!(self, Self::Rpc(Closed(_) | NeverSent { reason: Unsent::Closed, .. }))
-    }
-
-    fn count(&self) {
-        metrics::counter!("quorate.http.relay.failed", "reason" => self.code()).increment(1);
-    }
-}
-
-impl From<agent_rpc::Error> for Failure {
-    fn from(error: agent_rpc::Error) -> Self {
-        use agent_rpc::Error::{NeverSent, Refused, TimedOut};
-        match &error {
-            NeverSent { reason: Unsent::Dial(DialError::Refused), .. } => Self::Refused,
-            NeverSent { reason: Unsent::Dial(DialError::TimedOut(_)) | Unsent::Deadline, .. } | TimedOut(_) => {
-                Self::Timeout
-            }
-            // A request that has no positional form counts as malformed.
-            Refused { refusal, .. } if matches!(refusal.code, RefusalCode::NoService | RefusalCode::Malformed) => {
-                Self::Unsupported
-            }
-            _ => Self::Rpc(error),
-        }
-    }
-}
 
 struct Server {
     address: SocketAddr,
@@ -147,7 +82,7 @@ async fn exchange(caller: &Caller, pool: &Pool, server: Server, get: &RelayReque
     if !server.is_quorate {
         return Err(Failure::Unsupported);
     }
-    let permit = admit(&IN_PROGRESS).ok_or(Failure::OverLimit)?;
+    let permit = admit(&IN_PROGRESS).ok_or(Failure::OverLimit(IN_PROGRESS_MAX))?;
     let hold = caller.context.backend.options().rpc_hold_timeout;
     let (connection, head) = match open(pool, server.address, get, hold).await {
         // A new connection shows whether the process has ended.
@@ -201,33 +136,4 @@ async fn call<T: DeserializeOwned>(
 ) -> Result<T, Failure> {
     let reply = connection.call(Service::Http, payload::encode(request), clock::now() + hold + RESPONSE_MARGIN).await?;
     payload::decode(&reply).map_err(|_| Failure::InvalidResponse)
-}
-
-#[cfg(test)]
-mod tests {
-    use agent_rpc::Error::{Closed, NeverSent, Refused, TimedOut};
-    use agent_rpc::Refusal;
-
-    use super::*;
-
-    #[test]
-    fn only_a_closed_port_is_reported_as_refused() {
-        let address = SocketAddr::from(([127, 0, 0, 1], 8300));
-        let dial = |error| NeverSent { address, reason: Unsent::Dial(error) };
-        let refusal = |code| Refused { address, refusal: Refusal::new(code, "") };
-        for (error, expected) in [
-            (dial(DialError::Refused), "refused"),
-            (dial(DialError::TimedOut(Duration::ZERO)), "timeout"),
-            (TimedOut(address), "timeout"),
-            (refusal(RefusalCode::NoService), "unsupported"),
-            (refusal(RefusalCode::Malformed), "unsupported"),
-            (dial(DialError::Closed), "other"),
-            (dial(DialError::Tls(String::new())), "other"),
-            (Closed(address), "other"),
-            (refusal(RefusalCode::Busy), "other"),
-            (refusal(RefusalCode::WrongServer), "other"),
-        ] {
-            assert_eq!(Failure::from(error.clone()).code(), expected, "{error}");
-        }
-    }
 }

@@ -22,16 +22,17 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::{
+use super::protocol::{
     Get, Head, IN_PROGRESS_MAX, LONG_POLL_WAIT, Part, RelayRequest, admit, decode_headers, encode_headers,
     is_request_header, is_response_header, relayed_endpoint,
 };
 use crate::handler::access::RelayedToken;
+use crate::handler::context::Context;
 use crate::handler::error::Error;
 use crate::handler::request::Params;
 use crate::handler::response;
+use crate::routing::api::Caller;
 use crate::routing::node_path;
-use crate::{Caller, Context};
 
 /// A part takes no further frame of the body beyond this size.
 const PART_BYTES: usize = 256 << 10;

@@ -11,7 +11,7 @@ use shared_events::{MemberStatus, Role};
 use tokio::time::timeout;
 
 use super::process;
-use crate::Context;
+use crate::handler::context::Context;
 
 /// A new leader has no health report yet. The gauges are omitted if there is none within this time.
 const HEALTH_TIMEOUT: Duration = Duration::from_millis(100);

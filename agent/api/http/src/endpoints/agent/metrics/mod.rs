@@ -25,8 +25,8 @@ use shared_time::WallTime;
 use tokio_util::sync::CancellationToken;
 
 pub use self::host::record_host_gauges;
-use crate::Context;
 use crate::handler::access::Needs;
+use crate::handler::context::Context;
 use crate::handler::error::ErrorResponse;
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
