@@ -82,7 +82,7 @@ pub(super) struct Running {
     pub names: Vec<agent_dns::Handle>,
     /// `limits.rpc_max_conns_per_client`, for a reload.
     pub rpc_connections: Option<ConnectionLimit>,
-    pub api: Arc<agent_http::Context>,
+    pub api: Arc<agent_http::Api>,
     pub systemd: Systemd,
 }
 
@@ -540,17 +540,17 @@ fn handlers(
     backend: &Backend,
     raft: Option<&Raft>,
     bootstrap: Option<&BootstrapCoordinator>,
-    api: &Arc<agent_http::Context>,
+    api: &Arc<agent_http::Api>,
     edges: &Tasks,
 ) -> agent_rpc::Handlers {
     let http = Some((agent_rpc::Service::Http, agent_http::relay_handler(Arc::clone(api), edges)));
     let events = Some((
         agent_rpc::Service::Events,
-        agent_stream::relay::handler(&api.events, backend, agent_http::may_read_event),
+        agent_stream::relay::handler(&api.context.monitoring.events, backend, agent_http::may_read_event),
     ));
     let raft = raft.map(|raft| (agent_rpc::Service::Raft, raft.handler()));
     let bootstrap = bootstrap.map(|bootstrap| (agent_rpc::Service::Bootstrap, bootstrap.handler()));
-    let requests = agent_audit::rpc_handler(api.audit.as_ref(), backend);
+    let requests = agent_audit::rpc_handler(api.context.monitoring.audit.as_ref(), backend);
     [Some((agent_rpc::Service::Backend, requests)), raft, bootstrap, events, http].into_iter().flatten().collect()
 }
 

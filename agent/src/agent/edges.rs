@@ -10,8 +10,11 @@ use agent_cache::AgentCache;
 use agent_checks::Checks;
 use agent_config::Config;
 use agent_gossip::Gossip;
-use agent_http::ControlError;
+use agent_http::context::{
+    AgentInfo, Connect, Context, ControlError, Discovery, KvOptions, Monitoring, Node, RequestOptions,
+};
 use agent_http::unix_socket::UnixSocket;
+use agent_http::{Api, Limits};
 use agent_local::Local;
 use agent_prepared_query::PreparedQueries;
 use agent_runtime::tasks::Tasks;
@@ -57,7 +60,7 @@ pub(super) struct Edges {
     pub addresses: Addresses,
     /// The DNS servers, for a reload.
     pub names: Vec<agent_dns::Handle>,
-    pub api: Arc<agent_http::Context>,
+    pub api: Arc<Api>,
 }
 
 fn start_dns(
@@ -94,7 +97,7 @@ fn prepared_queries(config: &Config, backend: &Backend, lan: &Gossip) -> Prepare
 pub(super) fn start(
     start: &StartContext,
     edges: &Tasks,
-    Sockets { dns, encrypted_dns, recursors, api }: Sockets,
+    Sockets { dns, encrypted_dns, recursors, api: api_sockets }: Sockets,
     lan: &Gossip,
     wan: Option<&Gossip>,
     backend: &Backend,
@@ -109,66 +112,81 @@ pub(super) fn start(
     let prepared_queries = prepared_queries(config, backend, lan);
     let dns_at = dns.iter().map(agent_dns::Sockets::local_addr).collect();
     let names = start_dns(start, dns, encrypted_dns, &recursors, &prepared_queries, edges);
-    let context = Arc::new(agent_http::Context {
+    let context = Arc::new(Context {
         backend: backend.clone(),
-        prepared_queries,
-        memory: agent_http::MemoryBudget::default(),
         local: local.clone(),
-        checks,
         lan: lan.clone(),
         wan: wan.cloned(),
-        audit: start.audit.clone(),
-        logs: start.logs.clone(),
-        events: bus.clone(),
-        telemetry: start.telemetry.clone(),
         user_events,
         control: Box::new(control),
-        node_name: config.node_name.clone(),
-        node_id: start.node_id.to_string(),
-        datacenter: config.datacenter.clone(),
-        server: config.server,
-        bootstrap: config.bootstrap,
-        bootstrap_snapshot_index: start.snapshot_index,
-        coordinates: !config.disable_coordinates,
-        encrypted: lan.keyring().is_on(),
-        version: agent_config::API_VERSION,
-        revision: String::new(),
-        debug_config: agent_config::debug_config(config, &start.node_id.to_string(), agent_config::API_VERSION).into(),
-        always_pretty: config.dev,
+        memory: agent_http::MemoryBudget::default(),
+        node: Node { name: config.node_name.clone(), datacenter: config.datacenter.clone(), is_server: config.server },
+        requests: RequestOptions {
+            always_pretty: config.dev,
+            use_cache: config.http.use_cache,
+            discovery_max_stale: config.discovery_max_stale,
+            read_timeout: config.http.limits.read_timeout,
+            block_endpoints: config.http.block_endpoints.clone(),
+        },
+        kv: KvOptions {
+            validates_keys: !config.http.disable_kv_key_validation,
+            max_value_size: config.limits.kv_max_value_size,
+            txn_max_request_len: config.limits.txn_max_req_len,
+        },
+        discovery: Discovery {
+            cache: AgentCache::default(),
+            replies: Arc::clone(&start.replies),
+            prepared_queries,
+            coordinates: !config.disable_coordinates,
+        },
+        connect: Connect { leaf_certificates: LeafCertificates::default(), no_mesh: super::build::no_mesh(config) },
+        info: agent_info(start, lan, checks),
+        monitoring: Monitoring {
+            telemetry: start.telemetry.clone(),
+            session_timers: start.session_timers.clone(),
+            audit: start.audit.clone(),
+            logs: start.logs.clone(),
+            events: bus.clone(),
+        },
+    });
+    let api = Arc::new(Api {
+        context: Arc::clone(&context),
+        limits: Limits { http: config.http.limits, max_conns_per_client: start.http_connections.clone() },
         unprintable_paths: config.http.disable_unprintable_char_filter,
-        validates_keys: !config.http.disable_kv_key_validation,
-        kv_max_value_size: config.limits.kv_max_value_size,
-        txn_max_request_len: config.limits.txn_max_req_len,
-        limits: config.http.limits,
-        max_conns_per_client: start.http_connections.clone(),
         response_headers: response_headers(config)?,
-        block_endpoints: config.http.block_endpoints.clone(),
         allow_write_from: config.http.allow_write_http_from.clone(),
-        use_cache: config.http.use_cache,
-        cache: AgentCache::default(),
-        replies: Arc::clone(&start.replies),
-        leaf_certificates: LeafCertificates::default(),
-        session_timers: start.session_timers.clone(),
-        discovery_max_stale: config.discovery_max_stale,
-        no_mesh: super::build::no_mesh(config),
         routes: agent_http::Routes::new(web_view::open(config, backend, lan, local, bus, edges)),
     });
-    let addresses = start_http(start, api, &context, dns_at, edges)?;
-    if context.telemetry.is_pushed() {
-        edges.spawn("metrics", agent_http::push_gauges(Arc::clone(&context), edges.token()));
+    let addresses = start_http(start, api_sockets, &api, dns_at, edges)?;
+    if start.telemetry.is_pushed() {
+        edges.spawn("metrics", agent_http::push_gauges(context, edges.token()));
     }
     if config.telemetry.enable_host_metrics {
         let data_dir = config.data_dir.as_ref().map(|path| path.display().to_string());
         edges.spawn("host metrics", agent_http::record_host_gauges(data_dir, edges.token()));
     }
-    Ok(Edges { addresses, names, api: context })
+    Ok(Edges { addresses, names, api })
+}
+
+fn agent_info(start: &StartContext, lan: &Gossip, checks: Checks) -> AgentInfo {
+    let config = &start.config;
+    AgentInfo {
+        node_id: start.node_id.to_string(),
+        bootstrap: config.bootstrap,
+        bootstrap_snapshot_index: start.snapshot_index,
+        encrypted: lan.keyring().is_on(),
+        version: agent_config::API_VERSION,
+        revision: String::new(),
+        debug_config: agent_config::debug_config(config, &start.node_id.to_string(), agent_config::API_VERSION).into(),
+        checks,
+    }
 }
 
 /// Starts the servers of the HTTP API on IP addresses, Unix sockets and over TLS.
 fn start_http(
     start: &StartContext,
     ApiSockets { http, http_unix, https, https_unix }: ApiSockets,
-    context: &Arc<agent_http::Context>,
+    api: &Arc<Api>,
     dns: Vec<SocketAddr>,
     edges: &Tasks,
 ) -> Result<Addresses, StartError> {
@@ -177,7 +195,7 @@ fn start_http(
         let address = listener.local_addr().map_err(StartError::BoundAddress)?;
         tracing::info!(target: "agent", %address, network = "tcp", "Started HTTP server");
         addresses.http.push(address);
-        edges.spawn("http", agent_http::serve(listener, Arc::clone(context), None, edges.clone()));
+        edges.spawn("http", agent_http::serve(listener, Arc::clone(api), None, edges.clone()));
     }
     let tls = || agent_http::Https::new(start.certificates.clone(), start.config.limits.https_handshake_timeout);
     let plain = http_unix.into_iter().map(|socket| ("HTTP", socket, None));
@@ -185,13 +203,13 @@ fn start_http(
         let address = socket.path().to_owned();
         tracing::info!(target: "agent", address = %address.display(), network = "unix", "Started {protocol} server");
         addresses.unix.push((protocol, address));
-        edges.spawn("http unix", agent_http::serve_unix(socket, Arc::clone(context), tls, edges.clone()));
+        edges.spawn("http unix", agent_http::serve_unix(socket, Arc::clone(api), tls, edges.clone()));
     }
     for listener in https {
         let address = listener.local_addr().map_err(StartError::BoundAddress)?;
         tracing::info!(target: "agent", %address, network = "tcp", "Started HTTPS server");
         addresses.https.push(address);
-        edges.spawn("https", agent_http::serve(listener, Arc::clone(context), Some(tls()), edges.clone()));
+        edges.spawn("https", agent_http::serve(listener, Arc::clone(api), Some(tls()), edges.clone()));
     }
     Ok(addresses)
 }
@@ -212,7 +230,7 @@ pub(super) fn response_headers(config: &Config) -> Result<Vec<(HeaderName, Heade
     Ok(headers)
 }
 
-impl agent_http::Control for Control {
+impl agent_http::context::Control for Control {
     fn leave(&self, lose_quorum: bool) -> BoxFuture<'_, Result<(), ControlError>> {
         Box::pin(async move { Self::leave(self, lose_quorum).await.map_err(ControlError::from) })
     }

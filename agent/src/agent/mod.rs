@@ -263,7 +263,7 @@ async fn try_serve(start: StartContext, seed: Option<Seed>, arguments: &[String]
         let cause = match cause {
             Next::End(cause) => cause,
             Next::PrintMetrics => {
-                start.logs.print_line(agent_http::metrics_text(&running.api).await.trim_end());
+                start.logs.print_line(agent_http::metrics_text(&running.api.context).await.trim_end());
                 continue;
             }
             Next::Reload(answer) => {
@@ -388,7 +388,7 @@ async fn reload(
     config.checks.enable_local_script = loaded.config.checks.enable_local_script;
     config.telemetry.allowed_prefixes = loaded.config.telemetry.allowed_prefixes;
     config.telemetry.blocked_prefixes = loaded.config.telemetry.blocked_prefixes;
-    *running.api.debug_config.lock() =
+    *running.api.context.info.debug_config.lock() =
         agent_config::debug_config(config, &running.server_id, agent_config::API_VERSION);
     for key in start.settings.pending_restart(&loaded.settings, config.dev) {
         tracing::warn!(target: "agent", key, "changed in the configuration, takes effect after a restart");

@@ -15,12 +15,12 @@ use tokio_util::sync::CancellationToken;
 /// Shown as the client's address in the log.
 const PEER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-pub(super) fn watches(context: Arc<agent_http::Context>, descriptors: Option<u64>, tasks: &Tasks) -> Watches {
-    Watches::new(Arc::new(InProcess { context, stop: tasks.token() }), descriptors, tasks)
+pub(super) fn watches(api: Arc<agent_http::Api>, descriptors: Option<u64>, tasks: &Tasks) -> Watches {
+    Watches::new(Arc::new(InProcess { api, stop: tasks.token() }), descriptors, tasks)
 }
 
 struct InProcess {
-    context: Arc<agent_http::Context>,
+    api: Arc<agent_http::Api>,
     stop: CancellationToken,
 }
 
@@ -32,10 +32,9 @@ impl Api for InProcess {
                 Ok(request) => request,
                 Err(error) => return refused(error.to_string()),
             };
-            let response =
-                agent_http::Caller { context: Arc::clone(&self.context), peer: PEER, stop: self.stop.clone() }
-                    .call(request)
-                    .await;
+            let response = agent_http::Caller { api: Arc::clone(&self.api), peer: PEER, stop: self.stop.clone() }
+                .call(request)
+                .await;
             let (head, body) = response.into_parts();
             match to_bytes(body, usize::MAX).await {
                 Ok(body) => Response { status: head.status.as_u16(), index: index(&head.headers), body: body.into() },

@@ -37,7 +37,7 @@ const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 const AUTHORIZE: &str = "/v1/internal/acl/authorize";
 
 pub(super) struct Server {
-    api: Arc<agent_http::Context>,
+    api: Arc<agent_http::Api>,
     dns: agent_config::Dns,
     tasks: Tasks,
 }
@@ -60,38 +60,46 @@ impl Server {
             agent_snapshots::restore_steps(state, &contents, contents.last_index, &mut |step| steps.push(step))
         })?;
         for step in steps {
-            self.api.backend.write(Command::Restore(step)).await?;
+            self.api.context.backend.write(Command::Restore(step)).await?;
         }
         Ok(contents)
     }
 
     pub(super) fn has_ca_key(&self) -> bool {
-        let ca = self.api.backend.local_server().and_then(|server| agent_archive::restored_authority(&server.store()));
+        let ca = self
+            .api
+            .context
+            .backend
+            .local_server()
+            .and_then(|server| agent_archive::restored_authority(&server.store()));
         ca.is_some_and(|ca| !ca.key.0.is_empty())
     }
 
     pub(super) async fn add_management_token(&self, secret: &str) -> Result<(), Error> {
         let token = AclBuiltin::MasterToken { accessor: Uuid::new_v4(), secret: secret.into() };
-        self.api.backend.write(AclCommand::AddBuiltin(token).into()).await?;
+        self.api.context.backend.write(AclCommand::AddBuiltin(token).into()).await?;
         Ok(())
     }
 
     pub(super) async fn http(&self, target: &str, token: &str, body: Vec<u8>) -> Result<(u16, Vec<u8>), Error> {
         let method = if target.starts_with(AUTHORIZE) { Method::POST } else { Method::GET };
         let request = Request::builder().method(method).uri(target).header(shared_api::query::TOKEN, token);
-        let caller = agent_http::Caller { context: Arc::clone(&self.api), peer: PEER, stop: self.tasks.token() };
+        let caller = agent_http::Caller { api: Arc::clone(&self.api), peer: PEER, stop: self.tasks.token() };
         let (head, body) = caller.call(request.body(Body::from(body))?).await.into_parts();
         Ok((head.status.as_u16(), to_bytes(body, usize::MAX).await?.into()))
     }
 
     pub(super) async fn dns(&self, token: &str, query: &[u8]) -> Vec<u8> {
-        let backend = self.api.backend.with_sent_token(token);
+        let backend = self.api.context.backend.with_sent_token(token);
         let context = agent_dns::Context {
-            prepared_queries: PreparedQueries { backend: backend.clone(), ..self.api.prepared_queries.clone() },
+            prepared_queries: PreparedQueries {
+                backend: backend.clone(),
+                ..self.api.context.discovery.prepared_queries.clone()
+            },
             backend,
             settings: self.dns.clone(),
             recursors: Vec::new(),
-            datacenter: self.api.datacenter.clone(),
+            datacenter: self.api.context.node.datacenter.clone(),
         };
         agent_dns::Handle::new(context).respond(query, PEER).await.unwrap_or_default()
     }
@@ -126,7 +134,7 @@ fn start_context(settings: &Value) -> Result<StartContext, Error> {
 }
 
 /// Nobody receives the notices of the parts.
-async fn start_api(start: &StartContext, tasks: &Tasks) -> Result<Arc<agent_http::Context>, StartError> {
+async fn start_api(start: &StartContext, tasks: &Tasks) -> Result<Arc<agent_http::Api>, StartError> {
     let name = &start.config.node_name;
     let watches = Watches::new();
     let pool = agent_rpc::Pool::with_certificates(None, Certificates::default(), tasks);

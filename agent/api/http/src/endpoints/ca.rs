@@ -71,18 +71,21 @@ pub(super) async fn roots(request: ApiRequest) -> Result<Response, ErrorResponse
 
 /// `/v1/agent/connect/ca/roots`
 pub(super) async fn cached_roots(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    if !request.context.use_cache {
+    if !request.context.requests.use_cache {
         return roots(request).await;
     }
-    cached(&request, request.context.leaf_certificates.roots(&request.backend, request.read_params()?.to_options()))
-        .await
+    cached(
+        &request,
+        request.context.connect.leaf_certificates.roots(&request.backend, request.read_params()?.to_options()),
+    )
+    .await
 }
 
 /// `/v1/agent/connect/ca/leaf/SERVICE`
 pub(super) async fn leaf(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let options = request.read_params()?.to_options();
     let service = request.require_tail("service name")?;
-    cached(&request, request.context.leaf_certificates.leaf(&request.backend, &service, options)).await
+    cached(&request, request.context.connect.leaf_certificates.leaf(&request.backend, &service, options)).await
 }
 
 async fn cached<T: Serialize>(

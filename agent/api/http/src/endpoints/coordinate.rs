@@ -24,7 +24,7 @@ const LEADER_TIME_MAX: Duration = Duration::from_millis(250);
 const UPDATE_BYTES_MAX: usize = 64 << 10;
 
 fn check_coordinates_enabled(request: &ApiRequest) -> Result<(), Error> {
-    if request.context.coordinates { Ok(()) } else { Err(Error::CoordinatesDisabled) }
+    if request.context.discovery.coordinates { Ok(()) } else { Err(Error::CoordinatesDisabled) }
 }
 
 /// Waits as the blocking parameters ask, then returns the coordinates of all nodes, and whether the ACLs of another
@@ -154,7 +154,7 @@ pub(super) async fn update(mut request: ApiRequest) -> Result<Response, ErrorRes
 pub(super) async fn near(request: &ApiRequest) -> Option<Distances> {
     // Consul: nodes of two datacenters have no distance.
     let name = match request.params.non_empty("near").filter(|_| !request.backend.is_remote())? {
-        "_agent" => &request.context.node_name,
+        "_agent" => &request.context.node.name,
         name => name,
     };
     request.context.lan.distances_from(name).await

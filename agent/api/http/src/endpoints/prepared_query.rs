@@ -244,7 +244,7 @@ fn meta(executed: &Executed, params: ReadParams) -> QueryMeta {
 }
 
 fn prepared_queries(request: &ApiRequest) -> PreparedQueries {
-    PreparedQueries { backend: request.backend.clone(), ..request.context.prepared_queries.clone() }
+    PreparedQueries { backend: request.backend.clone(), ..request.context.discovery.prepared_queries.clone() }
 }
 
 async fn explain(request: &ApiRequest, id_or_name: &str, mut params: ReadParams) -> Result<Response, ErrorResponse> {
@@ -274,7 +274,8 @@ async fn execute(request: &ApiRequest, id_or_name: &str, mut params: ReadParams)
     let queries = prepared_queries(request);
     let mut age = None;
     let mut executed = if request.is_cached() {
-        let cached = queries.execute_cached(&request.context.cache, execution, request.cache_control()?).await;
+        let cached =
+            queries.execute_cached(&request.context.discovery.cache, execution, request.cache_control()?).await;
         cached.inspect(|cached| age = cached.age).map(|cached| cached.reply.answer)
     } else {
         queries.execute(execution).await

@@ -54,7 +54,7 @@ pub(super) async fn create(mut request: ApiRequest) -> Result<Response, ErrorRes
         b"" => Fields::default(),
         body => unmarshal::parse(body, &SESSION).map_err(Error::from)?,
     };
-    let node = node_of(&fields, &request.context.node_name).map_err(|error| request.as_leader_error(error))?;
+    let node = node_of(&fields, &request.context.node.name).map_err(|error| request.as_leader_error(error))?;
     let session = match session(&fields, &node) {
         Ok(session) => session,
         Err(error) => {

@@ -21,7 +21,7 @@ pub(super) async fn peers(request: ApiRequest) -> Result<Response, ErrorResponse
 
 /// Needs no token, since a server cannot resolve any before its cluster has formed.
 pub(super) async fn bootstrap(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    response::json(&request, &BootstrapStatus { snapshot_index: request.context.bootstrap_snapshot_index })
+    response::json(&request, &BootstrapStatus { snapshot_index: request.context.info.bootstrap_snapshot_index })
 }
 
 /// The state that this server knows. A client agent asks one of the servers.

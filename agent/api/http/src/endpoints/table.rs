@@ -1,4 +1,4 @@
-//! The table of HTTP endpoints. `router` makes its routes from it; `fast_path` looks up those that it may serve.
+//! The table of HTTP endpoints. `routing` makes its routes from it, also those of the fast path.
 
 use axum::http::Method;
 use axum::response::Response;
@@ -251,5 +251,11 @@ mod tests {
             let found = candidates(endpoint.path).find(|(_, other)| other.matches(endpoint.path));
             assert_eq!(found.map(|(at, _)| at), Some(at), "{}", endpoint.path);
         }
+    }
+
+    #[test]
+    fn the_fast_path_serves_keys_and_no_streams() {
+        assert_eq!(for_fast_path("/v1/kv/a").map(|at| ENDPOINTS[at].path), Some("/v1/kv/"));
+        assert_eq!(for_fast_path("/v1/agent/events"), None);
     }
 }

@@ -29,7 +29,7 @@ struct TxnResponse {
 
 pub(super) async fn txn(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     // Consul: the larger limit counts, since that of values once was the only one.
-    let limit = request.context.txn_max_request_len.max(request.context.kv_max_value_size);
+    let limit = request.context.kv.txn_max_request_len.max(request.context.kv.max_value_size);
     let length = request.content_length();
     let body = request.take_json(limit).await.map_err(|error| match (error, length) {
         (Error::DefinitionTooLarge(_), Some(length)) => Error::TxnTooLarge { length, limit },
@@ -38,7 +38,7 @@ pub(super) async fn txn(mut request: ApiRequest) -> Result<Response, ErrorRespon
     })?;
     let transaction = txn::parse(&body, request.backend.datacenter())?;
     drop(body);
-    if request.context.validates_keys {
+    if request.context.kv.validates_keys {
         transaction.operations.iter().try_for_each(validate_written_key)?;
     }
     if transaction.is_query { query(&request, transaction).await } else { write(&request, transaction).await }

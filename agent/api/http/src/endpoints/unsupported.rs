@@ -17,7 +17,7 @@ pub(super) async fn discovery_chain(request: ApiRequest) -> Result<Response, Err
     if request.tail.is_empty() {
         return Err(Error::BadRequest("Missing chain name".to_owned()).into());
     }
-    Err(request.server_error(request.context.no_mesh.into()))
+    Err(request.server_error(request.context.connect.no_mesh.into()))
 }
 
 pub(super) async fn authorize(_: ApiRequest) -> Result<Response, ErrorResponse> {

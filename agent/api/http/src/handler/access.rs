@@ -94,7 +94,7 @@ impl ApiRequest {
     /// Refuses the request unless its token has the permissions that every request to the endpoint needs.
     pub(crate) async fn require_needed(&self, needs: Needs) -> Result<(), Error> {
         let agent = Resource::Agent;
-        let node = &self.context.node_name;
+        let node = &self.context.node.name;
         match needs {
             Needs::Nothing | Needs::ByRequest => Ok(()),
             Needs::AgentRead => self.require(agent, node, Access::Read).await,

@@ -1,6 +1,7 @@
 //! The handles and settings that the root gives to the handlers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use agent_audit::Audit;
 use agent_backend::Backend;
@@ -10,46 +11,87 @@ use agent_checks::Checks;
 use agent_gossip::Gossip;
 use agent_local::Local;
 use agent_prepared_query::PreparedQueries;
-use agent_runtime::connection_limit::ConnectionLimit;
 use agent_sessions::SessionTimers;
 use agent_stream::Bus;
 use agent_telemetry::Telemetry;
 use agent_telemetry::logs::Logs;
 use agent_user_events::UserEvents;
-use axum::http::{HeaderName, HeaderValue};
 use futures_util::future::BoxFuture;
-use shared_go::network::Network;
 
 use super::memory_budget::MemoryBudget;
-use crate::Routes;
 
 /// Everything that handlers need from the agent.
 pub struct Context {
     /// Acts for the agent itself. Handlers use the `backend` of their request, which has the request's token.
     pub backend: Backend,
-    pub prepared_queries: PreparedQueries,
-    pub memory: MemoryBudget,
     pub local: Local,
-    pub checks: Checks,
     pub lan: Gossip,
     /// Servers only.
     pub wan: Option<Gossip>,
-    pub audit: Option<Audit>,
-    pub logs: Logs,
-    pub events: Bus,
-    pub telemetry: Telemetry,
     pub user_events: UserEvents,
     pub control: Box<dyn Control>,
-    pub node_name: String,
+    pub memory: MemoryBudget,
+    pub node: Node,
+    pub requests: RequestOptions,
+    pub kv: KvOptions,
+    pub discovery: Discovery,
+    pub connect: Connect,
+    pub info: AgentInfo,
+    pub monitoring: Monitoring,
+}
+
+/// This agent in its cluster.
+pub struct Node {
+    pub name: String,
+    pub datacenter: String,
+    pub is_server: bool,
+}
+
+/// The settings for requests to any endpoint.
+pub struct RequestOptions {
+    /// `-dev`: indent all JSON responses.
+    pub always_pretty: bool,
+    /// `http_config.use_cache`: whether `?cached` counts.
+    pub use_cache: bool,
+    /// Makes reads of catalog and health stale, up to this age. 0: the leader answers them.
+    pub discovery_max_stale: Duration,
+    /// The time for receiving a whole body.
+    pub read_timeout: Duration,
+    /// `http_config.block_endpoints`.
+    pub block_endpoints: Vec<String>,
+}
+
+/// For keys and transactions.
+pub struct KvOptions {
+    /// `disable_kv_key_validation` is false.
+    pub validates_keys: bool,
+    pub max_value_size: usize,
+    /// `limits.txn_max_req_len`.
+    pub txn_max_request_len: usize,
+}
+
+/// For the catalog, health, prepared queries and coordinates.
+pub struct Discovery {
+    pub cache: AgentCache,
+    pub replies: Arc<ReplyCache>,
+    pub prepared_queries: PreparedQueries,
+    /// Whether network coordinates are enabled.
+    pub coordinates: bool,
+}
+
+/// For the CA, and the refusals of the service mesh.
+pub struct Connect {
+    pub leaf_certificates: LeafCertificates,
+    pub no_mesh: NoMesh,
+}
+
+/// For the agent's reports about itself, such as `/v1/agent/self`.
+pub struct AgentInfo {
     /// The persisted UUID.
     pub node_id: String,
-    pub datacenter: String,
-    pub server: bool,
     pub bootstrap: bool,
     /// Set if this process has started from `bootstrap_snapshot`.
     pub bootstrap_snapshot_index: Option<u64>,
-    /// Whether network coordinates are enabled.
-    pub coordinates: bool,
     /// Whether gossip is encrypted.
     pub encrypted: bool,
     /// The Consul version that clients see.
@@ -58,34 +100,16 @@ pub struct Context {
     pub revision: String,
     /// `DebugConfig` of `/v1/agent/self`. A reload replaces it.
     pub debug_config: parking_lot::Mutex<serde_json::Value>,
-    /// `-dev`: indent all JSON responses.
-    pub always_pretty: bool,
-    /// `disable_http_unprintable_char_filter`: accept paths with unprintable characters.
-    pub unprintable_paths: bool,
-    /// `disable_kv_key_validation` is false.
-    pub validates_keys: bool,
-    pub kv_max_value_size: usize,
-    /// `limits.txn_max_req_len`.
-    pub txn_max_request_len: usize,
-    pub limits: agent_config::HttpLimits,
-    /// Maximum number of connections from one address; 0 for no limit.
-    pub max_conns_per_client: ConnectionLimit,
-    /// `http_config.response_headers`.
-    pub response_headers: Vec<(HeaderName, HeaderValue)>,
-    /// `http_config.block_endpoints`.
-    pub block_endpoints: Vec<String>,
-    /// `http_config.allow_write_http_from`; empty: no restriction.
-    pub allow_write_from: Vec<Network>,
-    /// `http_config.use_cache`: whether `?cached` counts.
-    pub use_cache: bool,
-    pub cache: AgentCache,
-    pub replies: Arc<ReplyCache>,
-    pub leaf_certificates: LeafCertificates,
+    pub checks: Checks,
+}
+
+/// For metrics, the audit log, and the streams of logs and events.
+pub struct Monitoring {
+    pub telemetry: Telemetry,
     pub session_timers: SessionTimers,
-    /// Makes reads of catalog and health stale, up to this age. 0: the leader answers them.
-    pub discovery_max_stale: std::time::Duration,
-    pub no_mesh: NoMesh,
-    pub routes: Routes,
+    pub audit: Option<Audit>,
+    pub logs: Logs,
+    pub events: Bus,
 }
 
 /// Why the root refused a command. The API knows none of the root's types, and sends the text to the client.

@@ -1,7 +1,7 @@
 //! The types that all handlers work with: the request and its permissions, responses and errors.
 
 pub(crate) mod access;
-pub(crate) mod context;
+pub mod context;
 pub(crate) mod error;
 pub(crate) mod layout;
 pub(crate) mod memory_budget;

@@ -201,7 +201,7 @@ impl ApiRequest {
     pub(crate) fn layout(&self) -> Layout {
         if self.params.has("pretty") {
             Layout::Pretty
-        } else if self.context.always_pretty {
+        } else if self.context.requests.always_pretty {
             Layout::Indented
         } else {
             Layout::Compact
@@ -219,7 +219,7 @@ impl ApiRequest {
     /// The same for catalog and health, which `discovery_max_stale` makes stale unless the request names a mode.
     pub(crate) fn discovery_params(&self) -> Result<ReadParams, ErrorResponse> {
         let params = self.read_params()?;
-        let max_stale = self.context.discovery_max_stale;
+        let max_stale = self.context.requests.discovery_max_stale;
         if max_stale.is_zero() {
             return Ok(params);
         }
@@ -229,7 +229,7 @@ impl ApiRequest {
 
     /// Whether the agent cache may answer.
     pub(crate) fn is_cached(&self) -> bool {
-        self.params.has("cached") && self.context.use_cache
+        self.params.has("cached") && self.context.requests.use_cache
     }
 
     /// Validates the consistency parameters, for endpoints without blocking queries.
@@ -388,7 +388,7 @@ impl ApiRequest {
         }
         let expected = length.and_then(|length| usize::try_from(length).ok()).unwrap_or(limit);
         let (body, reserved) =
-            receive(body, limit, expected, &self.context.memory.receiving, self.context.limits.read_timeout).await?;
+            receive(body, limit, expected, &self.context.memory.receiving, self.context.requests.read_timeout).await?;
         self.reserved[0] = reserved;
         Ok(body)
     }

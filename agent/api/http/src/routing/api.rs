@@ -4,10 +4,29 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
+use shared_go::network::Network;
 use tokio_util::sync::CancellationToken;
 
 use crate::handler::context::Context;
+use crate::transport::service::Limits;
+
+/// The start of a path that names a node.
+pub(super) const NODE_PREFIX: &str = "/v1/node/";
+
+/// The HTTP API of an agent. Handlers see only its `context`, and the transport only its `limits`.
+pub struct Api {
+    pub context: Arc<Context>,
+    pub limits: Limits,
+    /// `disable_http_unprintable_char_filter`: accept paths with unprintable characters.
+    pub unprintable_paths: bool,
+    /// `http_config.response_headers`.
+    pub response_headers: Vec<(HeaderName, HeaderValue)>,
+    /// `http_config.allow_write_http_from`; empty: no restriction.
+    pub allow_write_from: Vec<Network>,
+    pub routes: Routes,
+}
 
 /// The routes of the API and the web view.
 pub struct Routes {
@@ -19,10 +38,30 @@ pub struct Routes {
 /// The origin of a request. An extension of the requests that axum routes.
 #[derive(Clone)]
 pub struct Caller {
-    pub context: Arc<Context>,
+    pub api: Arc<Api>,
     pub peer: SocketAddr,
     /// Ends blocking queries and streams.
     pub stop: CancellationToken,
+}
+
+impl Api {
+    pub(super) fn with_configured_headers(&self, mut response: Response) -> Response {
+        for (name, value) in &self.response_headers {
+            response.headers_mut().insert(name, value.clone());
+        }
+        response
+    }
+
+    /// Whether `block_endpoints` covers a decoded path.
+    pub(super) fn is_blocked(&self, path: &str) -> bool {
+        self.context.requests.block_endpoints.iter().any(|prefix| path.starts_with(prefix.as_str()))
+    }
+
+    /// Whether `block_endpoints` covers a decoded path, with or without the node.
+    pub(super) fn is_blocked_for(&self, node: &str, path: &str) -> bool {
+        let rest = path.strip_prefix("/v1").unwrap_or(path);
+        self.is_blocked(path) || self.is_blocked(&format!("{NODE_PREFIX}{node}{rest}"))
+    }
 }
 
 impl Routes {
@@ -30,16 +69,4 @@ impl Routes {
     pub(super) fn is_ui(&self, path: &str) -> bool {
         self.ui_path.as_ref().is_some_and(|ui| path.starts_with(ui)) && !path.starts_with("/v1/")
     }
-}
-
-pub(super) fn with_configured_headers(context: &Context, mut response: Response) -> Response {
-    for (name, value) in &context.response_headers {
-        response.headers_mut().insert(name, value.clone());
-    }
-    response
-}
-
-/// Whether `block_endpoints` covers a decoded path.
-pub(super) fn is_blocked(context: &Context, path: &str) -> bool {
-    context.block_endpoints.iter().any(|prefix| path.starts_with(prefix.as_str()))
 }

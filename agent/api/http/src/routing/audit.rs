@@ -1,5 +1,7 @@
 //! Describes a request for the audit log, without its secrets and values.
 
+use std::net::SocketAddr;
+
 use agent_audit::{HIDDEN, Pending, Request, is_accessor};
 use agent_backend::Backend;
 use axum::http::header::{HOST, USER_AGENT};
@@ -7,7 +9,7 @@ use axum::http::request::Parts;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
-use super::api::Caller;
+use super::api::{Api, Caller};
 use super::request_log::secret_in;
 use crate::handler::request::{Params, unescape_path};
 
@@ -25,35 +27,41 @@ const SHOWN_FOR_PAGES: [&str; 2] = ["key", "prefix"];
 impl Caller {
     /// Writes the first line of a request that `backend` has the token of. None if the audit log is off.
     pub async fn audit(&self, backend: &Backend, head: &Parts) -> Option<Pending> {
-        let audit = self.context.audit.as_ref()?;
-        Some(audit.begin(backend, self.describe(backend, head).await).await)
+        self.api.audit(self.peer, backend, head).await
     }
+}
 
-    fn describe<'a>(&'a self, backend: &'a Backend, head: &'a Parts) -> BoxFuture<'a, Request> {
-        async move {
-            let header = |name| String::from_utf8_lossy(head.headers.get(name).map_or(&[][..], |it| it.as_bytes()));
-            let sent = head.uri.path();
-            let mut path = unescape_path(sent).and_then(Result::ok).unwrap_or_else(|| sent.to_owned());
-            let is_page = !path.starts_with("/v1/");
-            let token_id = if is_page { token_in_page(&path) } else { secret_in(&path) };
-            if let Some(id) = token_id
-                && !is_accessor(backend, id).await
-            {
-                path = path.replacen(&format!("/{id}"), &format!("/{HIDDEN}"), 1);
-            }
-            let mut request = Request::http(head.method.as_str(), &path, self.peer, &header(HOST), &header(USER_AGENT));
-            let params = Params::parse(head.uri.query().unwrap_or_default()).unwrap_or_default();
-            for (name, value) in params.pairs() {
-                if SHOWN.contains(&name.as_str()) || (is_page && SHOWN_FOR_PAGES.contains(&name.as_str())) {
-                    request.add_param(name, value);
-                } else if NAMED.contains(&name.as_str()) {
-                    request.add_param(name, HIDDEN);
-                }
-            }
-            request
-        }
-        .boxed()
+impl Api {
+    pub(super) async fn audit(&self, peer: SocketAddr, backend: &Backend, head: &Parts) -> Option<Pending> {
+        let audit = self.context.monitoring.audit.as_ref()?;
+        Some(audit.begin(backend, describe(peer, backend, head).await).await)
     }
+}
+
+fn describe<'a>(peer: SocketAddr, backend: &'a Backend, head: &'a Parts) -> BoxFuture<'a, Request> {
+    async move {
+        let header = |name| String::from_utf8_lossy(head.headers.get(name).map_or(&[][..], |it| it.as_bytes()));
+        let sent = head.uri.path();
+        let mut path = unescape_path(sent).and_then(Result::ok).unwrap_or_else(|| sent.to_owned());
+        let is_page = !path.starts_with("/v1/");
+        let token_id = if is_page { token_in_page(&path) } else { secret_in(&path) };
+        if let Some(id) = token_id
+            && !is_accessor(backend, id).await
+        {
+            path = path.replacen(&format!("/{id}"), &format!("/{HIDDEN}"), 1);
+        }
+        let mut request = Request::http(head.method.as_str(), &path, peer, &header(HOST), &header(USER_AGENT));
+        let params = Params::parse(head.uri.query().unwrap_or_default()).unwrap_or_default();
+        for (name, value) in params.pairs() {
+            if SHOWN.contains(&name.as_str()) || (is_page && SHOWN_FOR_PAGES.contains(&name.as_str())) {
+                request.add_param(name, value);
+            } else if NAMED.contains(&name.as_str()) {
+                request.add_param(name, HIDDEN);
+            }
+        }
+        request
+    }
+    .boxed()
 }
 
 /// The ID in the path of a token's page in the web view.

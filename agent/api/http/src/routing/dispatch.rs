@@ -17,7 +17,7 @@ use shared_events::consul_server::MESH_MESSAGE;
 use shared_go::network::Network;
 use shared_time::Moment;
 
-use super::api::{Caller, is_blocked, with_configured_headers};
+use super::api::Api;
 use super::request_head::decode_path;
 use super::request_log::{RequestLog, redacted_error};
 use crate::endpoints::table::{ENDPOINTS, Endpoint, Flag};
@@ -25,28 +25,30 @@ use crate::handler::access::{self, Needs, RelayedToken};
 use crate::handler::error::Error;
 use crate::handler::request::{ApiRequest, Params};
 use crate::handler::response;
+use crate::transport::service::Origin;
 
-impl Caller {
+impl Api {
     /// Serves a request for the endpoint with this index. `shared_watch` lets a blocking query share the watch of
     /// identical ones.
-    pub(crate) async fn respond_at(
-        self,
+    pub(super) async fn respond_at(
+        &self,
         at: usize,
+        origin: Origin,
         request: Request,
         shared_watch: Option<Arc<dyn SharedWatch>>,
     ) -> Response {
-        let context = Arc::clone(&self.context);
-        let path = match decode_path(&context, &request) {
+        let path = match decode_path(self, &request) {
             ControlFlow::Continue(path) => path,
-            ControlFlow::Break(response) => return with_configured_headers(&context, response),
+            ControlFlow::Break(response) => return self.with_configured_headers(response),
         };
-        with_configured_headers(&context, serve_endpoint(at, self, request, path, shared_watch).await)
+        self.with_configured_headers(serve_endpoint(self, at, origin, request, path, shared_watch).await)
     }
 }
 
 pub(super) async fn serve_endpoint(
+    api: &Api,
     at: usize,
-    caller: Caller,
+    origin: Origin,
     request: Request,
     path: String,
     shared_watch: Option<Arc<dyn SharedWatch>>,
@@ -61,18 +63,18 @@ pub(super) async fn serve_endpoint(
     // Distances change without a change of the store.
     let shared_watch = shared_watch.filter(|_| !params.has("near"));
     let backend = match parts.extensions.get() {
-        Some(RelayedToken(secret)) => caller.context.backend.with_sent_token(secret.as_str()),
-        None => caller.context.backend.with_token(access::token(&params, &parts.headers)),
+        Some(RelayedToken(secret)) => api.context.backend.with_sent_token(secret.as_str()),
+        None => api.context.backend.with_token(access::token(&params, &parts.headers)),
     };
-    let audited = caller.audit(&backend, &parts).await;
-    let Caller { context, peer, stop } = caller;
+    let audited = api.audit(origin.peer, &backend, &parts).await;
+    let Origin { peer, stop } = origin;
     let log = RequestLog { method: parts.method.clone(), uri: parts.uri, path: &path, peer, started };
     let backend = match params.datacenter() {
         Some(datacenter) if ENDPOINTS[at].takes_datacenter() => backend.in_datacenter(datacenter),
         _ => backend,
     };
     let request = ApiRequest {
-        context,
+        context: Arc::clone(&api.context),
         backend,
         method: parts.method,
         tail,
@@ -85,8 +87,8 @@ pub(super) async fn serve_endpoint(
         shared_watch,
     };
     let response = match &audited {
-        Some(audited) => audited.observe(call_endpoint(at, request, &log).boxed()).await,
-        None => call_endpoint(at, request, &log).await,
+        Some(audited) => audited.observe(call_endpoint(api, at, request, &log).boxed()).await,
+        None => call_endpoint(api, at, request, &log).await,
     };
     drop(log);
     if let Some(audited) = audited {
@@ -96,7 +98,7 @@ pub(super) async fn serve_endpoint(
 }
 
 /// Checks restrictions and the method, then calls the handler.
-async fn call_endpoint(at: usize, request: ApiRequest, log: &RequestLog<'_>) -> Response {
+async fn call_endpoint(api: &Api, at: usize, request: ApiRequest, log: &RequestLog<'_>) -> Response {
     let path = log.path;
     let method = &log.method;
     let endpoint = &ENDPOINTS[at];
@@ -105,7 +107,7 @@ async fn call_endpoint(at: usize, request: ApiRequest, log: &RequestLog<'_>) -> 
         tracing::warn!(target: "agent.http", url = %log.url(), from = %log.peer,
             "GET request has a non-empty body that will be ignored: parameters belong in the query string");
     }
-    let result = if is_blocked(&request.context, path) {
+    let result = if api.is_blocked(path) {
         Err(Error::EndpointBlocked.into())
     } else if *method == Method::OPTIONS {
         // Consul: where the handler checks the methods itself, it answers with an empty object.
@@ -119,7 +121,7 @@ async fn call_endpoint(at: usize, request: ApiRequest, log: &RequestLog<'_>) -> 
         Err(error.into())
     } else if method_index.is_some() && request.backend.is_remote() && endpoint.has(Flag::OwnDc) {
         Err(Error::NotForwarded { path: endpoint.path, datacenter: request.backend.datacenter().to_owned() }.into())
-    } else if method_index.is_some() && !may_write(&request.context.allow_write_from, method, log.peer) {
+    } else if method_index.is_some() && !may_write(&api.allow_write_from, method, log.peer) {
         Err(Error::WriteRestricted.into())
     } else if method_index.is_some() && endpoint.has(Flag::AccessControl) && !request.backend.has_access_control() {
         Err(Error::AclsDisabled.into())

@@ -8,4 +8,4 @@ pub(crate) mod relay;
 mod request_head;
 mod request_log;
 pub(crate) mod router;
-mod service;
+pub(crate) mod service;

@@ -10,15 +10,12 @@ use axum::http::header::LOCATION;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::Response;
 
-use super::api::{Caller, is_blocked, with_configured_headers};
+use super::api::{Caller, NODE_PREFIX};
 use super::relay;
 use super::request_head::decode_path;
-use crate::handler::context::Context;
 use crate::handler::error::Error;
 use crate::handler::request::unescape_path;
 use crate::handler::response;
-
-pub(super) const NODE_PREFIX: &str = "/v1/node/";
 
 /// A request target, split after the node.
 struct NodePath {
@@ -41,29 +38,23 @@ impl NodePath {
 
 /// Serves a request whose path begins with [`NODE_PREFIX`].
 pub(super) async fn respond(caller: Caller, mut request: Request) -> Response {
-    let context = Arc::clone(&caller.context);
+    let api = Arc::clone(&caller.api);
     let Some(NodePath { node, prefix, plain }) = NodePath::parse(request.uri()) else {
-        return with_configured_headers(&context, response::status(StatusCode::NOT_FOUND));
+        return api.with_configured_headers(response::status(StatusCode::NOT_FOUND));
     };
     *request.uri_mut() = plain;
-    let response = match decode_path(&context, &request) {
+    let response = match decode_path(&api, &request) {
         ControlFlow::Break(response) => redirect_below(&prefix, request.method(), response),
-        ControlFlow::Continue(path) if is_blocked_for(&context, &node, &path) => {
+        ControlFlow::Continue(path) if api.is_blocked_for(&node, &path) => {
             response::error(&Error::EndpointBlocked.into(), "")
         }
-        ControlFlow::Continue(path) if node == context.node_name => caller.route(request, path).await,
+        ControlFlow::Continue(path) if node == api.context.node.name => caller.route(request, path).await,
         ControlFlow::Continue(path) => match relay::send(&caller, &node, &path, &request.into_parts().0).await {
             Ok(response) => return response,
             Err(error) => response::error(&error.into(), ""),
         },
     };
-    with_configured_headers(&context, response)
-}
-
-/// Whether `block_endpoints` covers a decoded path, with or without the node.
-pub(super) fn is_blocked_for(context: &Context, node: &str, path: &str) -> bool {
-    let rest = path.strip_prefix("/v1").unwrap_or(path);
-    is_blocked(context, path) || is_blocked(context, &format!("{NODE_PREFIX}{node}{rest}"))
+    api.with_configured_headers(response)
 }
 
 /// Keeps the node in a redirect. Without it, a client that follows would act on any agent.

@@ -10,15 +10,15 @@ use axum::http::{Method, StatusCode, Version};
 use axum::response::Response;
 use shared_go::{quote, url};
 
+use super::api::Api;
 use crate::endpoints::table::{Endpoint, candidates};
-use crate::handler::context::Context;
 use crate::handler::error::Error;
 use crate::handler::request::{parent_segments, unescape_path};
 use crate::handler::response;
 use crate::transport::host_header::is_host;
 
 /// Returns the decoded path, or the response that Go's server gives before any handler.
-pub(super) fn decode_path(context: &Context, request: &Request) -> ControlFlow<Response, String> {
+pub(super) fn decode_path(api: &Api, request: &Request) -> ControlFlow<Response, String> {
     if let Some((status, text)) = reject_head(request.version(), request.headers()) {
         let mut response = response::text(status, text);
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -33,10 +33,10 @@ pub(super) fn decode_path(context: &Context, request: &Request) -> ControlFlow<R
         Some(Err(_)) => return ControlFlow::Break(response::error(&Error::KeyNotText.into(), "")),
         None => return ControlFlow::Break(response::text(StatusCode::BAD_REQUEST, "400 Bad Request")),
     };
-    if !context.unprintable_paths && !is_printable(&path) {
+    if !api.unprintable_paths && !is_printable(&path) {
         return ControlFlow::Break(response::status(StatusCode::BAD_REQUEST));
     }
-    match redirect_target(&path).filter(|_| !context.routes.is_ui(&path)) {
+    match redirect_target(&path).filter(|_| !api.routes.is_ui(&path)) {
         // A client that escaped a name must not be sent to another endpoint with its token.
         Some(_) if parent_segments(&path) > parent_segments(request.uri().path()) => {
             ControlFlow::Break(response::error(&Error::PathTraversal.into(), ""))

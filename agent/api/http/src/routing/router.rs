@@ -1,11 +1,11 @@
 //! Routes a request to its endpoint or to the web view, by an axum router made from the table of endpoints.
 
+use axum::Router;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use axum::routing::any;
-use axum::{Extension, Router};
 use futures_util::FutureExt;
 use shared_go::url;
 use tower_service::Service as _;
@@ -14,6 +14,7 @@ use super::api::{Caller, Routes};
 use super::dispatch::serve_endpoint;
 use crate::endpoints::table::ENDPOINTS;
 use crate::handler::response;
+use crate::transport::service::Origin;
 
 const UI_DISABLED: &str =
     "Consul Agent: UI disabled. To enable, set ui_config.enabled=true in the agent configuration and restart.";
@@ -34,9 +35,7 @@ impl Routes {
     pub fn new(ui: Option<Ui>) -> Self {
         let mut router = Router::new().route("/v1/", any(not_found)).route("/v1/{*unknown}", any(not_found));
         for (at, endpoint) in ENDPOINTS.iter().enumerate() {
-            let handler = any(move |Extension(caller): Extension<Caller>, Extension(DecodedPath(path)), request| {
-                serve_endpoint(at, caller, request, path, None)
-            });
+            let handler = any(move |request| serve_routed(at, request));
             if endpoint.is_prefix() {
                 router = router.route(&format!("{}{{*tail}}", endpoint.path), handler.clone());
             }
@@ -57,6 +56,13 @@ impl Routes {
         }
         Self { router, ui_path: Some(path) }
     }
+}
+
+async fn serve_routed(at: usize, mut request: Request) -> Response {
+    // Removed, since axum's extractor would clone them.
+    let Caller { api, peer, stop } = request.extensions_mut().remove().expect("`route` inserts the caller");
+    let DecodedPath(path) = request.extensions_mut().remove().expect("`route` inserts the path");
+    serve_endpoint(&api, at, Origin { peer, stop }, request, path, None).await
 }
 
 async fn not_found(request: Request) -> Response {
@@ -81,12 +87,12 @@ impl Caller {
     /// Passes a request to the route of its decoded path.
     pub(super) fn route(self, mut request: Request, path: String) -> impl Future<Output = Response> {
         // Go routes by the decoded path. The web view splits its own before it decodes the parts.
-        if path != request.uri().path() && !self.context.routes.is_ui(&path) {
+        if path != request.uri().path() && !self.api.routes.is_ui(&path) {
             let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
             *request.uri_mut() =
                 format!("{}{query}", url::path(&path)).parse().unwrap_or_else(|_| request.uri().clone());
         }
-        let mut router = self.context.routes.router.clone();
+        let mut router = self.api.routes.router.clone();
         request.extensions_mut().insert(DecodedPath(path));
         request.extensions_mut().insert(self);
         router.call(request).map(|Ok(response)| response)

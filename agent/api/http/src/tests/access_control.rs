@@ -20,7 +20,6 @@ use shared_api::operator::OperatorHealth;
 use uuid::Uuid;
 
 use super::test_server::TestServer;
-use crate::Context;
 use crate::endpoints::table::ENDPOINTS;
 
 /// The answer to a token with too few permissions.
@@ -237,7 +236,7 @@ fn access_control(tasks: &agent_runtime::tasks::Tasks) -> AccessControl {
 
 impl TestServer {
     async fn write(&self, command: impl Into<Command>) {
-        self.context.backend.write(command.into()).await.expect("written");
+        self.api.context.backend.write(command.into()).await.expect("written");
     }
 
     /// Creates a token whose secret is its number, with these rules.
@@ -259,7 +258,7 @@ impl TestServer {
         let request = request.body(Body::from(body.to_owned())).expect("a request");
         let peer = SocketAddr::from(([127, 0, 0, 1], 1));
         let response =
-            crate::Caller { context: Arc::clone(&self.context), peer, stop: self.tasks.token() }.respond(request).await;
+            crate::Caller { api: Arc::clone(&self.api), peer, stop: self.tasks.token() }.respond(request).await;
         let is_stream = ["/v1/agent/events", "/v1/agent/metrics/stream", "/v1/agent/monitor"].contains(&uri)
             && response.status().is_success();
         if is_stream {
@@ -284,10 +283,8 @@ fn is_refused(answer: &str) -> bool {
 
 /// A server with a node, a service, a session, a prepared query and a key.
 pub(super) async fn server() -> TestServer {
-    let TestServer { context, watches, tasks } = TestServer::with_access_control(access_control).await;
-    let context = Arc::into_inner(context).expect("no other reference");
-    let context = Arc::new(Context { block_endpoints: Vec::new(), ..context });
-    let server = TestServer { context, watches, tasks };
+    let mut server = TestServer::with_access_control(access_control).await;
+    server.context_mut().requests.block_endpoints.clear();
     server.write(AclCommand::AddBuiltin(AclBuiltin::ManagementPolicy)).await;
     server.write(AclCommand::AddBuiltin(AclBuiltin::AnonymousToken)).await;
     let text = str::to_owned;
@@ -305,7 +302,7 @@ pub(super) async fn server() -> TestServer {
         PreparedQueryFields { id: QUERY.parse().expect("a UUID"), name: text("my-web"), ..Default::default() };
     query.service.service = text("web");
     server.write(Command::PreparedQuery(PreparedQueryCommand::Create(Box::new(query)))).await;
-    server.context.backend.publish_health(u64::MAX, OperatorHealth { healthy: true, ..Default::default() });
+    server.api.context.backend.publish_health(u64::MAX, OperatorHealth { healthy: true, ..Default::default() });
     server
 }
 

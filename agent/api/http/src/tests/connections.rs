@@ -22,7 +22,7 @@ async fn serve(server: &TestServer) -> SocketAddr {
 async fn serve_with(server: &TestServer, https: Option<Https>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
-    let serving = crate::serve(listener, Arc::clone(&server.context), https, server.tasks.clone());
+    let serving = crate::serve(listener, Arc::clone(&server.api), https, server.tasks.clone());
     server.tasks.spawn("http", serving);
     address
 }
@@ -99,7 +99,7 @@ async fn connections_of_an_address_are_limited() {
 async fn monitor_streams_the_log_until_shutdown() {
     let server = TestServer::new().await;
     let address = serve(&server).await;
-    let _captured = server.context.logs.capture();
+    let _captured = server.api.context.monitoring.logs.capture();
     let request = "GET /v1/agent/monitor?loglevel=warn HTTP/1.1\r\nHost: x\r\n\r\n";
     let mut stream = connect(address, request).await;
     let head = read_until(&mut stream, "\r\n\r\n").await;

@@ -1,7 +1,5 @@
 //! `/v1/coordinate/…` and `?near=` on a complete server, compared with the responses of Consul 1.8.7.
 
-use std::sync::Arc;
-
 use agent_store::command::{Command, Deregistration, NodeFields, Registration};
 
 use super::test_server::TestServer;
@@ -17,7 +15,7 @@ fn update(node: &str, first: f64) -> String {
 async fn register(server: &TestServer, name: &str) {
     let node = NodeFields { name: name.to_owned(), address: "10.0.0.9".to_owned(), ..NodeFields::default() };
     let registration = Registration { node, ..Registration::default() };
-    server.context.backend.write(registration.into()).await.expect("registered");
+    server.api.context.backend.write(registration.into()).await.expect("registered");
 }
 
 async fn names(server: &TestServer, path: &str) -> Vec<String> {
@@ -43,7 +41,7 @@ async fn responses_are_consuls() {
     let response = server.request("GET /v1/coordinate/nodes").await;
     let headers = ["x-consul-index", "x-consul-knownleader", "x-consul-lastcontact", "x-consul-effective-consistency"];
     assert_eq!(headers.map(|name| response.header(name)), ["1", "true", "0", "-"]);
-    Arc::get_mut(&mut server.context).expect("nobody else holds it").wan = None;
+    server.context_mut().wan = None;
     server.check("GET /v1/coordinate/datacenters", 200, &datacenters).await;
     server.shut_down().await;
 }
@@ -75,7 +73,7 @@ async fn node_outside_the_pool_has_a_coordinate_while_it_is_registered() {
     assert_eq!(names(&server, "/v1/coordinate/nodes").await, ["ext", "one"]);
     assert!(server.request("GET /v1/coordinate/node/ext").await.body.contains("[0.5,0,0,0,0,0,0,0]"));
     let gone = Command::Deregister(Deregistration::Node { node: "ext".to_owned() });
-    server.context.backend.write(gone).await.expect("deregistered");
+    server.api.context.backend.write(gone).await.expect("deregistered");
     assert_eq!(names(&server, "/v1/coordinate/nodes").await, ["one"]);
     server.shut_down().await;
 }
@@ -112,7 +110,7 @@ async fn blocking_query_returns_on_an_update() {
 #[tokio::test]
 async fn endpoints_return_401_if_coordinates_are_disabled() {
     let mut server = TestServer::new().await;
-    Arc::get_mut(&mut server.context).expect("nobody else holds it").coordinates = false;
+    server.context_mut().discovery.coordinates = false;
     for line in ["nodes", "node/one", "datacenters"] {
         server.check(&format!("GET /v1/coordinate/{line}"), 401, "Coordinate support disabled").await;
     }

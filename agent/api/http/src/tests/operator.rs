@@ -1,7 +1,5 @@
 //! Autopilot's configuration and health, and the path of the web UI.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::Uri;
@@ -49,7 +47,7 @@ async fn unhealthy_cluster_returns_429_with_the_same_body() {
     let server = TestServer::new().await;
     for (healthy, status, kind) in [(true, 200, "application/json"), (false, 429, "text/plain; charset=utf-8")] {
         let health = OperatorHealth { healthy, failure_tolerance: 0, servers: Vec::new() };
-        server.context.backend.publish_health(u64::MAX, health);
+        server.api.context.backend.publish_health(u64::MAX, health);
         let response = server.request("GET /v1/operator/autopilot/health").await;
         let body = format!(r#"{{"Healthy":{healthy},"FailureTolerance":0,"Servers":[]}}"#);
         assert_eq!((response.status, response.header("content-type"), &*response.body), (status, kind, &*body));
@@ -66,7 +64,7 @@ async fn requests_below_its_path_go_to_the_web_view() {
         Response::new(Body::from(format!("{} {}", uri.path(), String::from_utf8_lossy(&leader))))
     };
     let ui = Ui { path: "/ui/".to_owned(), routes: Router::new().route("/ui/{*page}", get(page)) };
-    Arc::get_mut(&mut server.context).expect("nobody else has it").routes = Routes::new(Some(ui));
+    server.api_mut().routes = Routes::new(Some(ui));
     for path in ["/", "/?x=1", "/ui"] {
         let response = server.request(&format!("GET {path}")).await;
         let to = "<a href=\"/ui/\">Moved Permanently</a>.\n\n";

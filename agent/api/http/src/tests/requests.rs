@@ -1,6 +1,5 @@
 //! Requests to a complete server, with the responses of Consul 1.8.7.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use agent_backend::{AccessControl, Backend, ServerPool};
@@ -8,13 +7,12 @@ use axum::http::Method;
 use shared_go::network::Network;
 
 use super::test_server::{NODE_ID, TestServer};
-use crate::Context;
 use crate::endpoints::table::ENDPOINTS;
 
 #[tokio::test]
 async fn unprintable_paths_are_accepted_if_the_filter_is_disabled() {
     let mut server = TestServer::new().await;
-    Arc::get_mut(&mut server.context).expect("no other reference").unprintable_paths = true;
+    server.api_mut().unprintable_paths = true;
     assert_eq!(server.send("PUT /v1/kv/a%01b", "", &[]).await.status, 200);
     server.shut_down().await;
 }
@@ -314,20 +312,16 @@ async fn failed_join_returns_the_reason() {
 
 #[tokio::test]
 async fn client_agent_without_servers_returns_an_error() {
-    let server = TestServer::new().await;
-    let TestServer { context, watches, tasks } = server;
-    let context = Arc::into_inner(context).expect("no other reference");
-    let client = Context {
-        backend: Backend::client(
-            ServerPool::empty(&tasks),
-            agent_backend::Options::default(),
-            AccessControl::off(&tasks),
-        ),
-        wan: None,
-        server: false,
-        ..context
-    };
-    let server = TestServer { context: Arc::new(client), watches, tasks };
+    let mut server = TestServer::new().await;
+    let backend = Backend::client(
+        ServerPool::empty(&server.tasks),
+        agent_backend::Options::default(),
+        AccessControl::off(&server.tasks),
+    );
+    let context = server.context_mut();
+    context.backend = backend;
+    context.wan = None;
+    context.node.is_server = false;
     for path in [
         "/v1/catalog/nodes?stale",
         "/v1/catalog/datacenters",
@@ -366,9 +360,8 @@ async fn local_services_and_checks_have_consuls_fields() {
 #[tokio::test]
 async fn writes_from_other_networks_are_refused_at_every_endpoint() {
     let mut server = TestServer::new().await;
-    let context = Arc::get_mut(&mut server.context).expect("no other reference");
-    context.allow_write_from.extend(Network::parse("10.0.0.0/8"));
-    context.block_endpoints.clear();
+    server.api_mut().allow_write_from.extend(Network::parse("10.0.0.0/8"));
+    server.context_mut().requests.block_endpoints.clear();
     for endpoint in ENDPOINTS {
         for method in endpoint.methods.iter().filter(|method| *method != Method::GET) {
             let name = if endpoint.path.ends_with('/') { "x" } else { "" };

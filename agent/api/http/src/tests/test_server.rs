@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use agent_backend::{AccessControl, Backend, ServerPool, Watches};
 use agent_checks::{Checks, LocalChecks};
+use agent_config::HttpLimits;
 use agent_config::check_definition::Check;
 use agent_config::service_definition::ServiceDefinition;
 use agent_gossip::{Gossip, SerfEvent};
@@ -27,7 +28,10 @@ use serde_json::Value;
 use shared_events::{Level, Pool};
 use tokio::sync::mpsc;
 
-use crate::{Context, Control, ControlError, MemoryBudget};
+use crate::context::{
+    AgentInfo, Connect, Context, Control, ControlError, Discovery, KvOptions, Monitoring, Node, RequestOptions,
+};
+use crate::{Api, Limits, MemoryBudget};
 
 struct StubControl;
 
@@ -100,7 +104,7 @@ fn register_service(backend: &Backend, tasks: &Tasks) -> (Local, Checks) {
 
 /// A server that is leader and is registered in the catalog.
 pub(crate) struct TestServer {
-    pub(crate) context: Arc<Context>,
+    pub(crate) api: Arc<Api>,
     pub(crate) watches: Watches,
     pub(crate) tasks: Tasks,
 }
@@ -191,6 +195,20 @@ fn raft_options() -> agent_raft::Options {
     }
 }
 
+fn api(context: Context) -> Api {
+    Api {
+        context: Arc::new(context),
+        limits: Limits {
+            http: HttpLimits::default(),
+            max_conns_per_client: agent_runtime::connection_limit::ConnectionLimit::new(2),
+        },
+        unprintable_paths: false,
+        response_headers: Vec::new(),
+        allow_write_from: Vec::new(),
+        routes: crate::Routes::new(None),
+    }
+}
+
 impl TestServer {
     pub(crate) async fn new() -> Self {
         Self::with_access_control(AccessControl::off).await
@@ -227,55 +245,59 @@ impl TestServer {
         };
         let user_events = UserEvents::start(settings, lan.clone(), from_pool, mpsc::channel(1).0, &tasks);
         let (local, checks) = register_service(&backend, &tasks);
+        let prepared_queries =
+            PreparedQueries { backend: backend.clone(), lan: Some(lan.clone()), node_name: "one".to_owned() };
         let context = Context {
-            audit: None,
-            prepared_queries: PreparedQueries {
-                backend: backend.clone(),
-                lan: Some(lan.clone()),
-                node_name: "one".to_owned(),
-            },
             backend,
-            memory: MemoryBudget::default(),
             local,
-            checks,
             lan,
-            user_events,
             wan: Some(wan),
-            logs: Logs::detached(Level::Info),
-            events: Bus::new("one", "b00"),
-            telemetry: Telemetry::default(),
+            user_events,
             control: Box::new(StubControl),
-            node_name: "one".to_owned(),
-            node_id: NODE_ID.to_owned(),
-            datacenter: "dc1".to_owned(),
-            server: true,
-            bootstrap: true,
-            bootstrap_snapshot_index: None,
-            coordinates: true,
-            encrypted: false,
-            version: "1.8.7",
-            revision: "quorate-0".to_owned(),
-            debug_config: serde_json::json!({ "Bootstrap": true }).into(),
-            always_pretty: false,
-            unprintable_paths: false,
-            validates_keys: false,
-            kv_max_value_size: 16,
-            txn_max_request_len: 1024,
-            limits: Default::default(),
-            max_conns_per_client: agent_runtime::connection_limit::ConnectionLimit::new(2),
-            response_headers: Vec::new(),
-            block_endpoints: vec!["/v1/agent/reload".to_owned()],
-            allow_write_from: Vec::new(),
-            use_cache: true,
-            cache: Default::default(),
-            replies: Arc::default(),
-            leaf_certificates: Default::default(),
-            session_timers,
-            discovery_max_stale: Duration::ZERO,
-            no_mesh: agent_ca::NoMesh::Enabled,
-            routes: crate::Routes::new(None),
+            memory: MemoryBudget::default(),
+            node: Node { name: "one".to_owned(), datacenter: "dc1".to_owned(), is_server: true },
+            requests: RequestOptions {
+                always_pretty: false,
+                use_cache: true,
+                discovery_max_stale: Duration::ZERO,
+                read_timeout: HttpLimits::default().read_timeout,
+                block_endpoints: vec!["/v1/agent/reload".to_owned()],
+            },
+            kv: KvOptions { validates_keys: false, max_value_size: 16, txn_max_request_len: 1024 },
+            discovery: Discovery {
+                cache: Default::default(),
+                replies: Arc::default(),
+                prepared_queries,
+                coordinates: true,
+            },
+            connect: Connect { leaf_certificates: Default::default(), no_mesh: agent_ca::NoMesh::Enabled },
+            info: AgentInfo {
+                node_id: NODE_ID.to_owned(),
+                bootstrap: true,
+                bootstrap_snapshot_index: None,
+                encrypted: false,
+                version: "1.8.7",
+                revision: "quorate-0".to_owned(),
+                debug_config: serde_json::json!({ "Bootstrap": true }).into(),
+                checks,
+            },
+            monitoring: Monitoring {
+                telemetry: Telemetry::default(),
+                session_timers,
+                audit: None,
+                logs: Logs::detached(Level::Info),
+                events: Bus::new("one", "b00"),
+            },
         };
-        Self { context: Arc::new(context), watches, tasks }
+        Self { api: Arc::new(api(context)), watches, tasks }
+    }
+
+    pub(crate) fn api_mut(&mut self) -> &mut Api {
+        Arc::get_mut(&mut self.api).expect("no other reference")
+    }
+
+    pub(crate) fn context_mut(&mut self) -> &mut Context {
+        Arc::get_mut(&mut self.api_mut().context).expect("no other reference")
     }
 
     pub(crate) async fn send(&self, line: &str, body: &str, headers: &[(&str, &str)]) -> TestResponse {
@@ -287,7 +309,7 @@ impl TestServer {
         let request = request.body(Body::from(body.to_owned())).expect("a request");
         let peer = SocketAddr::from(([127, 0, 0, 1], 1));
         let response =
-            crate::Caller { context: Arc::clone(&self.context), peer, stop: self.tasks.token() }.respond(request).await;
+            crate::Caller { api: Arc::clone(&self.api), peer, stop: self.tasks.token() }.respond(request).await;
         let (parts, body) = response.into_parts();
         let bytes = axum::body::to_bytes(body, 1 << 20).await.expect("a body");
         let body = String::from_utf8_lossy(&bytes).into_owned();

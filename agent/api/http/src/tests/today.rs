@@ -1,6 +1,5 @@
 //! Parameters and fields of Consul 1.9 to 2.1: each is obeyed or refused.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -309,7 +308,7 @@ async fn an_escaped_name_is_not_redirected_to_another_endpoint() {
 #[tokio::test]
 async fn development_mode_indents_without_a_final_newline() {
     let mut server = TestServer::new().await;
-    Arc::get_mut(&mut server.context).expect("nobody else has it").always_pretty = true;
+    server.context_mut().requests.always_pretty = true;
     server.check("PUT /v1/kv/a", 200, "true").await;
     for path in ["kv/?recurse", "health/service/consul?", "catalog/nodes?"] {
         let indented = server.request(&format!("GET /v1/{path}")).await.body;
@@ -321,7 +320,7 @@ async fn development_mode_indents_without_a_final_newline() {
 #[tokio::test]
 async fn a_transaction_may_be_as_large_as_a_value_and_takes_the_service_of_an_agent() {
     let mut server = TestServer::new().await;
-    Arc::get_mut(&mut server.context).expect("nobody else has it").kv_max_value_size = 4_096;
+    server.context_mut().kv.max_value_size = 4_096;
     put(&server, "txn", json!([{"KV": {"Verb": "set", "Key": "a", "Value": "A".repeat(2_000)}}])).await;
     let service = get(&server, "agent/service/w1").await;
     put(&server, "txn", json!([{"Service": {"Verb": "set", "Node": "one", "Service": service}}])).await;

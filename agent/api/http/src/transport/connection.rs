@@ -12,17 +12,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::request_coalescing::Coalescer;
-use crate::handler::context::Context;
-use crate::routing::api::Caller;
+use super::service::{Origin, Service};
 
-/// Go: a head may exceed `max_header_bytes` by this much.
-const HEAD_SPARE_BYTES: usize = 4096;
 /// How long requests in progress may take after a shutdown has begun.
 pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// State that all connections of a listener share.
-pub(super) struct Listener {
-    pub(super) context: Arc<Context>,
+pub(super) struct Listener<S> {
+    pub(super) service: Arc<S>,
     pub(super) coalescer: Arc<Coalescer>,
     /// Cancelled at shutdown.
     pub(super) stop: CancellationToken,
@@ -56,13 +53,6 @@ pub(super) enum RequestKind {
     Write,
 }
 
-impl Context {
-    /// Maximum size of a request's head.
-    pub(crate) fn head_bytes_max(&self) -> usize {
-        self.limits.max_header_bytes.saturating_add(HEAD_SPARE_BYTES)
-    }
-}
-
 impl Client {
     pub(super) fn new(peer: SocketAddr, permit: ConnectionPermit, stop: CancellationToken) -> Self {
         Self {
@@ -76,7 +66,7 @@ impl Client {
 
     /// Frees the place of this connection in its client's limit: most likely the client has closed it, and may open the
     /// next. False: the listener has too many such connections.
-    pub(super) fn count_as_half_closed(&self, listener: &Listener) -> bool {
+    pub(super) fn count_as_half_closed(&self, listener: &Listener<impl Service>) -> bool {
         let mut permit = self.permit.lock();
         if let Ok(half_closed) = Arc::clone(&listener.half_closed).try_acquire_owned() {
             *permit = Permit::HalfClosed { _of_listener: half_closed };
@@ -84,8 +74,8 @@ impl Client {
         matches!(*permit, Permit::HalfClosed { .. })
     }
 
-    pub(super) fn caller(&self, context: &Arc<Context>) -> Caller {
-        Caller { context: Arc::clone(context), peer: self.peer, stop: self.cancel_waits.clone() }
+    pub(super) fn origin(&self) -> Origin {
+        Origin { peer: self.peer, stop: self.cancel_waits.clone() }
     }
 
     /// Called at the start of each request.

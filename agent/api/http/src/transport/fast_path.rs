@@ -1,5 +1,5 @@
 //! Serves simple requests for replicated state without hyper, whose buffers take most of the memory of a waiting
-//! blocking query, and much of the time of a small write. [`Flag::FastPath`](crate::endpoints::table::Flag) marks the endpoints.
+//! blocking query, and much of the time of a small write. [`Service::fast_route`] selects the paths.
 //!
 //! Any other request goes to hyper, with the bytes read so far, and the connection stays there. So the fast path declines
 //! every form that it need not understand: bodies that did not arrive with their head, upgrades, folded or unusual
@@ -24,8 +24,8 @@ use super::encoded_response::EncodedResponse;
 use super::host_header::is_host;
 use super::request_coalescing::{Broadcast, CoalescedRequest, Completion, Delivery, Signal, Waiter};
 use super::request_target;
+use super::service::Service;
 use super::wire::Wire;
-use crate::endpoints::table;
 
 /// Longer request heads go to hyper.
 const HEAD_BYTES_MAX: usize = 8 << 10;
@@ -38,21 +38,25 @@ const METHODS: [Method; 3] = [Method::GET, Method::PUT, Method::DELETE];
 const UNSUPPORTED_HEADERS: &[&str] = &["expect", "te", "transfer-encoding", "upgrade"];
 
 /// Serves requests until the connection ends. Returns the bytes read so far when a request needs hyper.
-pub(super) async fn serve(wire: &mut Wire, client: &Client, listener: &Listener) -> io::Result<Option<Vec<u8>>> {
+pub(super) async fn serve(
+    wire: &mut Wire,
+    client: &Client,
+    listener: &Listener<impl Service>,
+) -> io::Result<Option<Vec<u8>>> {
     let mut buffer = Vec::new();
-    let limits = &listener.context.limits;
+    let limits = &listener.service.limits().http;
     // One timer for all requests: to postpone it takes no lock.
     let mut idle = std::pin::pin!(sleep(limits.read_header_timeout));
     loop {
-        let (endpoint, request, keep_alive, coalesced) =
+        let (route, request, keep_alive, coalesced) =
             match read_head(wire, &mut buffer, idle.as_mut(), client, listener).await? {
-                Head::Simple { endpoint, request, keep_alive, coalesced } => (endpoint, request, keep_alive, coalesced),
+                Head::Simple { route, request, keep_alive, coalesced } => (route, request, keep_alive, coalesced),
                 Head::Other => return Ok(Some(buffer)),
                 Head::End => return Ok(None),
             };
         let shared_watch = coalesced.as_ref().map(CoalescedRequest::shared_watch);
         // Boxed, so that idle connections take no memory for it.
-        let mut response = client.caller(&listener.context).respond_at(endpoint, *request, shared_watch).boxed();
+        let mut response = listener.service.respond_fast(route, client.origin(), *request, shared_watch).boxed();
         let outcome = outcome(response.as_mut(), coalesced.as_ref()).await;
         drop(response);
         let keep_alive = match outcome {
@@ -123,8 +127,7 @@ async fn next_signal(coalesced: Option<&CoalescedRequest>) -> Signal {
 
 enum Head {
     Simple {
-        /// Its index in the table.
-        endpoint: usize,
+        route: usize,
         request: Box<Request>,
         /// Whether the connection stays open after the response.
         keep_alive: bool,
@@ -138,35 +141,34 @@ enum Head {
 }
 
 /// Reads and parses the next request.
-async fn read_head(
+async fn read_head<S: Service>(
     wire: &mut Wire,
     buffer: &mut Vec<u8>,
     mut idle: Pin<&mut Sleep>,
     client: &Client,
-    listener: &Listener,
+    listener: &Listener<S>,
 ) -> io::Result<Head> {
     let mut has_begun = false;
     loop {
-        match parse(buffer) {
-            Some(Status::Complete(simple)) if simple.head_len > listener.context.head_bytes_max() => {
+        match parse(buffer, S::fast_route) {
+            Some(Status::Complete(simple)) if simple.head_len > listener.service.limits().head_bytes_max() => {
                 return Ok(Head::Other);
             }
-            Some(Status::Complete(Simple { endpoint, request, keep_alive, head_len, body_len })) => {
+            Some(Status::Complete(Simple { route, request, keep_alive, head_len, body_len })) => {
                 let kind = RequestKind::of(&request);
                 client.set_request(kind);
                 let register = || listener.coalescer.register(&buffer[..head_len], wire.socket());
-                // A coalesced request never completes by itself, so the audit log would lack its result.
-                let may_coalesce = kind == RequestKind::BlockingQuery && listener.context.audit.is_none();
+                let may_coalesce = kind == RequestKind::BlockingQuery && listener.service.may_coalesce();
                 let coalesced = may_coalesce.then(register);
                 buffer.drain(..head_len + body_len);
-                return Ok(Head::Simple { endpoint, request: Box::new(request), keep_alive, coalesced });
+                return Ok(Head::Simple { route, request: Box::new(request), keep_alive, coalesced });
             }
             Some(Status::Partial) if buffer.len() <= HEAD_BYTES_MAX => {}
             _ => return Ok(Head::Other),
         }
         if !has_begun && !buffer.trim_ascii_start().is_empty() {
             has_begun = true;
-            idle.as_mut().reset(Instant::now() + listener.context.limits.read_header_timeout);
+            idle.as_mut().reset(Instant::now() + listener.service.limits().http.read_header_timeout);
         }
         tokio::select! {
             biased;
@@ -180,7 +182,7 @@ async fn read_head(
 }
 
 struct Simple {
-    endpoint: usize,
+    route: usize,
     request: Request,
     keep_alive: bool,
     head_len: usize,
@@ -188,7 +190,7 @@ struct Simple {
 }
 
 /// Parses the request at the start of `bytes`. None if it needs hyper.
-fn parse(bytes: &[u8]) -> Option<Status<Simple>> {
+fn parse(bytes: &[u8], route_of: impl Fn(&str) -> Option<usize>) -> Option<Status<Simple>> {
     if bytes.is_empty() {
         return Some(Status::Partial);
     }
@@ -206,7 +208,7 @@ fn parse(bytes: &[u8]) -> Option<Status<Simple>> {
     let mut request = Request::new(Body::empty());
     *request.uri_mut() = target.parse().ok()?;
     *request.method_mut() = method;
-    let endpoint = table::for_fast_path(request.uri().path())?;
+    let route = route_of(request.uri().path())?;
     let rest = &bytes[head_len..];
     let mut keep_alive = true;
     let mut body = None;
@@ -234,15 +236,19 @@ fn parse(bytes: &[u8]) -> Option<Status<Simple>> {
         *request.body_mut() = Body::from(body.to_vec());
     }
     let has_host = request.headers().contains_key(HOST);
-    has_host.then_some(Status::Complete(Simple { endpoint, request, keep_alive, head_len, body_len: body.len() }))
+    has_host.then_some(Status::Complete(Simple { route, request, keep_alive, head_len, body_len: body.len() }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn keys_only(path: &str) -> Option<usize> {
+        path.starts_with("/v1/kv/").then_some(0)
+    }
+
     fn parsed(text: &str) -> Option<Simple> {
-        match parse(text.as_bytes())? {
+        match parse(text.as_bytes(), keys_only)? {
             Status::Complete(simple) => Some(simple),
             Status::Partial => None,
         }
@@ -311,8 +317,8 @@ mod tests {
             check(&format!("{line}\r\nHost: x\r\n\r\n"), None);
         }
         for start in ["", "GET /v", "GET /v1/kv/a HTTP/1.1\r\nHost: x\r\n"] {
-            assert!(matches!(parse(start.as_bytes()), Some(Status::Partial)), "{start:?}");
+            assert!(matches!(parse(start.as_bytes(), keys_only), Some(Status::Partial)), "{start:?}");
         }
-        assert!(parse(b"\x16\x03").is_none());
+        assert!(parse(b"\x16\x03", keys_only).is_none());
     }
 }

@@ -9,11 +9,10 @@ use agent_runtime::tasks::Tasks;
 use axum::body::Body;
 use axum::http::header::{HOST, HeaderValue};
 use axum::http::{Request, StatusCode};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
-use hyper::service::Service;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
@@ -24,9 +23,8 @@ use tokio_util::io::StreamReader;
 use super::connection::{Client, Listener, SHUTDOWN_TIMEOUT};
 use super::http2_target::{FRAME_BYTES_MAX, PathEscaper};
 use super::request_body;
+use super::service::{Origin, Service};
 use super::shared_stream::SharedStream;
-use crate::handler::response;
-use crate::routing::api::Caller;
 
 /// Requests in progress on one connection, as in Go's server. Clients open another connection for more.
 const STREAMS_MAX: u32 = 250;
@@ -46,21 +44,23 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Executo
 }
 
 /// Answers the requests of one connection.
-struct Requests {
-    caller: Caller,
+struct Requests<S> {
+    service: Arc<S>,
+    origin: Origin,
     /// Limits the writes that the connection leaves behind by cancelling their requests.
     writes: Arc<Semaphore>,
     tasks: Tasks,
 }
 
-impl Service<Request<Incoming>> for Requests {
+impl<S: Service> hyper::service::Service<Request<Incoming>> for Requests<S> {
     type Response = Response;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         let is_write = !request.method().is_safe();
-        let response = request_body::respond(self.caller.clone(), with_host(request)).map(|(response, _)| response);
+        let response = request_body::respond(Arc::clone(&self.service), self.origin.clone(), with_host(request))
+            .map(|(response, _)| response);
         if is_write {
             complete(response.boxed(), Arc::clone(&self.writes), self.tasks.clone()).map(Ok).boxed()
         } else {
@@ -69,11 +69,17 @@ impl Service<Request<Incoming>> for Requests {
     }
 }
 
-pub(super) async fn serve(stream: TlsStream<SharedStream>, client: &Client, listener: &Listener, tasks: &Tasks) {
+pub(super) async fn serve(
+    stream: TlsStream<SharedStream>,
+    client: &Client,
+    listener: &Listener<impl Service>,
+    tasks: &Tasks,
+) {
     let (read, write) = tokio::io::split(stream);
     let io = tokio::io::join(StreamReader::new(FramedRead::new(read, PathEscaper::default())), write);
     let service = Requests {
-        caller: client.caller(&listener.context),
+        service: Arc::clone(&listener.service),
+        origin: client.origin(),
         writes: Arc::new(Semaphore::new(STREAMS_MAX as usize)),
         tasks: tasks.clone(),
     };
@@ -81,9 +87,9 @@ pub(super) async fn serve(stream: TlsStream<SharedStream>, client: &Client, list
     http.timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS_MAX)
         .max_frame_size(FRAME_BYTES_MAX)
-        .max_header_list_size(u32::try_from(listener.context.head_bytes_max()).unwrap_or(u32::MAX))
+        .max_header_list_size(u32::try_from(listener.service.limits().head_bytes_max()).unwrap_or(u32::MAX))
         .initial_connection_window_size(WINDOW_BYTES)
-        .keep_alive_interval(listener.context.limits.idle_timeout)
+        .keep_alive_interval(listener.service.limits().http.idle_timeout)
         .keep_alive_timeout(PING_TIMEOUT);
     let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(io), service));
     let ended = tokio::select! {
@@ -123,5 +129,5 @@ async fn complete(write: BoxFuture<'static, Response>, writes: Arc<Semaphore>, t
         let _ = answer.send(write.await);
         drop(permit);
     });
-    answered.await.unwrap_or_else(|_| response::status(StatusCode::INTERNAL_SERVER_ERROR))
+    answered.await.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
 }

@@ -1,4 +1,6 @@
 //! Connections: HTTP/1, HTTP/2, TLS, and the fast path with its coalescing of requests.
+//!
+//! Knows no endpoint: it passes each request to a [`service::Service`].
 
 mod connection;
 mod encoded_response;
@@ -12,6 +14,7 @@ mod request_coalescing;
 mod request_target;
 pub(crate) mod response_body;
 pub(crate) mod server;
+pub(crate) mod service;
 mod shared_stream;
 pub mod unix_socket;
 mod wire;

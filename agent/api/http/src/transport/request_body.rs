@@ -15,7 +15,7 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
-use crate::routing::api::Caller;
+use super::service::{Origin, Service};
 
 /// Limits for draining an unread body. If the connection is closed while the client still sends, the client gets a
 /// connection error instead of the response.
@@ -23,14 +23,18 @@ const DRAIN_BYTES: usize = 1 << 20;
 const DRAIN_TIME: Duration = Duration::from_millis(500);
 
 /// Serves a request. Also returns whether its body was received to the end.
-pub(super) async fn respond(caller: Caller, request: Request<Incoming>) -> (Response, bool) {
+pub(super) async fn respond(
+    service: Arc<impl Service>,
+    origin: Origin,
+    request: Request<Incoming>,
+) -> (Response, bool) {
     let (head, body) = request.into_parts();
     if body.is_end_stream() {
-        return (caller.respond(Request::from_parts(head, axum::body::Body::empty())).await, true);
+        return (service.respond(origin, Request::from_parts(head, axum::body::Body::empty())).await, true);
     }
     let expects_continue = head.headers.contains_key(EXPECT);
     let body = RequestBody::new(body);
-    let response = caller.respond(Request::from_parts(head, axum::body::Body::new(body.clone()))).await;
+    let response = service.respond(origin, Request::from_parts(head, axum::body::Body::new(body.clone()))).await;
     (response, body.drain(expects_continue).await)
 }
 

@@ -1,4 +1,4 @@
-//! HTTP/1 connections: limits, half-closed clients, graceful shutdown. The root calls [`serve`] for each listener.
+//! HTTP/1 connections: limits, half-closed clients, graceful shutdown. [`serve`] runs for each listener.
 //!
 //! `fast_path` serves simple requests. At the first other request a connection moves to hyper for good.
 
@@ -25,11 +25,11 @@ use tokio_util::sync::CancellationToken;
 use super::connection::{Client, Listener, RequestKind, SHUTDOWN_TIMEOUT};
 use super::https::{Https, accept};
 use super::request_target::TargetEscaper;
+use super::service::Service;
 use super::shared_stream::SharedStream;
 use super::unix_socket::UnixSocket;
 use super::wire::Wire;
 use super::{fast_path, http2, request_body};
-use crate::handler::context::Context;
 
 /// The size up to which hyper's buffers grow, unless a head may be larger.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -54,40 +54,40 @@ const REFUSAL: &str = "Your IP is issuing too many concurrent connections, pleas
 const LOCAL_PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// Serves connections of `listener` until the task group ends. Over TLS if `https` is given.
-pub fn serve(
+pub(crate) fn serve(
     listener: TcpListener,
-    context: Arc<Context>,
+    service: Arc<impl Service>,
     https: Option<Https>,
     tasks: Tasks,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        serve_accepted(|| sockets::accept(&listener), context, https, tasks).await;
+        serve_accepted(|| sockets::accept(&listener), service, https, tasks).await;
     })
 }
 
 /// Serves connections of a Unix socket until the task group ends, then removes its file.
-pub fn serve_unix(
+pub(crate) fn serve_unix(
     socket: UnixSocket,
-    context: Arc<Context>,
+    service: Arc<impl Service>,
     https: Option<Https>,
     tasks: Tasks,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        serve_accepted(|| async { (socket.accept().await, LOCAL_PEER) }, context, https, tasks).await;
+        serve_accepted(|| async { (socket.accept().await, LOCAL_PEER) }, service, https, tasks).await;
     })
 }
 
 async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
     accept: impl Fn() -> F,
-    context: Arc<Context>,
+    service: Arc<impl Service>,
     https: Option<Https>,
     tasks: Tasks,
 ) {
-    let connections = context.max_conns_per_client.with_own_counts();
+    let connections = service.limits().max_conns_per_client.with_own_counts();
     let stop = tasks.token();
     let https = https.map(Arc::new);
     let shared = Arc::new(Listener {
-        context,
+        service,
         coalescer: Arc::default(),
         stop: stop.clone(),
         half_closed: Arc::new(Semaphore::new(HALF_CLOSED_MAX)),
@@ -114,7 +114,7 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
         };
         // The kernel counts the time in which sent data is not taken. Unix sockets lack the option.
         #[cfg(target_os = "linux")]
-        if let Some(limit) = shared.context.limits.write_timeout {
+        if let Some(limit) = shared.service.limits().http.write_timeout {
             let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(limit));
         }
         let shared = Arc::clone(&shared);
@@ -152,7 +152,7 @@ async fn write_refusal(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::
     tokio::io::copy(&mut stream.take(BUFFER_BYTES as u64), &mut tokio::io::sink()).await.map(drop)
 }
 
-async fn serve_connection(stream: TcpStream, client: &Client, listener: &Listener) {
+async fn serve_connection(stream: TcpStream, client: &Client, listener: &Listener<impl Service>) {
     // Without Nagle's algorithm, small responses do not wait for the acknowledgement of the previous one.
     let _ = stream.set_nodelay(true);
     let stream = Arc::new(stream);
@@ -163,7 +163,13 @@ async fn serve_connection(stream: TcpStream, client: &Client, listener: &Listene
     }
 }
 
-async fn serve_https(stream: TcpStream, client: &Client, https: &Https, listener: &Listener, tasks: &Tasks) {
+async fn serve_https(
+    stream: TcpStream,
+    client: &Client,
+    https: &Https,
+    listener: &Listener<impl Service>,
+    tasks: &Tasks,
+) {
     let _ = stream.set_nodelay(true);
     let stream = Arc::new(stream);
     let accepted = tokio::select! {
@@ -185,7 +191,12 @@ async fn serve_https(stream: TcpStream, client: &Client, https: &Https, listener
 }
 
 /// Returns the bytes read so far when a request needs hyper.
-async fn serve_fast_path(wire: &mut Wire, stream: &TcpStream, client: &Client, listener: &Listener) -> Option<Vec<u8>> {
+async fn serve_fast_path(
+    wire: &mut Wire,
+    stream: &TcpStream,
+    client: &Client,
+    listener: &Listener<impl Service>,
+) -> Option<Vec<u8>> {
     // Biased: a write that arrives together with the end of its connection is read first.
     let result = tokio::select! {
         biased;
@@ -206,7 +217,7 @@ async fn shutdown_timeout(stop: &CancellationToken) {
 
 /// Returns when the current request may be dropped. Consul: a write is executed even if its client is gone; the
 /// connection then ends at the response.
-async fn abandoned(stream: &TcpStream, client: &Client, listener: &Listener) {
+async fn abandoned(stream: &TcpStream, client: &Client, listener: &Listener<impl Service>) {
     client_gone(stream, client, listener).await;
     if client.has_request(RequestKind::Write) {
         std::future::pending::<()>().await;
@@ -215,7 +226,7 @@ async fn abandoned(stream: &TcpStream, client: &Client, listener: &Listener) {
 
 /// Returns when the client is gone. A client that half-closed the connection still gets its response, but its blocking
 /// queries and streams end early: it cannot be distinguished from a client that closed the connection.
-async fn client_gone(stream: &TcpStream, client: &Client, listener: &Listener) {
+async fn client_gone(stream: &TcpStream, client: &Client, listener: &Listener<impl Service>) {
     let _ = sockets::read_closed(stream).await;
     // Boxed: few connections get here, and all would need the memory.
     Box::pin(async {
@@ -240,21 +251,22 @@ async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
     io: TargetEscaper<S>,
     stream: &TcpStream,
     client: &Client,
-    listener: &Listener,
+    listener: &Listener<impl Service>,
 ) {
     let service = service_fn(|request: hyper::Request<Incoming>| {
         client.set_request(RequestKind::of(&request));
-        let response = respond(request, client, &listener.context).boxed();
+        let response = respond(request, client, &listener.service).boxed();
         async move { Ok::<_, Infallible>(response.await) }
     });
+    let limits = listener.service.limits();
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())
-        .header_read_timeout(listener.context.limits.idle_timeout)
-        .max_buf_size(BUFFER_BYTES.max(listener.context.head_bytes_max()))
-        .max_header_size(listener.context.head_bytes_max())
+        .header_read_timeout(limits.http.idle_timeout)
+        .max_buf_size(BUFFER_BYTES.max(limits.head_bytes_max()))
+        .max_header_size(limits.head_bytes_max())
         .max_headers(HEADERS_MAX);
     http.half_close(true).title_case_headers(true);
-    let io = io.with_head_timeout(listener.context.limits.read_header_timeout);
+    let io = io.with_head_timeout(limits.http.read_header_timeout);
     let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(io), service));
     let ended = tokio::select! {
         biased;
@@ -273,8 +285,8 @@ async fn serve_with_hyper<S: AsyncRead + AsyncWrite + Unpin>(
     }
 }
 
-async fn respond(request: hyper::Request<Incoming>, client: &Client, context: &Arc<Context>) -> Response {
-    let (mut response, is_drained) = request_body::respond(client.caller(context), request).await;
+async fn respond(request: hyper::Request<Incoming>, client: &Client, service: &Arc<impl Service>) -> Response {
+    let (mut response, is_drained) = request_body::respond(Arc::clone(service), client.origin(), request).await;
     if !is_drained {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }

@@ -71,7 +71,7 @@ impl ApiRequest {
     fn check_owner(&self, token: &Authorizer, service_id: &str) -> Result<(), Error> {
         match self.context.local.service(service_id) {
             Some(service) => check_write(token, Resource::Service, &service.name),
-            None => check_write(token, Resource::Node, &self.context.node_name),
+            None => check_write(token, Resource::Node, &self.context.node.name),
         }
     }
 

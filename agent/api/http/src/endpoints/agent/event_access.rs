@@ -26,7 +26,7 @@ impl ApiRequest {
     /// The permissions of a response that does not end.
     pub(super) async fn stream_access(&self) -> Result<StreamAccess, Error> {
         let token = self.authorizer().await?;
-        Ok(StreamAccess::new(self.backend.clone(), self.context.node_name.clone(), token))
+        Ok(StreamAccess::new(self.backend.clone(), self.context.node.name.clone(), token))
     }
 }
 

@@ -64,7 +64,7 @@ fn service_health(
     let relevant: Vec<_> = checks.iter().filter(applies).collect();
     let health = Health::of(relevant.iter().copied());
     let rows: Vec<_> = relevant.iter().map(|check| check_row(request, check, &service)).collect();
-    let service = serde_json::to_value(agent_service(service, &request.context.datacenter))?;
+    let service = serde_json::to_value(agent_service(service, &request.context.node.datacenter))?;
     Ok((health, json!({"AggregatedStatus": health.as_str(), "Service": service, "Checks": rows})))
 }
 
@@ -73,7 +73,7 @@ fn check_row(request: &ApiRequest, check: &CheckFields, service: &ServiceFields)
     let of_service = !check.service_id.is_empty();
     let tags = of_service.then_some(&service.tags).filter(|tags| !tags.is_empty());
     json!({
-        "Node": request.context.node_name,
+        "Node": request.context.node.name,
         "CheckID": check.id,
         "Name": check.name,
         "Status": check.status.as_str(),

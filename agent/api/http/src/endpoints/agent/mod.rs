@@ -36,17 +36,17 @@ use crate::handler::response;
 
 pub(super) async fn self_info(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let context = &request.context;
-    let member = context.lan.members().borrow().iter().find(|m| m.name == context.node_name).map(convert::member);
-    let debug_config = context.debug_config.lock().clone();
+    let member = context.lan.members().borrow().iter().find(|m| m.name == context.node.name).map(convert::member);
+    let debug_config = context.info.debug_config.lock().clone();
     let info = json!({
         "Config": {
-            "Datacenter": context.datacenter,
+            "Datacenter": context.node.datacenter,
             "PrimaryDatacenter": debug_config["PrimaryDatacenter"],
-            "NodeName": context.node_name,
-            "NodeID": context.node_id,
-            "Revision": context.revision,
-            "Server": context.server,
-            "Version": context.version,
+            "NodeName": context.node.name,
+            "NodeID": context.info.node_id,
+            "Revision": context.info.revision,
+            "Server": context.node.is_server,
+            "Version": context.info.version,
             "BuildDate": BUILD_DATE,
         },
         "DebugConfig": debug_config,
@@ -59,8 +59,8 @@ pub(super) async fn self_info(request: ApiRequest) -> Result<Response, ErrorResp
 }
 
 pub(crate) async fn version(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let revision = &request.context.revision;
-    let version = request.context.version;
+    let revision = &request.context.info.revision;
+    let version = request.context.info.version;
     response::json(&request, &json!({"SHA": revision, "BuildDate": BUILD_DATE, "HumanVersion": version, "FIPS": ""}))
 }
 
@@ -69,7 +69,7 @@ fn stats(context: &Context) -> BTreeMap<&'static str, Value> {
     let status = context.backend.status();
     let services = context.local.services().len();
     let checks = context.local.checks().len();
-    let counts = context.checks.counts();
+    let counts = context.info.checks.counts();
     let count_of = |kind: &str| counts.get(kind).copied().unwrap_or(0).to_string();
     let mut stats = BTreeMap::from([
         (
@@ -85,8 +85,8 @@ fn stats(context: &Context) -> BTreeMap<&'static str, Value> {
             "build",
             texts([
                 ("prerelease", String::new()),
-                ("revision", context.revision.clone()),
-                ("version", context.version.to_owned()),
+                ("revision", context.info.revision.clone()),
+                ("version", context.info.version.to_owned()),
             ]),
         ),
         ("consul", consul_stats(context, &status)),
@@ -109,7 +109,7 @@ fn texts<const N: usize>(pairs: [(&str, String); N]) -> Value {
 
 fn consul_stats(context: &Context, status: &Status) -> Value {
     let acl = if context.backend.has_access_control() { "enabled" } else { "disabled" };
-    if !context.server {
+    if !context.node.is_server {
         let members = context.lan.members();
         let servers = members.borrow().iter().filter_map(ConsulServer::from_member).count();
         return texts([
@@ -118,7 +118,7 @@ fn consul_stats(context: &Context, status: &Status) -> Value {
             ("server", "false".to_owned()),
         ]);
     }
-    let mut datacenters = BTreeSet::from([context.datacenter.clone()]);
+    let mut datacenters = BTreeSet::from([context.node.datacenter.clone()]);
     if let Some(wan) = &context.wan {
         datacenters.extend(wan.members().borrow().iter().filter_map(|member| member.tags.get("dc").cloned()));
     }
@@ -126,7 +126,7 @@ fn consul_stats(context: &Context, status: &Status) -> Value {
     let is_leader = !status.leader.is_empty() && status.raft.as_ref().is_some_and(|raft| raft.role == Role::Leader);
     texts([
         ("acl", acl.to_owned()),
-        ("bootstrap", context.bootstrap.to_string()),
+        ("bootstrap", context.info.bootstrap.to_string()),
         ("known_datacenters", datacenters.len().to_string()),
         ("leader", is_leader.to_string()),
         ("leader_addr", status.leader.clone()),
@@ -200,7 +200,7 @@ fn serf_stats(context: &Context, pool: &Gossip) -> Value {
     let count = |status: MemberStatus| members.iter().filter(|member| member.status == status).count().to_string();
     texts([
         ("coordinate_resets", stats.coordinate_resets.to_string()),
-        ("encrypted", context.encrypted.to_string()),
+        ("encrypted", context.info.encrypted.to_string()),
         ("event_queue", stats.event_queue.to_string()),
         ("event_time", stats.event_time.to_string()),
         ("failed", count(MemberStatus::Failed)),
@@ -223,7 +223,7 @@ pub(super) async fn members(request: ApiRequest) -> Result<Response, ErrorRespon
         request.context.wan.as_ref()
     } else {
         match segment {
-            Some(_) if request.context.server => return Err(Error::SegmentsUnsupported.into()),
+            Some(_) if request.context.node.is_server => return Err(Error::SegmentsUnsupported.into()),
             Some(name) => return Err(Error::RejectedByServer(format!("segment {name:?} not found")).into()),
             None => {}
         }
@@ -294,7 +294,7 @@ async fn force_leave_pools(context: &Context, name: &str, prune: bool) -> Result
     let in_lan = context.lan.force_leave(name.to_owned(), prune).await;
     let is_alive = matches!(in_lan, Ok(ForceLeaveOutcome::StillAlive));
     let Some(wan) = context.wan.as_ref().filter(|_| !is_alive) else { return in_lan };
-    let suffix = format!(".{}", context.datacenter);
+    let suffix = format!(".{}", context.node.datacenter);
     let is_wan_name = in_lan.is_err() && name.ends_with(&suffix);
     let wan_name = if is_wan_name { name.to_owned() } else { format!("{name}{suffix}") };
     let in_wan = wan.force_leave(wan_name, prune).await;
@@ -315,5 +315,5 @@ pub(crate) async fn reload(request: ApiRequest) -> Result<Response, ErrorRespons
 pub(crate) async fn events(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let access = request.stream_access().await?;
     let pairs = request.params.pairs();
-    Ok(event_stream::open(&request.context.events, pairs, &request.headers, access, request.stop.clone()))
+    Ok(event_stream::open(&request.context.monitoring.events, pairs, &request.headers, access, request.stop.clone()))
 }

@@ -17,7 +17,7 @@ pub(crate) async fn monitor(request: ApiRequest) -> Result<Response, ErrorRespon
     let name = request.params.non_empty("loglevel").unwrap_or("INFO");
     let level: Level = name.parse().map_err(|()| Error::UnknownLogLevel(name.to_owned()))?;
     let tail = LogStream {
-        lines: request.context.logs.subscribe(level),
+        lines: request.context.monitoring.logs.subscribe(level),
         stop: request.stop.clone(),
         access: request.stream_access().await?,
         as_json: request.params.has("logjson"),

@@ -71,7 +71,7 @@ pub(crate) async fn service_maintenance(request: ApiRequest) -> Result<Response,
 
 pub(crate) async fn node_maintenance(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let reason = maintenance_reason(&request)?;
-    request.require(Resource::Node, &request.context.node_name, Access::Write).await?;
+    request.require(Resource::Node, &request.context.node.name, Access::Write).await?;
     set_maintenance(&request, None, reason).await
 }
 

@@ -27,8 +27,9 @@ pub(crate) async fn services(request: ApiRequest) -> Result<Response, ErrorRespo
     let token = ReadFilter::new(&token);
     let readable = request.context.local.services().into_iter();
     let readable = readable.filter(|service| token.reads(Resource::Service, &service.name));
-    let mut services: BTreeMap<_, _> =
-        readable.map(|service| (service.id.clone(), agent_service(service, &request.context.datacenter))).collect();
+    let mut services: BTreeMap<_, _> = readable
+        .map(|service| (service.id.clone(), agent_service(service, &request.context.node.datacenter)))
+        .collect();
     if let Some(text) = request.params.non_empty("filter") {
         let filter = Filter::compile(text, &agent_filter::SERVICE).map_err(Error::InvalidFilter)?;
         services.retain(|_, service| serde_json::to_value(service).is_ok_and(|row| filter.matches(&row)));
@@ -49,7 +50,7 @@ pub(crate) async fn service(request: ApiRequest) -> Result<Response, ErrorRespon
         changes.mark_unchanged();
         let service = request.context.local.service(&id).ok_or_else(|| Error::UnknownService(id.clone()))?;
         request.require(Resource::Service, &service.name, Access::Read).await?;
-        let row = agent_service(service, &request.context.datacenter);
+        let row = agent_service(service, &request.context.node.datacenter);
         let hash = content_hash::compute(&row);
         if known_hash != Some(hash.as_str()) {
             break (row, hash);
@@ -75,7 +76,7 @@ pub(crate) async fn checks(request: ApiRequest) -> Result<Response, ErrorRespons
     let token = ReadFilter::new(&token);
     let is_readable = |service: Option<&ServiceFields>| match service {
         Some(service) => token.reads(Resource::Service, &service.name),
-        None => token.reads(Resource::Node, &request.context.node_name),
+        None => token.reads(Resource::Node, &request.context.node.name),
     };
     let mut checks = BTreeMap::new();
     for (check, service) in request.context.local.checks() {
@@ -83,7 +84,7 @@ pub(crate) async fn checks(request: ApiRequest) -> Result<Response, ErrorRespons
             continue;
         }
         let (service_name, service_tags) = service.map(|service| (service.name, service.tags)).unwrap_or_default();
-        let node = request.context.node_name.clone();
+        let node = request.context.node.name.clone();
         // Consul: the definition is not shown.
         let fields = CheckFields { definition: String::new(), ..check };
         let row = convert::check(&Check { node, fields, service_name, service_tags, ..Check::default() });

@@ -37,8 +37,12 @@ pub(super) async fn datacenters(request: ApiRequest) -> Result<Response, ErrorRe
         let anybody = request.context.backend.clone();
         let fetch = async move { anybody.datacenters().await }.boxed();
         let control = request.cache_control()?;
-        let Cached { reply, age, .. } =
-            request.context.cache.fetch(&request.context.backend, &"Catalog.ListDatacenters", control, fetch).await?;
+        let Cached { reply, age, .. } = request
+            .context
+            .discovery
+            .cache
+            .fetch(&request.context.backend, &"Catalog.ListDatacenters", control, fetch)
+            .await?;
         return Ok(response::from_cache(response::json(&request, &reply.answer)?, age));
     }
     request.check_servers()?;

@@ -148,7 +148,7 @@ impl ApiRequest {
         let render = |answer, last: Option<&Encoded>| compressed_if(is_gzip, render(answer, &renderer.after(last))?);
         let reply = self.read_lazy(&call, &mut params).await.map_err(ErrorResponse::with_query_meta)?;
         let meta = QueryMeta::with_consistency(&reply, params.consistency);
-        let body = self.context.replies.render(&key, reply, render).await?;
+        let body = self.context.discovery.replies.render(&key, reply, render).await?;
         Ok(response::json_bytes(meta, body.bytes.clone(), is_gzip))
     }
 
@@ -211,7 +211,7 @@ impl ApiRequest {
         let render = |last: Option<&Encoded>| {
             compressed_if(is_gzip, (read.render)(state.reply_to(&read.call, &from_view).answer, &renderer.after(last))?)
         };
-        let body = self.context.replies.cached_or(&key, state.version, render).await?;
+        let body = self.context.discovery.replies.cached_or(&key, state.version, render).await?;
         let meta = QueryMeta::with_consistency(&state.reply, params.consistency).streamed_if(true);
         Ok(Some(response::json_bytes(meta, body.bytes.clone(), is_gzip)))
     }
@@ -224,7 +224,7 @@ impl ApiRequest {
         let renderer = self.renderer(&read.call, params, read.schema).await?;
         let reading = self
             .stop
-            .run_until_cancelled(self.context.cache.call(&self.backend, &read.call, params.to_options()))
+            .run_until_cancelled(self.context.discovery.cache.call(&self.backend, &read.call, params.to_options()))
             .await;
         let failed = |error: agent_backend::Error| ErrorResponse::with_query_meta(error.into());
         let Cached { reply, age, is_streamed } = reading.ok_or(Error::ShuttingDown)?.map_err(failed)?;

@@ -83,7 +83,7 @@ fn admit(request: &ApiRequest, params: &[&str]) -> Result<(), Error> {
     let path = format!("/v1/kv/{}", request.tail);
     let is_tree = request.params.get("recurse").is_some_and(|value| value != "false");
     let hides = |blocked: &String| path.starts_with(blocked) || (is_tree && blocked.starts_with(&path));
-    if request.context.block_endpoints.iter().any(hides) {
+    if request.context.requests.block_endpoints.iter().any(hides) {
         return Err(Error::EndpointBlocked);
     }
     let of_reads: &[&str] = if request.method == Method::GET { &READ_PARAMS } else { &[] };

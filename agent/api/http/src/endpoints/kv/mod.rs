@@ -24,7 +24,7 @@ use crate::handler::uuid_param;
 
 pub(crate) async fn kv(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let params = request.read_params()?;
-    if request.context.validates_keys {
+    if request.context.kv.validates_keys {
         validate_key(&request.tail)?;
     }
     match request.method {
@@ -111,7 +111,7 @@ async fn put(mut request: ApiRequest) -> Result<Response, ErrorResponse> {
     check_conflicts(&request, &["cas", "acquire", "release"])?;
     let flags = request.number("flags")?.unwrap_or(0);
     let cas = request.number("cas")?;
-    let limit = request.context.kv_max_value_size;
+    let limit = request.context.kv.max_value_size;
     // Copied, since the body may be a slice of a larger buffer, which the store would keep alive.
     let value = Bytes::copy_from_slice(&request.take_body(limit).await?);
     let acquire = request.params.get("acquire");

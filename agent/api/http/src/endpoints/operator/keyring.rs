@@ -81,7 +81,7 @@ async fn query_pools(
     let access = if action == KeyAction::List { Access::Read } else { Access::Write };
     request.require_scope(Scope::Keyring, access).await?;
     let operation = KeyringOperation { action, key, relay_factor };
-    if context.server {
+    if context.node.is_server {
         Ok(operation.run(&request.backend, &context.lan, local_only).await)
     } else {
         Ok(operation.send(&request.backend, local_only).await?)

@@ -24,7 +24,7 @@ use crate::handler::error::Error;
 use crate::handler::relay_error::{Failure, Misdirected};
 use crate::handler::request::Params;
 use crate::handler::{access, response};
-use crate::routing::api::{Caller, with_configured_headers};
+use crate::routing::api::Caller;
 
 /// The time for a response, beyond that for which the server may hold the request.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(4);
@@ -38,10 +38,10 @@ struct Server {
 
 /// Relays a request for another node. `path` is decoded, and without the node.
 pub(crate) async fn send(caller: &Caller, node: &str, path: &str, request: &Parts) -> Result<Response, Error> {
-    let context = &caller.context;
+    let context = &caller.api.context;
     let misdirected = |reason| {
         metrics::counter!("quorate.http.misdirected").increment(1);
-        Error::Misdirected { own: context.node_name.clone(), node: node.to_owned(), reason }
+        Error::Misdirected { own: context.node.name.clone(), node: node.to_owned(), reason }
     };
     if request.headers.get(axum::http::header::MAX_FORWARDS).is_some_and(|hops| hops == "0") {
         return Err(misdirected(Misdirected::NoForwards));
@@ -54,7 +54,7 @@ pub(crate) async fn send(caller: &Caller, node: &str, path: &str, request: &Part
     let token = context.backend.with_token(access::token(&params, &request.headers)).secret();
     let get = RelayRequest::Get(Get {
         node: node.to_owned(),
-        datacenter: context.datacenter.clone(),
+        datacenter: context.node.datacenter.clone(),
         path: path.to_owned(),
         query: query.to_owned(),
         token: (&*token).into(),
@@ -70,7 +70,7 @@ pub(crate) async fn send(caller: &Caller, node: &str, path: &str, request: &Part
 fn find_server(context: &Context, node: &str) -> Option<Server> {
     let members = context.lan.members().borrow().clone();
     if let Some(member) = members.iter().find(|member| member.name == node) {
-        let server = ConsulServer::from_member(member).filter(|it| it.tags.datacenter == context.datacenter)?;
+        let server = ConsulServer::from_member(member).filter(|it| it.tags.datacenter == context.node.datacenter)?;
         return Some(Server { address: server.rpc_socket()?, is_quorate: server.tags.is_quorate });
     }
     let raft = context.backend.status().raft?;
@@ -83,7 +83,7 @@ async fn exchange(caller: &Caller, pool: &Pool, server: Server, get: &RelayReque
         return Err(Failure::Unsupported);
     }
     let permit = admit(&IN_PROGRESS).ok_or(Failure::OverLimit(IN_PROGRESS_MAX))?;
-    let hold = caller.context.backend.options().rpc_hold_timeout;
+    let hold = caller.api.context.backend.options().rpc_hold_timeout;
     let (connection, head) = match open(pool, server.address, get, hold).await {
         // A new connection shows whether the process has ended.
         Err(failure) if failure.is_lost_connection() => open(pool, server.address, get, hold).await?,
@@ -94,7 +94,7 @@ async fn exchange(caller: &Caller, pool: &Pool, server: Server, get: &RelayReque
     } else {
         Body::from(head.first.bytes)
     };
-    let mut response = with_configured_headers(&caller.context, Response::new(body));
+    let mut response = caller.api.with_configured_headers(Response::new(body));
     *response.status_mut() = StatusCode::from_u16(head.status).map_err(|_| Failure::InvalidResponse)?;
     response.headers_mut().extend(decode_headers(&head.headers, is_response_header));
     Ok(response)

@@ -27,12 +27,11 @@ use super::protocol::{
     is_request_header, is_response_header, relayed_endpoint,
 };
 use crate::handler::access::RelayedToken;
-use crate::handler::context::Context;
 use crate::handler::error::Error;
 use crate::handler::request::Params;
 use crate::handler::response;
-use crate::routing::api::Caller;
-use crate::routing::node_path;
+use crate::routing::api::Api;
+use crate::transport::service::Origin;
 
 /// A part takes no further frame of the body beyond this size.
 const PART_BYTES: usize = 256 << 10;
@@ -42,14 +41,14 @@ const IDLE_MAX: Duration = Duration::from_secs(15);
 static IN_PROGRESS: Semaphore = Semaphore::const_new(IN_PROGRESS_MAX);
 
 /// The RPC handler of relayed requests. Its streams end with `tasks`.
-pub fn handler(context: Arc<Context>, tasks: &Tasks) -> Handler {
-    let server = Arc::new(Server { context, stop: tasks.token(), bodies: Mutex::default() });
+pub fn handler(api: Arc<Api>, tasks: &Tasks) -> Handler {
+    let server = Arc::new(Server { api, stop: tasks.token(), bodies: Mutex::default() });
     tasks.spawn("relayed bodies", Arc::clone(&server).drop_idle_bodies());
     Arc::new(move |call| Arc::clone(&server).answer(call).boxed())
 }
 
 struct Server {
-    context: Arc<Context>,
+    api: Arc<Api>,
     stop: CancellationToken,
     /// Bodies with the time of their last read. A read takes its body out, so that cancelling it drops the body.
     bodies: Mutex<HashMap<Uuid, (OpenBody, Instant)>>,
@@ -62,7 +61,7 @@ struct OpenBody {
 
 impl Server {
     async fn answer(self: Arc<Self>, call: Call) -> HandlerResult {
-        if call.payload.len() > self.context.head_bytes_max() {
+        if call.payload.len() > self.api.limits.head_bytes_max() {
             return Err(Refusal::new(RefusalCode::Failed, "the request is too large"));
         }
         match payload::decode_untrusted(&call.payload)? {
@@ -76,7 +75,8 @@ impl Server {
     }
 
     async fn open(&self, get: Get, peer: SocketAddr) -> Result<Head, Refusal> {
-        if get.node != self.context.node_name || get.datacenter != self.context.datacenter {
+        let node = &self.api.context.node;
+        if get.node != node.name || get.datacenter != node.datacenter {
             return Err(Refusal::new(RefusalCode::WrongServer, "another node has this address now"));
         }
         if self.stop.is_cancelled() {
@@ -97,14 +97,14 @@ impl Server {
         *request.uri_mut() = format!("{}?{}", url::path(&get.path), get.query).parse().map_err(|_| not_relayed())?;
         let params = Params::parse(request.uri().query().unwrap_or_default());
         let endpoint = params.and_then(|params| relayed_endpoint(&get.path, &params)).ok_or_else(not_relayed)?;
-        if node_path::is_blocked_for(&self.context, &get.node, &get.path) {
+        if self.api.is_blocked_for(&get.node, &get.path) {
             return Ok(response::error(&Error::EndpointBlocked.into(), ""));
         }
         *request.headers_mut() = decode_headers(&get.headers, is_request_header);
         request.headers_mut().insert(HOST, HeaderValue::from_static("localhost"));
         request.extensions_mut().insert(RelayedToken(get.token));
-        let caller = Caller { context: Arc::clone(&self.context), peer, stop: self.stop.clone() };
-        Ok(caller.respond_at(endpoint, request, None).boxed().await)
+        let origin = Origin { peer, stop: self.stop.clone() };
+        Ok(self.api.respond_at(endpoint, origin, request, None).boxed().await)
     }
 
     /// Waits for one frame, and adds those that are ready. Keeps the body unless it has ended.

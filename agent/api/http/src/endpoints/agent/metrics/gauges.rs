@@ -39,11 +39,12 @@ fn pools(context: &Context) -> impl Iterator<Item = (&'static str, &Gossip)> {
 pub(super) async fn read_gauges(context: &Context) -> Vec<(Series, f64)> {
     let mut gauges = autopilot(context).await;
     gauges.extend(usage(context));
-    if let Some(audit) = &context.audit {
+    if let Some(audit) = &context.monitoring.audit {
         gauges.push((Series::named("quorate.audit.dropped"), audit.dropped() as f64));
         gauges.push((Series::named("quorate.audit.failing"), audit.failing() as f64));
     }
-    let labels = [("version", context.version), ("pre_release", "")].map(|(name, value)| (name.into(), value.into()));
+    let labels =
+        [("version", context.info.version), ("pre_release", "")].map(|(name, value)| (name.into(), value.into()));
     gauges.push((Series { name: "consul.version".to_owned(), labels: labels.into() }, 1.0));
     if let Some(raft) = context.backend.status().raft {
         gauges.push((Series::named("consul.raft.applied_index"), raft.applied as f64));
@@ -52,7 +53,7 @@ pub(super) async fn read_gauges(context: &Context) -> Vec<(Series, f64)> {
         gauges.push((Series::named("quorate.raft.term"), raft.term as f64));
         gauges.push((Series::named("consul.server.isLeader"), f64::from(u8::from(raft.role == Role::Leader))));
         gauges.push((Series::named("consul.raft.peers"), raft.peers.len() as f64));
-        let sessions = context.session_timers.count();
+        let sessions = context.monitoring.session_timers.count();
         gauges.push((Series::named("consul.session_ttl.active"), sessions as f64));
     }
     if let Some(server) = context.backend.local_server() {
@@ -101,7 +102,7 @@ fn usage(context: &Context) -> Vec<(Series, f64)> {
         ("consul.members.clients", with_role("node")),
         ("consul.members.servers", with_role("consul")),
     ];
-    let labels = BTreeMap::from([("datacenter".to_owned(), context.datacenter.clone())]);
+    let labels = BTreeMap::from([("datacenter".to_owned(), context.node.datacenter.clone())]);
     figures.map(|(name, value)| (Series { name: name.to_owned(), labels: labels.clone() }, value as f64)).to_vec()
 }
 

@@ -45,7 +45,7 @@ pub async fn push_gauges(context: Arc<Context>, end: CancellationToken) {
             if count % PUSHES_PER_QUEUE_SAMPLE == 0 {
                 gauges::sample_queues(&context);
             }
-            context.telemetry.push_gauges(gauges::read_gauges(&context).await);
+            context.monitoring.telemetry.push_gauges(gauges::read_gauges(&context).await);
             tokio::time::sleep(PUSH_INTERVAL).await;
         }
     };
@@ -82,13 +82,13 @@ pub(crate) async fn stream(request: ApiRequest) -> Result<Response, ErrorRespons
 
 async fn snapshot(context: &Context, with_process: bool) -> Snapshot {
     gauges::sample_queues(context);
-    let mut snapshot = context.telemetry.snapshot();
+    let mut snapshot = context.monitoring.telemetry.snapshot();
     snapshot.gauges.extend(gauges::read_gauges(context).await);
-    let node_name = context.node_name.clone();
+    let node_name = context.node.name.clone();
     let is_leader = context.backend.is_leader();
-    snapshot.complete(&Role { node_name, is_server: context.server, is_leader });
-    declared::add(&mut snapshot, &context.node_name, context.server);
-    context.telemetry.rename(&mut snapshot);
+    snapshot.complete(&Role { node_name, is_server: context.node.is_server, is_leader });
+    declared::add(&mut snapshot, &context.node.name, context.node.is_server);
+    context.monitoring.telemetry.rename(&mut snapshot);
     if with_process {
         process::add(&mut snapshot);
     }
