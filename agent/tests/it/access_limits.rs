@@ -6,6 +6,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 
+use crate::support::single_server::{client, server};
 use crate::support::{Agent, eventually, own_address, scratch};
 
 /// Writes a configuration file and returns the flag for it.
@@ -85,4 +86,18 @@ fn a_client_sends_no_more_requests_than_it_may() {
     assert_eq!(answer.body, "RPC rate limit exceeded");
     assert!(client.log().contains("RPC rate limit exceeded"), "{}", client.log());
     assert_eq!(server.get("/v1/catalog/nodes").status, 200);
+}
+
+#[test]
+fn a_server_refuses_requests_beyond_its_limits() {
+    let dir = scratch();
+    let other = scratch();
+    let limits = r#"-hcl=limits { request_limits { mode = "enforcing" read_rate = 0.001 write_rate = 0.001 } }"#;
+    let server = server(dir.path(), &[limits]);
+    let client = client(other.path(), &server, &[]);
+    let read = eventually("the limit of reads", || client.get("/v1/kv/a"), |answer| answer.status == 429);
+    assert!(read.body.ends_with("rate limit exceeded, try again later or against a different server"), "{}", read.body);
+    eventually("the limit of writes", || client.put("/v1/kv/a", "b").status, |status| *status == 503);
+    assert_eq!(client.get("/v1/operator/raft/configuration").status, 200);
+    assert!(server.get("/v1/agent/metrics?format=prometheus").body.contains("consul_rpc_rate_limit_exceeded{"));
 }

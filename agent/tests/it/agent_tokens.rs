@@ -7,6 +7,7 @@ use hickory_proto::op::Message;
 use serde_json::json;
 
 use crate::dns::questions;
+use crate::support::single_server::{ACCESSOR, ACL, ROOT, SECRET, client, run, server_with_acls};
 use crate::support::{Agent, eventually, http_request, scratch};
 
 const MASTER: &str = "5f0c11a2-0000-0000-0000-000000000001";
@@ -70,5 +71,29 @@ fn permissions_are_reported_as_by_consul() {
     ] {
         let answer = ask(query, resource, access);
         assert!(answer.contains(expected), "{resource} {access}: {answer}");
+    }
+}
+
+#[test]
+fn services_of_files_are_registered_with_the_token_for_them() {
+    let dir = scratch();
+    let other = scratch();
+    let server = server_with_acls(dir.path());
+    let service = r#"-hcl=service { name = "web" check { tcp = "127.0.0.1:1" interval = "1m" } }"#;
+    let client = client(other.path(), &server, &[ACL, service, r#"-hcl=acl { tokens { agent = "root" } }"#]);
+    eventually("the refusal", || client.log(), |log| log.contains("Service registration blocked by ACLs"));
+    run(&client, "acl set-agent-token config_file_service_registration root");
+    let checks = || client.get(&format!("/v1/health/checks/web?{ROOT}")).json();
+    eventually("the check with its interval", checks, |checks| checks[0]["Interval"] == "1m0s");
+    run(&client, &format!("acl token create -accessor={ACCESSOR} -secret={SECRET} -node-identity=two:dc1"));
+    let nodes = client.get(&format!("/v1/catalog/nodes?token={SECRET}"));
+    assert_eq!(nodes.header("x-consul-results-filtered-by-acls"), Some("true"));
+    assert_eq!(nodes.header("x-consul-default-acl-policy"), Some("deny"));
+    let denied = client.get(&format!("/v1/kv/a?token={SECRET}")).body;
+    assert!(denied.ends_with(r#"lacks permission 'key:read' on "a""#), "{denied}");
+    for flag in ["-description=kept", "-append-service-identity=db"] {
+        assert!(
+            run(&client, &format!("acl token update -accessor-id={ACCESSOR} {flag}")).contains("two (Datacenter: dc1)")
+        );
     }
 }

@@ -2,8 +2,8 @@
 
 use rustix::process::Signal;
 
+use crate::support::single_server::{ACL, ROOT, client, server_with_acls};
 use crate::support::{eventually, scratch};
-use crate::today::{ACL, ROOT, client, server_with_acls};
 
 #[test]
 fn a_follower_reports_the_health_with_and_without_a_leader() {

@@ -259,9 +259,9 @@ fn a_definition_that_changes_answers_who_waits_for_its_hash() {
 fn a_client_registers_its_locality_and_validates_keys_if_told_to() {
     let dir = scratch();
     let other = scratch();
-    let server = crate::today::server(dir.path(), &[]);
+    let server = crate::support::single_server::server(dir.path(), &[]);
     let settings = [r#"-hcl=locality { region = "eu" zone = "a" }"#, "-hcl=disable_kv_key_validation = false"];
-    let client = crate::today::client(other.path(), &server, &settings);
+    let client = crate::support::single_server::client(other.path(), &server, &settings);
     let locality = || server.get("/v1/catalog/node/two").json()["Node"]["Locality"].clone();
     eventually("the locality", locality, |found| *found == json!({"Region": "eu", "Zone": "a"}));
     for (key, status) in [("%20a", 400), ("a%20", 400), ("..%252Fa", 400), ("a%20b%252Fc..", 404)] {

@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
+use crate::support::single_server::{ROOT, server, server_with_acls};
 use crate::support::{Agent, eventually, scratch};
 use crate::tls::{settings, succeeds};
-use crate::today::{ROOT, server, server_with_acls};
 
 /// Registers a service with this check.
 #[track_caller]
@@ -61,7 +61,7 @@ fn an_alias_turns_critical_when_its_node_cannot_be_read() {
     let text = |field: &str| token[field].as_str().expect("a text");
     register(&agent, "web", &json!({"AliasNode": "one"}), &format!("token={}", text("SecretID")));
     await_result(&agent, "web", "passing", "");
-    crate::today::run(&agent, &format!("acl token delete -id={}", text("AccessorID")));
+    crate::support::single_server::run(&agent, &format!("acl token delete -id={}", text("AccessorID")));
     // Wakes the blocking query.
     register(&agent, "other", &json!({"TTL": "1m"}), ROOT);
     await_result(&agent, "web", "critical", "Failure checking aliased node or service: ");

@@ -9,9 +9,9 @@ use serde_json::json;
 use crate::dns::questions;
 use crate::login::ask;
 use crate::streaming::gauge;
+use crate::support::single_server::{ACCESSOR, ACL, ROOT, SECRET, client, run, server, server_with_acls};
 use crate::support::{Agent, eventually, http_request_with, own_address, scratch};
 use crate::tls::{STRICT, make_certificates, settings, start_servers};
-use crate::today::{ACL, ROOT, client, run, server, server_with_acls};
 
 const USE_CACHE: &str = "-hcl=dns_config { use_cache = true }";
 const SHORT_HOLD: &str = r#"-hcl=performance { rpc_hold_timeout = "1s" }"#;
@@ -203,4 +203,26 @@ fn checks_show_the_certificate_of_the_agent_if_that_is_enabled() {
             eventually(name, check, |check| check["Output"] != "" && check["Status"] == status);
         }
     }
+}
+
+#[test]
+fn a_client_answers_from_its_cache_while_the_token_exists_and_without_servers() {
+    let dir = scratch();
+    let other = scratch();
+    let mut server = server_with_acls(dir.path());
+    let client = client(other.path(), &server, &[ACL, r#"-hcl=performance { rpc_hold_timeout = "100ms" }"#]);
+    run(&server, &format!("acl token create -accessor={ACCESSOR} -secret={SECRET} -service-identity=web"));
+    let token = format!("token={SECRET}");
+    let cached = |token: &str| client.get(&format!("/v1/health/service/web?cached&{token}"));
+    let sources = [&token, &token, ROOT].map(|token| cached(token).header("x-cache").map(str::to_owned));
+    assert_eq!(sources.map(Option::unwrap_or_default), ["MISS", "HIT", "MISS"]);
+    run(&server, "services register -name=web");
+    let current = eventually("the instance", || cached(&token), |answer| answer.body.contains("\"web\""));
+    assert_eq!((current.header("x-cache"), current.header("age")), (Some("HIT"), Some("0")));
+    assert_eq!(cached("").body.trim(), "[]");
+    run(&server, &format!("acl token delete -accessor-id={ACCESSOR}"));
+    eventually("the refusal", || cached(&token).status, |status| *status == 403);
+    server.stop(Signal::KILL);
+    let old = eventually("an age", || cached(ROOT), |answer| answer.header("age").is_some_and(|age| age != "0"));
+    assert!(old.body.contains("\"web\""), "{}", old.body);
 }

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
+use crate::support::single_server::{ACL, ROOT, client, run, server};
 use crate::support::{eventually, scratch};
-use crate::today::{ACL, ROOT, client, run, server};
 
 const OLD: &str = "AAAAAAAAAAAAAAAAAAAAAA==";
 const NEW: &str = "BBBBBBBBBBBBBBBBBBBBBA==";

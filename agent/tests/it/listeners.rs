@@ -9,9 +9,9 @@ use std::time::Duration;
 use rustls::{ClientConnection, NamedGroup, StreamOwned};
 use shared_x509::verifier::Verifier;
 
+use crate::support::single_server::server;
 use crate::support::{Agent, scratch};
 use crate::tls::{make_certificates, settings};
-use crate::today::server;
 
 /// Shorter than all default time-outs.
 const PATIENCE: Duration = Duration::from_secs(25);

@@ -142,8 +142,10 @@ fn statsd_gets_consuls_series_and_a_reload_changes_the_filter() {
 #[test]
 fn telemetry_keys_add_the_host_and_drop_the_old_http_series() {
     let dir = scratch();
-    let agent =
-        crate::today::server(dir.path(), &["-hcl=telemetry { enable_host_metrics = true disable_compat_1.9 = true }"]);
+    let agent = crate::support::single_server::server(
+        dir.path(),
+        &["-hcl=telemetry { enable_host_metrics = true disable_compat_1.9 = true }"],
+    );
     let series =
         ["consul_host_cpu_idle{cpu=", "consul_host_disk_size{path=", "consul_host_memory_total ", "consul_api_http{"];
     let ask = || agent.get("/v1/agent/metrics?format=prometheus").body;
@@ -154,7 +156,7 @@ fn telemetry_keys_add_the_host_and_drop_the_old_http_series() {
 #[test]
 fn the_expiry_of_the_ca_has_both_of_consuls_names() {
     let dir = scratch();
-    let agent = crate::today::server(dir.path(), &["-hcl=connect { enabled = true }"]);
+    let agent = crate::support::single_server::server(dir.path(), &["-hcl=connect { enabled = true }"]);
     eventually("the CA", || agent.get("/v1/connect/ca/roots").body, |body| body.contains("RootCert"));
     let series = ["consul_mesh_active_root_ca_expiry ", "consul_mesh_active_signing_ca_expiry "];
     let ask = || agent.get("/v1/agent/metrics?format=prometheus").body;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use crate::support::real_consul::{RealConsul, program};
+use crate::support::single_server::{ROOT, client, run, server, server_with_acls};
 use crate::support::{Agent, eventually, own_address, scratch, throughout};
-use crate::today::{ROOT, client, run, server, server_with_acls};
 
 #[test]
 fn join_is_retried_and_takes_the_name_of_the_node() {

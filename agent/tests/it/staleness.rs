@@ -11,9 +11,9 @@ use tokio::runtime::Runtime;
 use crate::discovery::dig;
 use crate::streaming::{gauge_with_token, index, is_streamed};
 use crate::support::lan::Lan;
+use crate::support::single_server::{ACL, ROOT};
 use crate::support::{Agent, Answer, SmallDisk, eventually, http_request, scratch, throughout};
 use crate::tls::{STRICT, make_certificates, settings};
-use crate::today::{ACL, ROOT};
 
 const PASSING: &str = "/v1/health/service/web?passing&token=root";
 const ADDRESS: &str = "10.0.0.1";

@@ -11,6 +11,7 @@ pub(crate) mod pool;
 pub(crate) mod real_consul;
 pub(crate) mod real_serf;
 pub(crate) mod secured;
+pub(crate) mod single_server;
 mod tcp_reset;
 
 pub(crate) use agent::{Agent, Ended, leader_among, own_address, scratch};

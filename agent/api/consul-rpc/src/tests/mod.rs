@@ -1,8 +1,9 @@
 //! The bytes of genuine clients, and of peers that violate the protocol.
 
+mod arguments;
+mod internal_grpc;
 mod public_api;
 mod replication;
-mod today;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! Tokens, policies and roles over HTTP: the order of the checks, the texts of refusals, and secrets.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::access_control::server;
@@ -171,5 +173,64 @@ async fn a_refusal_names_what_is_missing_or_too_large() {
     anonymous.refused("POST /v1/acl/logout", "", 401, "Supplied token does not exist").await;
     let too_large = "Request body too large, max size: 131072 bytes";
     anonymous.refused("POST /v1/acl/login", " ".repeat(131_073), 413, too_large).await;
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn a_token_learns_what_it_lacks_and_that_rows_were_left_out() {
+    let server = server().await;
+    let node = server.create_token(1 << 100, r#"node "one" { policy = "read" }"#).await;
+    let writer =
+        r#"service "hidden" { policy = "write" } event "e" { policy = "write" } query "q" { policy = "write" }"#;
+    let writer = server.create_token(1 << 101, writer).await;
+    let check = json!({"Name": "down", "ServiceID": "hidden"});
+    let hidden = json!({"Node": "one", "SkipNodeUpdate": true, "Service": {"Service": "hidden"}, "Check": check});
+    assert_eq!(server.answer("PUT /v1/catalog/register", &hidden.to_string(), &writer).await, "true");
+    server.answer("PUT /v1/event/fire/e", "", &writer).await;
+    server.answer("GET /v1/event/list?index=1&wait=10s", "", &writer).await;
+    let denial = format!("Permission denied: token with AccessorID '{node}' lacks permission 'key:write' on \"a\"");
+    assert_eq!(server.answer("PUT /v1/kv/a", "", &node).await, denial);
+    let delegating = json!({"Name": "q", "Token": node, "Service": {"Service": "hidden"}});
+    assert!(server.answer("POST /v1/query", &delegating.to_string(), &writer).await.contains("\"ID\""));
+    for (path, token, expected) in [
+        ("catalog/services", &*node, "true"),
+        ("query/q/execute", &writer, "true"),
+        ("query/q/execute", "", "-"),
+        ("agent/services", &node, "true"),
+        ("kv/?recurse", &node, "true"),
+        ("health/service/hidden?passing", &node, "true"),
+        ("event/list", &node, "true"),
+        ("query/my-web/execute", &node, "true"),
+        ("coordinate/nodes", &writer, "true"),
+        ("coordinate/nodes", &node, "-"),
+        ("query/my-web/execute", "", "-"),
+        ("catalog/nodes", &node, "-"),
+        ("catalog/services", "", "-"),
+    ] {
+        let response = server.send(&format!("GET /v1/{path}"), "", &[("x-consul-token", token)]).await;
+        assert_eq!(response.header(shared_api::query::FILTERED_BY_ACLS), expected, "{path} {token}");
+    }
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn a_blocking_query_for_an_absent_policy_waits_until_it_exists() {
+    let server = server().await;
+    let rules = r#"acl = "read""#;
+    let token = server.create_token(1 << 100, rules).await;
+    let headers = [("x-consul-token", token.as_str())];
+    let list = server.send("GET /v1/acl/policies", "", &headers).await;
+    let line = format!("GET /v1/acl/policy/name/p{}?index={}&wait=60s", 1_u128 << 102, list.header("x-consul-index"));
+    let others = server.watches.counts().waiting;
+    let create = async {
+        while server.watches.counts().waiting <= others {
+            tokio::task::yield_now().await;
+        }
+        server.create_token(1 << 101, rules).await;
+        server.create_token(1 << 102, rules).await;
+    };
+    let both = async { tokio::join!(server.send(&line, "", &headers), create) };
+    let (response, ()) = tokio::time::timeout(Duration::from_secs(30), both).await.expect("the query returns");
+    assert_eq!(response.status, 200, "{}", response.body);
     server.shut_down().await;
 }

@@ -3,6 +3,7 @@
 mod access_control;
 mod acl;
 mod agent_register;
+mod catalog;
 mod connections;
 mod coordinate;
 mod dashboard;
@@ -12,6 +13,5 @@ mod replacement;
 mod requests;
 mod sessions;
 pub(super) mod test_server;
-mod today;
 mod transactions;
 mod unsupported;

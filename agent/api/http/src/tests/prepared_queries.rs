@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::test_server::TestServer;
+use super::test_server::{TestServer, get, refused};
 
 async fn create(server: &TestServer, body: Value) -> String {
     let (status, created) = server.ask("POST /v1/query", &body).await;
@@ -131,5 +131,18 @@ async fn query_filters_by_reserved_metadata_and_absent_checks_are_null() {
     assert_eq!(server.ask("POST /v1/query", &query).await.0, 200);
     let result = server.ask("GET /v1/query/q/execute", &Value::Null).await.1;
     assert_eq!(result["Nodes"][0].get("Checks"), Some(&Value::Null), "{result}");
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn failover_targets_are_interpolated_and_exclude_the_other_lists() {
+    let server = TestServer::new().await;
+    let service = json!({"Service": "web", "Failover": {"Targets": [{"Datacenter": "${name.suffix}"}]}});
+    let mut query = json!({"Name": "to-", "Template": {"Type": "name_prefix_match"}, "Service": service});
+    assert_eq!(server.ask("POST /v1/query", &query).await.0, 200);
+    let explained = get(&server, "query/to-west/explain").await;
+    assert_eq!(explained["Query"]["Service"]["Failover"]["Targets"], json!([{"Peer": "", "Datacenter": "west"}]));
+    query["Service"]["Failover"]["NearestN"] = 1.into();
+    refused(&server, "POST /v1/query", query, "Targets cannot be populated").await;
     server.shut_down().await;
 }

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use agent_backend::{AccessControl, Backend, ServerPool};
 use axum::http::Method;
+use serde_json::{Value, json};
 use shared_go::network::Network;
 
-use super::test_server::{NODE_ID, TestServer};
+use super::test_server::{NODE_ID, TestServer, get, put, refused};
 use crate::endpoints::table::ENDPOINTS;
 
 #[tokio::test]
@@ -412,5 +413,37 @@ async fn a_node_is_found_and_watched_by_its_id() {
     let (changed, ()) = tokio::time::timeout(std::time::Duration::from_secs(60), both).await.unwrap();
     assert!(changed.body.contains("second"), "{}", changed.body);
     assert_eq!(server.request("GET /v1/catalog/node/db").await.body.trim(), "null");
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn an_escaped_name_is_not_redirected_to_another_endpoint() {
+    let server = TestServer::new().await;
+    for path in ["kv/..%2Facl%2Ftokens", "kv/%2e%2E/agent/self", "catalog/service/a%2F..%2F..%2Fnodes"] {
+        refused(&server, &format!("GET /v1/{path}"), Value::Null, "path traversal").await;
+    }
+    server.check("PUT /v1/kv/a..b%2Fc", 200, "true").await;
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn development_mode_indents_without_a_final_newline() {
+    let mut server = TestServer::new().await;
+    server.context_mut().requests.always_pretty = true;
+    server.check("PUT /v1/kv/a", 200, "true").await;
+    for path in ["kv/?recurse", "health/service/consul?", "catalog/nodes?"] {
+        let indented = server.request(&format!("GET /v1/{path}")).await.body;
+        server.check(&format!("GET /v1/{path}&pretty"), 200, &format!("{indented}\n")).await;
+    }
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn other_spellings_of_names_are_found() {
+    let server = TestServer::new().await;
+    put(&server, "kv/a/b", Value::Null).await;
+    assert_eq!(get(&server, "kv/?keys&seperator=/").await, json!(["a/"]));
+    assert_eq!(get(&server, "coordinate/node/ONE").await[0]["Node"], "one");
+    put(&server, "agent/force-leave/one.dc1", Value::Null).await;
     server.shut_down().await;
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::test_server::TestServer;
+use super::test_server::{TestServer, get, put};
 
 /// Creates a session and returns its ID.
 async fn create(server: &TestServer, body: Value) -> String {
@@ -95,5 +95,21 @@ async fn one_session_at_a_time_holds_a_lock() {
     assert_eq!(entry().await["LockIndex"], 2);
     server.check(&format!("PUT /v1/session/destroy/{b}"), 200, "true").await;
     assert_eq!(entry().await.get("Session"), None);
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn a_session_check_passes_while_its_session_exists() {
+    let server = TestServer::new().await;
+    let check = |name| json!({"Name": name, "Type": "session", "Definition": {"SessionName": name}});
+    put(&server, "catalog/register", json!({"Node": "n", "Address": "10.0.0.1", "Checks": [check("a"), check("b")]}))
+        .await;
+    let created = put(&server, "session/create", json!({"Node": "n", "Name": "a", "NodeChecks": ["a"]})).await;
+    let id = created["ID"].as_str().expect("an ID");
+    let checks = get(&server, "health/node/n").await;
+    assert_eq!([&checks[0]["Status"], &checks[1]["Status"]], ["passing", "critical"]);
+    assert_eq!(checks[0]["Output"], format!("Session '{id}' in force"));
+    put(&server, &format!("session/destroy/{id}"), Value::Null).await;
+    assert_eq!(get(&server, "health/state/critical").await[0]["Output"], format!("Session '{id}' is invalid"));
     server.shut_down().await;
 }

@@ -342,3 +342,20 @@ impl TestServer {
         assert!(self.tasks.end(Duration::from_secs(5)).await, "tasks end");
     }
 }
+
+pub(super) async fn get(server: &TestServer, path: &str) -> Value {
+    let (status, body) = server.ask(&format!("GET /v1/{path}"), &Value::Null).await;
+    assert_eq!(status, 200, "{path}: {body}");
+    body
+}
+
+pub(super) async fn put(server: &TestServer, path: &str, body: Value) -> Value {
+    let (status, answer) = server.ask(&format!("PUT /v1/{path}"), &body).await;
+    assert_eq!(status, 200, "{path} {body}: {answer}");
+    answer
+}
+
+pub(super) async fn refused(server: &TestServer, line: &str, body: Value, reason: &str) {
+    let (status, text) = server.ask(line, &body).await;
+    assert!(status >= 400 && text.as_str().is_some_and(|text| text.contains(reason)), "{line} {body}: {status} {text}");
+}

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::test_server::TestServer;
+use super::test_server::{TestServer, get, put};
 
 const META: &str = r#","Index":0,"LastContact":0,"KnownLeader":true,"ConsistencyLevel":"""#;
 
@@ -137,5 +137,30 @@ async fn value_may_be_a_list_of_bytes() {
     server.check("GET /v1/kv/a?raw", 200, "hi").await;
     let (status, body) = txn(&server, &set(json!([300]))).await;
     assert!(status == 400 && body.contains("cannot unmarshal number 300") && body.ends_with("type uint8"), "{body}");
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn a_transaction_has_128_operations_and_may_get_a_missing_key() {
+    let server = TestServer::new().await;
+    let set = std::iter::repeat_n(json!({}), 125).chain([json!({"KV": {"Verb": "set", "Key": "k0", "Value": "YQ=="}})]);
+    let read = ["k0", "none"].map(|key| json!({"KV": {"Verb": "get-or-empty", "Key": key}}));
+    let (status, body) = server.ask("PUT /v1/txn", &set.chain(read).collect()).await;
+    let found = &body["Results"][1]["KV"];
+    let missing = &body["Results"][2]["KV"];
+    assert_eq!(
+        (status, &found["Value"], &missing["Key"], &missing["Value"]),
+        (200, &json!("YQ=="), &json!("none"), &Value::Null)
+    );
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn a_transaction_may_be_as_large_as_a_value_and_takes_the_service_of_an_agent() {
+    let mut server = TestServer::new().await;
+    server.context_mut().kv.max_value_size = 4_096;
+    put(&server, "txn", json!([{"KV": {"Verb": "set", "Key": "a", "Value": "A".repeat(2_000)}}])).await;
+    let service = get(&server, "agent/service/w1").await;
+    put(&server, "txn", json!([{"Service": {"Verb": "set", "Node": "one", "Service": service}}])).await;
     server.shut_down().await;
 }

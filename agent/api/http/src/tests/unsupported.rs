@@ -1,6 +1,9 @@
-//! Endpoints of unimplemented features, compared with a Consul 1.8.7 without any data.
+//! Unimplemented features: their parameters and fields are refused, and their endpoints answer like a Consul 1.8.7
+//! without any data.
 
-use super::test_server::TestServer;
+use serde_json::{Value, json};
+
+use super::test_server::{TestServer, get, refused};
 
 #[tokio::test]
 async fn reads_return_what_an_empty_consul_returns() {
@@ -55,5 +58,48 @@ async fn blocking_query_of_an_empty_table_waits_until_its_timeout() {
     let response = server.request("GET /v1/connect/intentions?index=1&wait=10ms").await;
     assert_eq!((response.status, response.header("x-consul-index"), response.body.as_str()), (200, "1", "[]"));
     assert_eq!(response.header("x-consul-knownleader"), "true");
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn only_the_default_namespace_and_partition_exist() {
+    let server = TestServer::new().await;
+    assert_eq!(get(&server, "health/service/web?ns=default&partition=default&peer=").await, json!([]));
+    for (query, reason) in [
+        ("peer=east", "peering"),
+        ("partition=a", "Enterprise"),
+        ("ns=a", "Enterprise"),
+        ("sameness-group=a", "Enterprise"),
+    ] {
+        refused(&server, &format!("GET /v1/health/service/web?{query}"), Value::Null, reason).await;
+    }
+    let service = |namespace| json!({"Name": "web", "Namespace": namespace, "Partition": "default"});
+    assert_eq!(server.ask("PUT /v1/agent/service/register", &service("default")).await.0, 200);
+    refused(
+        &server,
+        "PUT /v1/agent/service/register",
+        service("a"),
+        r#""Namespace": it is a feature of Consul Enterprise"#,
+    )
+    .await;
+    server.shut_down().await;
+}
+
+#[tokio::test]
+async fn fields_that_libraries_always_send_are_taken_while_they_are_empty() {
+    let server = TestServer::new().await;
+    let check = |port| json!({"Node": "n", "Address": "10.0.0.1", "Check": {"Name": "c", "ExposedPort": port, "Definition": {"TLSServerName": "a"}}});
+    assert_eq!(server.ask("PUT /v1/catalog/register", &check(0)).await.0, 200);
+    assert_eq!(get(&server, "health/node/n").await[0]["Definition"], json!({"TLSServerName": "a"}));
+    refused(&server, "PUT /v1/catalog/register", check(80), "service mesh").await;
+    let query = |targets| json!({"Name": "q", "Service": {"Service": "web", "Failover": {"Targets": targets}}});
+    assert_eq!(server.ask("POST /v1/query", &query(Value::Null)).await.0, 200);
+    refused(&server, "POST /v1/query", query(json!([{"Peer": "east"}])), "peering").await;
+    for (check, reason) in [
+        (json!({"OSService": "a", "Interval": "1s"}), r#""OSService": checks of Windows services"#),
+        (json!({"TTL": "1m", "FailuresBeforeWarning": 2}), "can't be higher"),
+    ] {
+        refused(&server, "PUT /v1/agent/service/register", json!({"Name": "web", "Check": check}), reason).await;
+    }
     server.shut_down().await;
 }

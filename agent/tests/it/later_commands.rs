@@ -1,4 +1,4 @@
-//! Commands whose behaviour Consul changed after 1.8, on a server whose ACLs deny by default.
+//! Commands that Consul added or changed after 1.8, most of them on a server whose ACLs deny by default.
 
 use std::process::Command;
 
@@ -7,8 +7,8 @@ use base64::Engine;
 use serde_json::json;
 use tempfile::TempDir;
 
+use crate::support::single_server::{ACL, ROOT, client, run, server, server_with_acls};
 use crate::support::{Agent, eventually, scratch};
-use crate::today::{ACL, ROOT, client, server_with_acls};
 
 /// Runs commands in a directory, whose file `token` is `CONSUL_HTTP_TOKEN_FILE`.
 struct Shell {
@@ -171,4 +171,41 @@ fn the_bare_state_of_a_raft_snapshot_is_inspected() {
     shell.check("snapshot inspect state.bin", 0, &of_archive);
     shell.write("meta.json", r#"{"Size": 1}"#);
     shell.check("snapshot decode state.bin", 1, "meta.json says 1");
+}
+
+#[test]
+fn later_commands_and_flags_work() {
+    let dir = scratch();
+    let server = server(dir.path(), &[]);
+    let file = |name: &str| dir.path().join(name).display().to_string();
+    run(&server, r#"kv import -prefix=app/ [{"key":"db/host","value":"YQ=="}]"#);
+    run(&server, &format!("snapshot save -append-filename=status,dc {}", file("a.snap")));
+    let saved = file("a-dc1-leader.snap");
+    for (line, expected) in [
+        (&*format!("snapshot inspect {saved}"), "\nKVS "),
+        (&format!("snapshot inspect -kvdetails -kvfilter=app {saved}"), "\napp/db "),
+        (&format!("snapshot inspect -format=json {saved}"), r#""Name": "KVS""#),
+        (&format!("snapshot decode {saved}"), r#""Key":"app/db/host""#),
+        ("members -filter=Name==one", "one "),
+        ("members", "dc1  default    <all>"),
+        (&format!("snapshot decode {saved}"), r#"{"Type":"SnapshotHeader","Data":{"Version":1,"#),
+        ("operator autopilot state", "Optimistic Failure Tolerance: "),
+        ("operator usage instances -all-datacenters", "Nodes\nDatacenter  Count\ndc1 "),
+        ("troubleshoot ports -ports=8500,1", "is open.\nTCP: Port 1 on "),
+        ("catalog datacenters -stale", "dc1"),
+        ("watch -type=nodes -filter=Node==nobody", "[]"),
+        ("info -format=json", r#""server": "true""#),
+        ("operator autopilot state", "Status:          leader"),
+        ("operator raft list-peers", "Trails Leader By"),
+        ("operator usage instances", "Billable Service Instances Total: 0"),
+    ] {
+        let output = run(&server, line);
+        assert!(output.contains(expected), "{line}: {output}");
+    }
+    let metrics = server.get("/v1/agent/metrics?format=prometheus").body;
+    for series in
+        [r#"consul_state_kv_entries{datacenter="dc1"} 1"#, r#"consul_api_http_count{method="PUT",path="v1_kv_"} 1"#]
+    {
+        assert!(metrics.contains(series), "{series}: {metrics}");
+    }
 }
