@@ -1,7 +1,7 @@
 //! Reads a cluster in the form of a backup, and plans the writes that restore keys from one.
 
-use console_ui::backup::{Backup, Entries, Entry, Section, with_prefix};
-use console_ui::restore::{CasWrite, Method, Preview, Selection};
+use console_ui::subjects::keys::backup::contents::{Backup, Entries, Entry, Section, with_prefix};
+use console_ui::subjects::keys::restore::query::{CasWrite, Method, Preview, Selection};
 use serde_json::Value;
 use shared_api::catalog::{NodeService, ServiceNode};
 use shared_api::kv::KvPair;

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use console_ui::restore::{CasWrite, Selection};
+use console_ui::subjects::keys::restore::query::{CasWrite, Selection};
 use serde_json::{Value, json};
 use shared_client::{Client, Error};
 use shared_text::t;

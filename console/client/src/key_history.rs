@@ -1,6 +1,6 @@
 //! Reads the history of keys, and restores from it.
 
-use console_ui::restore::{BulkWrite, Method, Preview, Selection};
+use console_ui::subjects::keys::restore::query::{BulkWrite, Method, Preview, Selection};
 use shared_api::kv_history::{HISTORY_PATH, History, RESTORE_PATH, RestorePlan, View};
 use shared_client::{Client, Error, Request};
 use shared_text::t;

@@ -1,7 +1,7 @@
 //! Reads what only an open overlay shows.
 
 use console_ui::job::{DETAILS_MAX, Details, Lookup};
-use console_ui::model::key_values::NAMES_MAX;
+use console_ui::subjects::keys::state::NAMES_MAX;
 use serde_json::Value;
 use shared_api::acl::Policy;
 use shared_api::login::BindingRule;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use console_ui::connection::ConnectionError;
-use console_ui::model::metrics::{INTERVAL_S, Sample};
 use console_ui::msg::Source;
 use console_ui::polled::Polled;
+use console_ui::subjects::metrics::state::{INTERVAL_S, Sample};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde_json::Value;

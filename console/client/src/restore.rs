@@ -1,6 +1,6 @@
 //! Answers the queries about earlier states of keys, and carries out a previewed restore.
 
-use console_ui::restore::{Method, Origin, Preview, Query, Reply, Selection};
+use console_ui::subjects::keys::restore::query::{Method, Origin, Preview, Query, Reply, Selection};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use shared_client::{Client, Error, Settings};

@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 
 use console_client::json;
 use console_ui::connection::{AgentId, ConnectionState};
-use console_ui::model::event_log::EventLog;
 use console_ui::model::history::{Chapter, History, Retention, Step, StepFilter};
 use console_ui::model::{Model, Setup};
 use console_ui::msg::{Msg, Seek, SeekTo};
 use console_ui::polled::Polled;
+use console_ui::subjects::events::state::EventLog;
 use console_ui::update::{refresh_derived, update};
 use flate2::bufread::MultiGzDecoder;
 use shared_time::WallTime;

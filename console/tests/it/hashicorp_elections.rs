@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use console_ui::connection::{AgentId, ConnectionError, ConnectionState};
-use console_ui::model::post_mortem;
 use console_ui::msg::{DiscoveredServer, Effect, ListedServer, Msg};
 use console_ui::polled::Polled;
+use console_ui::subjects::elections::post_mortem;
 use console_ui::update::refresh_derived;
 use serde_json::json;
 use shared_cluster::election::{Election, OutageDuration, Outcome};

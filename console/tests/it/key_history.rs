@@ -2,7 +2,7 @@
 
 use console_ui::job::Job;
 use console_ui::msg::{Effect, Msg};
-use console_ui::restore::{BulkWrite, Method, Origin, Preview, Query, Reply, Selection};
+use console_ui::subjects::keys::restore::query::{BulkWrite, Method, Origin, Preview, Query, Reply, Selection};
 use console_ui::update::{refresh_derived, update};
 use shared_api::kv_history::{Action, Author, History, Operation, PlannedChange, Prefix, RestorePlan, Version};
 use shared_cluster::mark::Mark;

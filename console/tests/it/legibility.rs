@@ -4,9 +4,9 @@ use std::collections::HashSet;
 
 use console_ui::connection::{AgentKind, ConnectionError, ConnectionState};
 use console_ui::model::Colors;
-use console_ui::model::metrics::Sample;
 use console_ui::msg::{Msg, PollError, Source};
 use console_ui::polled::{EntryNode, Polled};
+use console_ui::subjects::metrics::state::Sample;
 use ratatui::style::Modifier;
 use shared_events::*;
 

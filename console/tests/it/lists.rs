@@ -1,6 +1,6 @@
 //! The lists of all panes: filters, sort order and columns work the same on each.
 
-use console_ui::model::lists;
+use console_ui::kind::lists;
 use console_ui::model::panes::Pane;
 use console_ui::msg::Effect;
 use serde_json::json;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use console_client::{jobs, restore};
 use console_platform::executor::Executor;
-use console_ui::backup::{Backup, Entries, Entry, Section};
 use console_ui::job::Job;
-use console_ui::restore::{Origin, Preview, Query, Reply, Selection};
+use console_ui::subjects::keys::backup::contents::{Backup, Entries, Entry, Section};
+use console_ui::subjects::keys::restore::query::{Origin, Preview, Query, Reply, Selection};
 use console_ui::update::open_backup;
 use console_verbs::backup_file;
 use serde_json::json;

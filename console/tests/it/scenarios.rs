@@ -504,7 +504,7 @@ fn click_selects_a_row_and_opens_a_tab() {
 fn configured_columns_replace_those_of_a_list() {
     let mut scenario = fixture::three();
     let names = ["node", "id"].map(str::to_owned);
-    console_ui::model::lists::choose_columns(&mut scenario.model, Pane::Members, &names).expect("known columns");
+    console_ui::kind::lists::choose_columns(&mut scenario.model, Pane::Members, &names).expect("known columns");
     scenario.press("2");
     assert_shows(&mut scenario, &["NODE", "ID"]);
     assert_hides(&mut scenario, &["ADDRESS", "STATUS"]);

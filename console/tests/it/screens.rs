@@ -3,8 +3,8 @@
 //! One snapshot holds one screen; its folder names fixture and size, its file the keys. After a change, run the tests with
 //! `INSTA_UPDATE=always` and review the difference as a user would.
 
-use console_ui::model::metrics::Sample;
 use console_ui::polled::Polled;
+use console_ui::subjects::metrics::state::Sample;
 use ratatui::buffer::Buffer;
 use ratatui::style::{Color, Modifier};
 use serde_json::json;

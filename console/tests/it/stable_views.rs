@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use console_ui::connection::RetryJoin;
-use console_ui::model::recovery;
 use console_ui::msg::{DemoAction, Effect, Msg, PollError, Source, StreamFrame};
 use console_ui::polled::Polled;
+use console_ui::subjects::raft::recovery;
 use shared_cluster::timeline::Phase;
 use shared_events::*;
 
@@ -197,14 +197,14 @@ fn number_of_the_agent_in_use_is_never_cut() {
 fn removed_server_is_shown_as_not_in_raft() {
     let mut scenario = fixture::no_leader();
     assert_shows(&mut scenario, &["NO LEADER"]);
-    assert!(recovery::is_due(&scenario.model));
+    assert!(recovery::state::is_due(&scenario.model));
     let state = RaftState { is_excluded: true, ..fixture::raft_state(3, Role::Follower, 42, None, None) };
     scenario.event(36_400, "srv-2", Body::Raft(RaftEvent::State(state)));
     let words = "NOT IN RAFT  srv-2 (in use) was removed from Raft, or not added yet · a: other agent";
     assert_shows(&mut scenario, &[words, "L (leave) removes it for good"]);
     // Recovery on this server would create a second cluster.
     assert_hides(&mut scenario, &["NO LEADER"]);
-    assert!(!recovery::is_due(&scenario.model));
+    assert!(!recovery::state::is_due(&scenario.model));
     let narrow = scenario.screen(80, 24);
     assert!(narrow.contains("NOT IN RAFT  srv-2 was removed from Raft, or not added yet"), "{narrow}");
     scenario.stopped(36_500, &[]);

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use shared_cluster::mark::Mark;
 
-use crate::restore::Preview;
+use crate::subjects::keys::restore::query::Preview;
 
 /// One step of a [task](crate::model::task). It may take many requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

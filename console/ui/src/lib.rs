@@ -5,15 +5,15 @@
 //! messages or change the model. [`actions`] has all about each change to a cluster.
 
 pub mod actions;
-pub mod backup;
 pub mod change_request;
 pub mod connection;
 pub mod job;
 pub mod keymap;
+pub mod kind;
 pub mod model;
 pub mod msg;
 pub mod polled;
-pub mod restore;
+pub mod subjects;
 pub mod text_field;
 pub mod text_width;
 pub mod theme;

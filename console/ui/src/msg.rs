@@ -15,9 +15,9 @@ use crate::change_request::{AddressProbe, ProbeResult, Response};
 use crate::connection::{AgentId, ConnectionError, ConnectionState, Destination, Route};
 use crate::job::{Details, Job, Lookup, MigrationEvent, Outcome};
 use crate::model::discovery::Discover;
-use crate::model::doctor::Diagnosis;
 use crate::polled::Polled;
-use crate::restore::{Query, Reply};
+use crate::subjects::doctor::state::Diagnosis;
+use crate::subjects::keys::restore::query::{Query, Reply};
 use crate::text_field::Edit;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -17,11 +17,11 @@ use shared_api::session::Session;
 use shared_events::{CheckState, Event};
 
 use crate::connection::{ConnectionError, Identity, Listing, RetryJoin};
-use crate::model::access::TokenRow;
-use crate::model::checks::{Check, CheckKey};
-use crate::model::instances::Instance;
-use crate::model::metrics::Sample;
-use crate::model::services::ListedInstance;
+use crate::subjects::access::state::TokenRow;
+use crate::subjects::checks::state::{Check, CheckKey};
+use crate::subjects::instances::state::Instance;
+use crate::subjects::metrics::state::Sample;
+use crate::subjects::services::state::ListedInstance;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Polled {

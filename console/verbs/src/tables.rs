@@ -11,13 +11,14 @@ use console_client::headless::{Observer, Target};
 use console_platform::clock;
 use console_recording::recorded_model;
 use console_ui::connection::AgentKind;
+use console_ui::kind::lists;
 use console_ui::model::export::{self, Format};
 use console_ui::model::list::SelectionMode;
-use console_ui::model::lists::events::EventRows;
 use console_ui::model::panes::Pane;
-use console_ui::model::services::Service;
-use console_ui::model::{Model, PastEvents, lists};
+use console_ui::model::{Model, PastEvents};
 use console_ui::msg::{Screen, Source};
+use console_ui::subjects::events::kind::EventRows;
+use console_ui::subjects::services::state::Service;
 use shared_cluster::health::Health;
 use shared_text::format;
 

@@ -9,7 +9,7 @@ use console_client::request_error::{classify, summary};
 use console_client::{catalog_members, json, metrics, past_events};
 use console_platform::clock;
 use console_ui::connection::ConnectionError;
-use console_ui::model::member::serf_status;
+use console_ui::subjects::members::member::serf_status;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use shared_api::address;

@@ -3,32 +3,28 @@
 //!
 //! A new one needs a [`DialogAction`], a [`Definition`], and a line in each of the two tables here.
 
-pub mod access;
 pub mod cluster;
-pub mod keys;
-pub mod nodes;
 pub(crate) mod own_agent;
-mod progress;
-pub mod raft;
-pub mod services;
+pub(crate) mod progress;
 pub(crate) mod target;
 
+use own_agent::agent_address;
+use progress::expire;
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::impact::QuorumImpact;
 use shared_cluster::operation::{Confirmation, OperationKind, Target, Task};
 use shared_events::Pool;
 use shared_text::t;
 
-use crate::actions::own_agent::agent_address;
-use crate::actions::progress::expire;
 use crate::change_request::{AddressProbe, ProbeResult, Response};
 use crate::connection::Destination;
 use crate::job::Job;
 use crate::model::Model;
 use crate::model::dialog::Field;
-use crate::model::key_values::Draft;
 use crate::model::operation::Operation;
 use crate::model::rollout::Rollout;
+use crate::subjects::keys::state::Draft;
+use crate::subjects::{access, instances, keys, members, raft};
 use crate::text_field::TextField;
 use crate::view::dialog::{DialogView, Line};
 
@@ -62,23 +58,23 @@ macro_rules! any_action {
 }
 
 any_action! {
-    Join(nodes::join::Join),
-    Leave(nodes::leave::Leave),
-    ForceLeave(nodes::force_leave::ForceLeave),
-    Prune(nodes::prune::Prune),
-    Maintain(nodes::maintain::Maintain),
-    Transfer(raft::transfer::Transfer),
-    RemovePeer(raft::remove_peer::RemovePeer),
-    CreateKey(keys::create::CreateKey),
-    WriteKey(keys::write::WriteKey),
-    DeleteKey(keys::delete::DeleteKey),
-    CopyKeys(keys::copy::CopyKeys),
-    ExportKeys(keys::export::ExportKeys),
-    Undo(keys::undo::Undo),
-    Restore(keys::restore::Restore),
-    Deregister(services::deregister::Deregister),
-    EndSession(access::end_session::EndSession),
-    ExplainToken(access::explain_token::ExplainToken),
+    Join(members::actions::join::Join),
+    Leave(members::actions::leave::Leave),
+    ForceLeave(members::actions::force_leave::ForceLeave),
+    Prune(members::actions::prune::Prune),
+    Maintain(members::actions::maintain::Maintain),
+    Transfer(raft::actions::transfer::Transfer),
+    RemovePeer(raft::actions::remove_peer::RemovePeer),
+    CreateKey(keys::actions::create::CreateKey),
+    WriteKey(keys::actions::write::WriteKey),
+    DeleteKey(keys::actions::delete::DeleteKey),
+    CopyKeys(keys::actions::copy::CopyKeys),
+    ExportKeys(keys::actions::export::ExportKeys),
+    Undo(keys::actions::undo::Undo),
+    Restore(keys::actions::restore::Restore),
+    Deregister(instances::actions::deregister::Deregister),
+    EndSession(access::actions::end_session::EndSession),
+    ExplainToken(access::actions::explain_token::ExplainToken),
     Restart(cluster::restart::Restart),
     Migrate(cluster::migrate::Migrate),
     Snapshot(cluster::snapshot::Snapshot),
@@ -88,26 +84,26 @@ any_action! {
 
 pub(crate) fn definition(kind: OperationKind) -> Definition {
     match kind {
-        OperationKind::Join => nodes::join::DEFINITION,
-        OperationKind::Leave => nodes::leave::DEFINITION,
-        OperationKind::ForceLeave => nodes::force_leave::DEFINITION,
-        OperationKind::Prune => nodes::prune::DEFINITION,
-        OperationKind::Maintain => nodes::maintain::DEFINITION,
-        OperationKind::Transfer => raft::transfer::DEFINITION,
-        OperationKind::RemovePeer => raft::remove_peer::DEFINITION,
-        OperationKind::CreateKey => keys::create::DEFINITION,
-        OperationKind::WriteKey => keys::write::DEFINITION,
-        OperationKind::DeleteKey => keys::delete::DEFINITION,
-        OperationKind::Task(Task::CopyKeys) => keys::copy::COPY,
-        OperationKind::Task(Task::MoveKeys) => keys::copy::MOVE,
-        OperationKind::Task(Task::ExportKeys) => keys::export::DEFINITION,
-        OperationKind::Task(Task::Undo) => keys::undo::DEFINITION,
-        OperationKind::Task(Task::RestoreKeys) => keys::restore::TO_ROW,
-        OperationKind::Task(Task::RestoreBefore) => keys::restore::BEFORE_ROW,
-        OperationKind::Task(Task::RestoreFolder) => keys::restore::FOLDER,
-        OperationKind::Task(Task::Deregister) => services::deregister::DEFINITION,
-        OperationKind::Task(Task::EndSession) => access::end_session::DEFINITION,
-        OperationKind::Task(Task::ExplainToken) => access::explain_token::DEFINITION,
+        OperationKind::Join => members::actions::join::DEFINITION,
+        OperationKind::Leave => members::actions::leave::DEFINITION,
+        OperationKind::ForceLeave => members::actions::force_leave::DEFINITION,
+        OperationKind::Prune => members::actions::prune::DEFINITION,
+        OperationKind::Maintain => members::actions::maintain::DEFINITION,
+        OperationKind::Transfer => raft::actions::transfer::DEFINITION,
+        OperationKind::RemovePeer => raft::actions::remove_peer::DEFINITION,
+        OperationKind::CreateKey => keys::actions::create::DEFINITION,
+        OperationKind::WriteKey => keys::actions::write::DEFINITION,
+        OperationKind::DeleteKey => keys::actions::delete::DEFINITION,
+        OperationKind::Task(Task::CopyKeys) => keys::actions::copy::COPY,
+        OperationKind::Task(Task::MoveKeys) => keys::actions::copy::MOVE,
+        OperationKind::Task(Task::ExportKeys) => keys::actions::export::DEFINITION,
+        OperationKind::Task(Task::Undo) => keys::actions::undo::DEFINITION,
+        OperationKind::Task(Task::RestoreKeys) => keys::actions::restore::TO_ROW,
+        OperationKind::Task(Task::RestoreBefore) => keys::actions::restore::BEFORE_ROW,
+        OperationKind::Task(Task::RestoreFolder) => keys::actions::restore::FOLDER,
+        OperationKind::Task(Task::Deregister) => instances::actions::deregister::DEFINITION,
+        OperationKind::Task(Task::EndSession) => access::actions::end_session::DEFINITION,
+        OperationKind::Task(Task::ExplainToken) => access::actions::explain_token::DEFINITION,
         OperationKind::Task(Task::Restart) => cluster::restart::DEFINITION,
         OperationKind::Task(Task::Migrate) => cluster::migrate::DEFINITION,
         OperationKind::Task(Task::Snapshot) => cluster::snapshot::DEFINITION,
@@ -122,9 +118,9 @@ pub(crate) struct Definition {
     /// Takes the target from the selected row, or tells why that has none.
     pub(crate) open: fn(&Model) -> Result<Opening, String>,
     /// Whether the footer lists the key, if that is not whenever `open` succeeds.
-    offered_if: Option<fn(&Model) -> bool>,
+    pub(crate) offered_if: Option<fn(&Model) -> bool>,
     /// It is refused through `?dc=`: the addresses of those members may mean other hosts here.
-    needs_local_agent: bool,
+    pub(crate) needs_local_agent: bool,
     /// The shell command that the palette shows, from the program and the typed argument.
     pub(crate) usage: fn(&str, Option<&str>) -> Option<String>,
     /// The steps of its task enter the event log. That is part of the history, which has no names of keys and no rules.
@@ -132,7 +128,7 @@ pub(crate) struct Definition {
 }
 
 impl Definition {
-    const fn new(name: fn() -> &'static str, open: fn(&Model) -> Result<Opening, String>) -> Self {
+    pub(crate) const fn new(name: fn() -> &'static str, open: fn(&Model) -> Result<Opening, String>) -> Self {
         Self { name, open, offered_if: None, needs_local_agent: false, usage: |_, _| None, logs_steps: false }
     }
 
@@ -183,7 +179,7 @@ pub(crate) struct Delivery {
 
 impl Plan {
     /// One request to the agent in use.
-    fn request(model: &Model, request: ChangeRequest) -> Self {
+    pub(crate) fn request(model: &Model, request: ChangeRequest) -> Self {
         let to = Destination { agent: model.active, address: None };
         Self::Send(Delivery { to, node: None, requests: vec![request] })
     }
@@ -313,7 +309,7 @@ pub(crate) trait DialogAction {
 }
 
 /// The time as part of a file's name.
-fn file_time(model: &Model) -> String {
+pub(crate) fn file_time(model: &Model) -> String {
     let time = model.now.to_string();
     time.split('.').next().unwrap_or_default().replace(':', "-")
 }

@@ -14,19 +14,19 @@ use crate::model::dialog::Field;
 use crate::text_field::TextField;
 use crate::view::dialog::{DialogView, Line};
 
-pub(super) const ADDRESS: Field = Field::Text("address");
+pub(crate) const ADDRESS: Field = Field::Text("address");
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct OwnAgent {
-    pub(super) node: String,
+pub(crate) struct OwnAgent {
+    pub(crate) node: String,
     datacenter: Option<String>,
     /// Its HTTP address.
-    pub(super) address: TextField,
-    pub(super) probe_result: Option<ProbeResult>,
+    pub(crate) address: TextField,
+    pub(crate) probe_result: Option<ProbeResult>,
 }
 
 impl OwnAgent {
-    pub(super) fn of(model: &Model, node: String) -> Self {
+    pub(crate) fn of(model: &Model, node: String) -> Self {
         let (address, identity) = node_agent_address(model, &node);
         Self {
             node,
@@ -37,7 +37,7 @@ impl OwnAgent {
     }
 
     /// The probed address belongs to the selected node.
-    pub(super) fn is_verified(&self) -> bool {
+    pub(crate) fn is_verified(&self) -> bool {
         let Some(ProbeResult::Agent(found)) = &self.probe_result else { return false };
         found.node == self.node && self.datacenter.as_ref().is_none_or(|datacenter| *datacenter == found.datacenter)
     }
@@ -47,19 +47,19 @@ impl OwnAgent {
         has_focus && address::is_ssh(self.address.value())
     }
 
-    pub(super) fn probe(&self, focus: Field) -> Option<AddressProbe> {
+    pub(crate) fn probe(&self, focus: Field) -> Option<AddressProbe> {
         let address = self.address.value();
         let is_complete = !address.is_empty() && !self.is_typing_login(focus == ADDRESS);
         is_complete.then(|| AddressProbe::Agent { address: address.to_owned(), node: self.node.clone() })
     }
 
-    pub(super) fn plan(&self, model: &Model, request: ChangeRequest) -> Plan {
+    pub(crate) fn plan(&self, model: &Model, request: ChangeRequest) -> Plan {
         let address = Some(self.address.value().to_owned()).filter(|address| *address != agent_address(model));
         let to = Destination { agent: model.active, address };
         Plan::Send(Delivery { to, node: Some(self.node.clone()), requests: vec![request] })
     }
 
-    pub(super) fn command(&self, model: &Model, request: &ChangeRequest) -> String {
+    pub(crate) fn command(&self, model: &Model, request: &ChangeRequest) -> String {
         let is_refuted = self.probe_result.is_some() && !self.is_verified();
         command_at(model, &self.node, self.address.value(), is_refuted, request)
     }
@@ -67,7 +67,7 @@ impl OwnAgent {
     /// The address of the node's own agent, and whether that agent answers there. Only it can make the change.
     ///
     /// `consequence` continues the sentence that another agent answers, `alternative` the one that none does.
-    pub(super) fn lines(&self, view: &DialogView<'_>, consequence: &str, alternative: &str) -> Vec<Line> {
+    pub(crate) fn lines(&self, view: &DialogView<'_>, consequence: &str, alternative: &str) -> Vec<Line> {
         let node = &self.node;
         let address = self.address.value();
         let mut lines = vec![view.field(t!("HTTP address of its agent"), &self.address, ADDRESS)];
@@ -105,7 +105,7 @@ impl OwnAgent {
 }
 
 /// The shell command for a request. It checks nothing, so it has only an address that cannot lead to another agent.
-pub(super) fn command_at(model: &Model, node: &str, given: &str, is_refuted: bool, request: &ChangeRequest) -> String {
+pub(crate) fn command_at(model: &Model, node: &str, given: &str, is_refuted: bool, request: &ChangeRequest) -> String {
     let shell = |address: &str| request.shell(model.program(), address);
     let host = model.members.find(Pool::Lan, node).map_or("HOST", |member| member.state.address.as_str());
     let is_usable = !is_refuted && !address::is_ssh(given);

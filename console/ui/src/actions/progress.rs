@@ -10,10 +10,10 @@ use crate::model::operation::Operation;
 
 /// Time after which an accepted operation without visible effect is given up. The slowest change takes a HashiCorp
 /// agent some seconds.
-pub(super) const FOLLOW_US: u64 = 60_000_000;
+pub(crate) const FOLLOW_US: u64 = 60_000_000;
 
 /// Gives up after [`FOLLOW_US`]. With `has_seat`, the subject should have left the Raft configuration and has not.
-pub(super) fn expire(model: &Model, operation: &mut Operation, has_seat: bool) {
+pub(crate) fn expire(model: &Model, operation: &mut Operation, has_seat: bool) {
     let now = model.now;
     if now.micros_since(operation.started) < FOLLOW_US {
         return;
@@ -35,6 +35,6 @@ pub(super) fn expire(model: &Model, operation: &mut Operation, has_seat: bool) {
 }
 
 /// Outcome of the request of an operation without effect.
-pub(super) fn asked(operation: &Operation) -> &'static str {
+pub(crate) fn asked(operation: &Operation) -> &'static str {
     if operation.accepted.is_some() { t!("the request succeeded") } else { t!("there was no response") }
 }

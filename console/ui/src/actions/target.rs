@@ -6,10 +6,10 @@ use shared_cluster::server::ServerRow;
 use shared_events::{MemberStatus, Pool};
 use shared_text::{format, t};
 
-use crate::actions::Title;
+use super::Title;
 use crate::model::Model;
-use crate::model::members::Member;
 use crate::model::panes::Pane;
+use crate::subjects::members::state::Member;
 
 /// Name of the pinned node, or of the member on the selected row.
 pub(crate) fn selected_member(model: &Model) -> Option<String> {
@@ -34,7 +34,7 @@ pub(crate) fn selected_member(model: &Model) -> Option<String> {
 }
 
 /// The selected member, if it is one of the LAN pool to which the action applies.
-pub(super) fn lan_member(model: &Model, kind: OperationKind) -> Result<String, String> {
+pub(crate) fn lan_member(model: &Model, kind: OperationKind) -> Result<String, String> {
     let name = selected_member(model).ok_or(t!("no member is selected"))?;
     if model.members.pool == Pool::Wan && model.pane() == Pane::Members {
         return Err(t!("this works in the LAN pool only: press tab").to_owned());
@@ -66,7 +66,7 @@ pub(crate) fn unavailable_reason(model: &Model, kind: OperationKind, name: &str)
 }
 
 /// `srv-3: failed 2m ago`
-pub(super) fn member_status(model: &Model, node: &str) -> Title {
+pub(crate) fn member_status(model: &Model, node: &str) -> Title {
     let since = |member: &Member| {
         let age = member.since.map(|at| format::age_whole(model.now.micros_since(at)));
         let status = status_word(member.state.status);
@@ -82,7 +82,7 @@ pub(super) fn member_status(model: &Model, node: &str) -> Title {
 }
 
 /// The server on the selected row.
-pub(super) fn selected_server(model: &Model) -> Option<&ServerRow> {
+pub(crate) fn selected_server(model: &Model) -> Option<&ServerRow> {
     match model.pane() {
         Pane::Servers | Pane::Replication => model.servers.get(model.raft.table.selected()?),
         _ => {
@@ -92,10 +92,10 @@ pub(super) fn selected_server(model: &Model) -> Option<&ServerRow> {
     }
 }
 
-pub(super) fn find_server<'m>(model: &'m Model, id: &str) -> Option<&'m ServerRow> {
+pub(crate) fn find_server<'m>(model: &'m Model, id: &str) -> Option<&'m ServerRow> {
     model.servers.iter().find(|row| row.in_raft && row.id == id)
 }
 
-pub(super) fn selected_key(model: &Model) -> Result<String, &'static str> {
+pub(crate) fn selected_key(model: &Model) -> Result<String, &'static str> {
     model.keys.selected().map(str::to_owned).ok_or(t!("no key or folder is selected"))
 }

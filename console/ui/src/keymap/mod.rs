@@ -5,20 +5,22 @@
 pub mod commands;
 pub mod key_name;
 mod table;
-mod unbound;
+pub mod unbound;
 
 use std::borrow::Cow;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
-pub use table::{Binding, Group, TABLE, Valid};
-pub use unbound::{reason, unbound};
 
 use crate::actions;
 use crate::model::panes::Layout;
 use crate::model::screens::{self, KeySet, ScreenRow};
-use crate::model::{Model, Overlay, recovery};
+use crate::model::{Model, Overlay};
 use crate::msg::{Action, DialogKey, Motion, PaletteKey, Screen};
+use crate::subjects::raft::recovery;
 use crate::text_field::Edit;
+
+pub use table::{Binding, Group, TABLE, Valid};
+pub use unbound::{reason, unbound};
 
 const NONE: KeyModifiers = KeyModifiers::NONE;
 const ALT: KeyModifiers = KeyModifiers::ALT;
@@ -65,7 +67,7 @@ impl Binding {
             Valid::Past => model.moment.is_some(),
             Valid::Moving => model.moment.is_none() && !has(KeySet::EventLog),
             Valid::Following => model.moment.is_none() && has(KeySet::EventLog),
-            Valid::Recovery => model.layout() != Layout::Tiny && (recovery::is_due(model) || is_open()),
+            Valid::Recovery => model.layout() != Layout::Tiny && (recovery::state::is_due(model) || is_open()),
             Valid::Notice => model.moment.is_none() && model.raft.lost_voters.is_some(),
             Valid::Timeline => has(KeySet::Timeline) && !model.is_single(),
             Valid::Backup => model.keys.browser.backup.is_some(),

@@ -7,8 +7,9 @@ use shared_text::format;
 
 use super::Model;
 use super::export_sheet::{self, Sheet};
-use super::lists::{self, List, Value};
 use super::panes::Pane;
+use crate::kind::column::{self, Value};
+use crate::kind::lists::{self, List};
 use crate::text_width;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,7 +166,7 @@ fn to_json(value: Value<'_>) -> Json {
         Value::Texts(texts) => texts.iter().cloned().map(Json::String).collect(),
         Value::Count(n) | Value::Millis(n) | Value::Bar(n, _) => n.into(),
         Value::Micros(us) => Number::from_f64(us as f64 / 1_000.0).map_or(Json::Null, Json::Number),
-        Value::Address(host, port) => Json::String(lists::column::host_port(host, port)),
+        Value::Address(host, port) => Json::String(column::host_port(host, port)),
         Value::Age(at) | Value::Clock(at) | Value::Moment(at) => Json::String(at.to_string()),
         Value::History(cells) => {
             cells.into_iter().map(|cell| cell.map_or(Json::Null, |health| health.word().into())).collect()

@@ -3,8 +3,8 @@
 use shared_time::WallTime;
 
 use super::Model;
-use super::metrics::{CHARTS, Chart, Sample};
 use super::panes::Pane;
+use crate::subjects::metrics::state::{CHARTS, Chart, Sample};
 
 /// A cluster of thousands of nodes has millions of pairs.
 const ROWS_MAX: usize = 50_000;
@@ -81,7 +81,7 @@ fn agents(model: &Model) -> Vec<Vec<String>> {
     let shown = std::iter::once(model.active).chain(model.compare.other);
     let views = shown.filter_map(|agent| model.compare.views.get(&agent)?.view.as_ref().ok());
     let number = |n: Option<u64>| n.map_or(String::new(), |n| n.to_string());
-    let row = |view: &super::compare::View| {
+    let row = |view: &crate::subjects::compare::state::View| {
         vec![
             view.node.clone(),
             view.datacenter.clone(),

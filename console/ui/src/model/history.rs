@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use shared_cluster::raft::Peer;
 use shared_time::WallTime;
 
-use super::event_log::Kind;
 use super::{Model, screens};
 use crate::msg::{Msg, Screen, Seek};
+use crate::subjects::events::state::Kind;
 
 /// Maximum weight of all messages; see [`Msg::weight`].
 const WEIGHT_MAX: usize = 20_000;

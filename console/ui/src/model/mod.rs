@@ -3,56 +3,29 @@
 //! `view` draws it, `keymap` reads which keys are valid, and the loop redraws when [`Model::dirty`] is set. The model
 //! uses no terminal, HTTP or clock: [`Model::now`] is the time of the latest message.
 
-pub mod access;
-pub mod attention;
-pub mod backup_browser;
-pub mod check_history;
-pub mod checks;
-pub mod compare;
 pub mod dialog;
-pub mod diff;
 pub mod discovery;
-pub mod doctor;
-pub mod elections;
-pub mod event_log;
 pub mod export;
 mod export_sheet;
 pub mod filter;
 pub mod history;
-pub mod instances;
-pub mod key_history;
-pub mod key_values;
-pub mod leader_contact;
 pub mod list;
-pub mod lists;
 pub mod mark_colors;
-pub mod member;
-pub mod members;
-pub mod metrics;
-pub mod network;
 pub mod operation;
 pub mod palette;
 pub mod panes;
-pub mod post_mortem;
 pub mod process;
-pub mod raft;
-pub mod raft_metrics;
-pub mod recovery;
 pub mod rollout;
 pub mod screens;
 pub mod search_texts;
-pub mod services;
 pub mod table_state;
 pub mod task;
 pub mod tour;
-pub mod value_text;
-pub mod witness;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use panes::{Layout, Pane, RowCounts};
 use serde::{Deserialize, Serialize};
-use services::{HealthCounts, Service};
 use shared_api::address;
 use shared_cluster::impact::Impact;
 use shared_cluster::mark::Mark;
@@ -64,7 +37,12 @@ use shared_time::WallTime;
 
 use crate::connection::{AgentId, AgentKind, ConnectionState, Identity, Listing, RetryJoin, Route};
 use crate::job::{Details, Lookup};
+use crate::kind::lists;
 use crate::msg::{Action, CatalogWatch, DemoFault, PollError, Screen, Seek, Source};
+use crate::subjects::overview::attention;
+use crate::subjects::raft::{self, witness};
+use crate::subjects::services::state::{HealthCounts, Service};
+use crate::subjects::{access, checks, compare, doctor, events, instances, keys, members, metrics, network, services};
 
 /// Start options; constant while the console runs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -207,7 +185,7 @@ pub enum PastEvents {
     #[default]
     Awaited,
     /// Received, but not in the event log yet.
-    Pending(Box<event_log::EventLog>),
+    Pending(Box<events::state::EventLog>),
     Logged,
     Unavailable,
 }
@@ -255,28 +233,28 @@ pub struct Model {
     pub datacenter: Option<String>,
 
     pub discovery: discovery::Discovery,
-    pub members: members::Members,
-    pub network: network::Network,
-    pub compare: compare::Compare,
-    pub raft: raft::Raft,
-    pub checks: checks::Checks,
-    pub services: services::Services,
-    pub instances: instances::Instances,
+    pub members: members::state::Members,
+    pub network: network::state::Network,
+    pub compare: compare::state::Compare,
+    pub raft: raft::state::Raft,
+    pub checks: checks::state::Checks,
+    pub services: services::state::Services,
+    pub instances: instances::state::Instances,
     /// Left out of recordings and of the history, because values may be secrets.
     #[serde(skip)]
-    pub keys: key_values::KeyValues,
+    pub keys: keys::state::KeyValues,
     /// Left out like `keys`.
     #[serde(skip)]
-    pub access: access::Access,
+    pub access: access::state::Access,
     #[serde(skip)]
-    pub doctor: doctor::Doctor,
-    pub metrics: metrics::Metrics,
+    pub doctor: doctor::state::Doctor,
+    pub metrics: metrics::state::Metrics,
     /// The lookup for the open overlay, and its result once that has arrived. Left out like `keys`.
     #[serde(skip)]
     pub lookup: Option<(Lookup, Option<Details>)>,
     /// Last value sent with [`crate::msg::Effect::Watch`].
     pub catalog_watch: CatalogWatch,
-    pub event_log: event_log::EventLog,
+    pub event_log: events::state::EventLog,
     pub past_events: PastEvents,
     /// Endpoints whose last request failed.
     pub poll_errors: BTreeMap<Source, PollError>,

@@ -9,7 +9,7 @@ use shared_time::WallTime;
 
 use super::process::{self, Process};
 use super::{Agent, Model};
-use crate::actions::raft::transfer::version_without_transfer;
+use crate::subjects::raft::actions::transfer::version_without_transfer;
 
 /// Another server is down, not only late with a report, after this time.
 const TROUBLE_US: u64 = 3_000_000;

@@ -1,8 +1,8 @@
 //! The table of screens: one row per screen, with its key, its title, its panes and the keys that work on it.
 
-use super::event_log::Kind;
 use super::panes::Pane;
 use crate::msg::Screen;
+use crate::subjects::events::state::Kind;
 
 /// One screen.
 #[derive(Clone, Copy, Debug)]

@@ -4,13 +4,16 @@ use shared_cluster::mark::Mark;
 use shared_events::Level;
 use shared_text::t;
 
-use super::{clipboard, compare, dialog, discovery, doctor, palette, panes, recovery, restore};
+use super::{clipboard, dialog, discovery, palette, panes};
 use crate::connection::AgentId;
+use crate::kind::lists::{self, List};
 use crate::model::export::{self, Format};
-use crate::model::lists::{self, List};
 use crate::model::panes::{Layout, Pane};
 use crate::model::{Model, Overlay, StatusMessage, screens};
 use crate::msg::{Action, CopyFormat, Effect, Motion, Screen, Zoom};
+use crate::subjects::keys::restore;
+use crate::subjects::raft::recovery;
+use crate::subjects::{compare, doctor};
 use crate::text_field::Edit;
 
 pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
@@ -21,7 +24,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::Show(screen) => show_screen(model, screen),
         Action::ShowCompare => {
             show_screen(model, Screen::Network);
-            compare::show(model);
+            compare::update::show(model);
         }
         Action::NextPane => move_focus(model, 1),
         Action::PreviousPane => move_focus(model, -1),
@@ -52,9 +55,9 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         }
         Action::ZoomPane => model.zoomed = !model.zoomed,
         Action::NextValueFormat => model.keys.format = model.keys.format.next(),
-        Action::FolderHistory => restore::open_folder_history(model),
-        Action::Versions => restore::open_selected_history(model),
-        Action::NextList => return restore::next_list(model),
+        Action::FolderHistory => restore::update::open_folder_history(model),
+        Action::Versions => restore::update::open_selected_history(model),
+        Action::NextList => return restore::update::next_list(model),
         Action::PollNow if model.screen == Screen::Doctor => model.doctor.is_wanted = true,
         Action::PollNow => {
             model.keys.reading = None;
@@ -62,7 +65,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         }
         Action::OtherAgent => return next_agent(model),
         Action::Datacenter => palette::open(model, "datacenter "),
-        Action::Compare => return compare::choose(model),
+        Action::Compare => return compare::update::choose(model),
         Action::Discover { with_token } => return discovery::begin(model, with_token),
         Action::Token => {
             model.keys.reading = None;
@@ -76,7 +79,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::Impact => toggle(model, Overlay::Impact),
         Action::Recovery => toggle(model, Overlay::Recovery),
         Action::DismissNotice => model.raft.lost_voters = None,
-        Action::Save => return recovery::save(model),
+        Action::Save => return recovery::update::save(model),
         Action::ZoomTimeline(zoom) => {
             let all = model.raft.timeline.span_us(model.now);
             model.span.zoom(zoom == Zoom::In, all);
@@ -111,7 +114,7 @@ fn mark(model: &mut Model) {
 
 fn open(model: &mut Model) -> Vec<Effect> {
     if model.pane() == Pane::Findings {
-        return doctor::open_subject(model);
+        return doctor::update::open_subject(model);
     }
     if (panes::handler(model.pane()).open)(model) {
         show(model, Overlay::Detail);
@@ -121,7 +124,7 @@ fn open(model: &mut Model) -> Vec<Effect> {
 
 fn show_screen(model: &mut Model, screen: Screen) {
     if screen == Screen::Doctor {
-        doctor::opened(model);
+        doctor::update::opened(model);
     }
     model.screen = screen;
     // The comparison has a key of its own.
@@ -292,7 +295,7 @@ fn filter(model: &mut Model, action: Action) {
     // The operator looks for another row.
     model.pinned_node = None;
     // A time is gone to, not filtered by.
-    let is_time = model.pane() == Pane::Events && lists::events::time(model).is_some();
+    let is_time = model.pane() == Pane::Events && crate::subjects::events::kind::time(model).is_some();
     let Some(filter) = model.filter_mut() else { return };
     match action {
         Action::FilterOpen => {

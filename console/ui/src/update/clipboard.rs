@@ -5,9 +5,10 @@ use shared_cluster::change_request::quoted;
 
 use super::panes;
 use crate::actions::own_agent;
+use crate::model::Model;
 use crate::model::panes::Pane;
-use crate::model::{Model, post_mortem};
 use crate::msg::CopyFormat;
+use crate::subjects::elections::post_mortem;
 
 /// `None` if the selected row has no such text.
 pub(super) fn text(model: &Model, format: CopyFormat) -> Option<String> {

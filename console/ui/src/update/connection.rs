@@ -5,10 +5,10 @@ use shared_events::Level;
 use shared_text::t;
 use shared_time::WallTime;
 
-use super::log_entries;
 use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Route};
-use crate::model::event_log::{Kind, NewEntry};
 use crate::model::{Agent, Model};
+use crate::subjects::events::log_entries;
+use crate::subjects::events::state::{Kind, NewEntry};
 
 /// Handles a new connection state. Returns whether the screen changed.
 pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state: ConnectionState) -> bool {

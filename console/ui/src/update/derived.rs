@@ -9,11 +9,16 @@ use shared_cluster::timeline::Phase;
 use shared_events::MemberStatus;
 use shared_text::t;
 
-use super::{catalog, compare, dialog, discovery, doctor, log_entries, lookup, operation, panes, restore, task, tour};
+use super::{dialog, discovery, lookup, operation, panes, task, tour};
 use crate::model::list::SelectionMode;
 use crate::model::panes::{Layout, Pane};
-use crate::model::{Model, Overlay, attention, screens};
+use crate::model::{Model, Overlay, screens};
 use crate::msg::{Effect, Screen};
+use crate::subjects::events::log_entries;
+use crate::subjects::keys::restore;
+use crate::subjects::overview::attention;
+use crate::subjects::services::catalog;
+use crate::subjects::{compare, doctor};
 
 /// Panes that are refreshed even while hidden, since other screens show their counts or rows. All others are sorted
 /// only while they are visible.
@@ -61,13 +66,13 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
         let mut effects = discovery::effects(model);
         effects.extend(task::advance(model));
         effects.extend(task::watch_processes(model));
-        effects.extend(doctor::examine(model));
+        effects.extend(doctor::update::examine(model));
         effects.extend(lookup::effects(model));
-        effects.extend(restore::effects(model));
+        effects.extend(restore::update::effects(model));
         if let Some(past) = &mut model.past {
             past.lookup.clone_from(&model.lookup);
         }
-        effects.extend(compare::watch(model));
+        effects.extend(compare::update::watch(model));
         effects.extend(catalog::watch(model));
         if model.is_refused() && !std::mem::replace(&mut model.was_token_asked, true) {
             effects.push(Effect::AskToken);

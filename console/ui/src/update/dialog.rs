@@ -6,16 +6,17 @@ use shared_events::Level;
 use shared_text::t;
 use shared_time::WallTime;
 
-use super::{editor, operation, panes, task};
+use super::{operation, panes, task};
 use crate::actions::target::selected_member;
 use crate::actions::{self, AnyAction, Opening, Plan};
 use crate::change_request::{AddressProbe, ProbeResult};
 use crate::model::dialog::{Dialog, Field, Form, InsertResult};
-use crate::model::event_log::{Kind, NewEntry};
 use crate::model::operation::Operation;
 use crate::model::task::{TaskRun, TaskState};
 use crate::model::{Model, Overlay, StatusMessage};
 use crate::msg::{DemoAction, DemoFault, DialogKey, Effect};
+use crate::subjects::events::state::{Kind, NewEntry};
+use crate::subjects::keys::editor;
 use crate::text_field::Edit;
 
 /// Opens the dialog of an action for the selected row, or reports why that is impossible.
@@ -41,7 +42,7 @@ pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
     }
 }
 
-pub(super) fn show(model: &mut Model, action: AnyAction) {
+pub(crate) fn show(model: &mut Model, action: AnyAction) {
     if !action.get().subject().is_empty()
         && let Some(node) = selected_member(model)
     {
@@ -57,7 +58,7 @@ fn set(model: &mut Model, dialog: Option<Dialog>) {
     model.dialog = dialog;
 }
 
-pub(super) fn reject(model: &mut Model, text: String) -> Vec<Effect> {
+pub(crate) fn reject(model: &mut Model, text: String) -> Vec<Effect> {
     model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
     Vec::new()
 }

@@ -7,11 +7,11 @@ use shared_cluster::raft::{Leader, Peer};
 use shared_text::t;
 use shared_time::WallTime;
 
-use super::log_entries;
 use crate::connection::{AgentId, ConnectionError};
 use crate::model::discovery::{self, Attempt, Discover, Discovered};
 use crate::model::{Agent, Model, StatusMessage};
 use crate::msg::{DiscoveredServer, Effect, RaftPort};
+use crate::subjects::events::log_entries;
 
 /// Pauses between two attempts to reach a server, with and without a leader. Many servers serve HTTP on loopback only.
 const SEARCH_PAUSE_US: (u64, u64) = (30_000_000, 3_000_000);

@@ -12,11 +12,15 @@ use shared_events::{
 use shared_text::t;
 use shared_time::WallTime;
 
-use super::{catalog, leadership, log_entries, member, polled, raft_configuration, server_names};
+use super::polled;
 use crate::connection::{AgentId, Identity};
 use crate::model::Model;
-use crate::model::event_log::{Kind, NewEntry};
 use crate::msg::StreamFrame;
+use crate::subjects::events::log_entries;
+use crate::subjects::events::state::{Kind, NewEntry};
+use crate::subjects::members;
+use crate::subjects::raft::{leadership, raft_configuration, server_names};
+use crate::subjects::services::catalog;
 
 /// Event origins remembered to detect duplicates. When the limit is reached, all are forgotten.
 const ORIGINS_MAX: usize = 1_000;
@@ -178,7 +182,7 @@ fn apply(model: &mut Model, at: WallTime, event: Event, is_duplicate: bool) {
     let Event { time, node, body, .. } = event;
     match body {
         Body::Agent(_) => {}
-        Body::Member(body) => member::event(model, time, &node, body, is_duplicate),
+        Body::Member(body) => members::update::event(model, time, &node, body, is_duplicate),
         Body::Raft(body) => raft(model, time, &node, body, is_duplicate),
         Body::Election(_) if is_duplicate => {}
         Body::Election(body) => {

@@ -12,11 +12,12 @@ use shared_events::Level;
 use shared_text::t;
 use shared_time::WallTime;
 
-use crate::model::event_log::Kind;
 use crate::model::history::{Chapter, History, Moment, Retention, Step, StepFilter};
 use crate::model::{Model, Overlay, Recording, StatusMessage};
 use crate::msg::{Effect, Msg, PlaySpeed, Seek, SeekTo, TimeStep};
 use crate::polled::{InstanceEntry, Polled};
+use crate::subjects::events::state::Kind;
+use crate::subjects::services::catalog;
 
 const SPEED_MAX: u32 = 1_000;
 /// After a suspension, playing goes on where it was.
@@ -83,13 +84,13 @@ fn reduce(model: &Model, msg: Msg) -> Msg {
                 // The list of all checks has the outputs.
                 let checks = entries.iter_mut().flat_map(|entry| entry.checks.iter_mut().flatten());
                 checks.for_each(|check| check.output = String::new());
-                Polled::InstanceRows { service, rows: super::catalog::instance_rows(entries) }
+                Polled::InstanceRows { service, rows: catalog::instance_rows(entries) }
             } else {
                 Polled::InstanceKeys { service, keys: entries.iter().map(InstanceEntry::listed).collect() }
             }
         }
         Polled::Instances { service, entries } => {
-            Polled::InstanceRows { service, rows: super::catalog::instance_rows(entries) }
+            Polled::InstanceRows { service, rows: catalog::instance_rows(entries) }
         }
         polled => polled,
     };

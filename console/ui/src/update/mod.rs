@@ -5,43 +5,26 @@
 //! state before a frame is drawn.
 
 mod action;
-mod catalog;
 mod clipboard;
-mod compare;
 mod connection;
 mod derived;
-mod dialog;
+pub(crate) mod dialog;
 mod discovery;
-mod doctor;
-mod editor;
-mod election_cause;
 mod event;
 mod history;
-mod leadership;
-mod log_elections;
-mod log_entries;
-mod log_parser;
 mod lookup;
-mod member;
-mod monitor_log;
 mod operation;
-mod palette;
+pub(crate) mod palette;
 mod panes;
-mod past_events;
 mod paste;
 pub mod permissions;
 mod polled;
-mod raft_configuration;
-mod recovery;
-mod restore;
-mod server_names;
-mod server_stats;
 pub mod task;
 mod tour;
 
+pub use crate::subjects::keys::restore::update::open_backup;
 pub use derived::refresh_derived;
 pub use history::sought;
-pub use restore::open_backup;
 use shared_cluster::mark::Mark;
 use shared_cluster::server;
 use shared_text::t;
@@ -50,6 +33,11 @@ use shared_time::WallTime;
 use crate::connection::AgentId;
 use crate::model::{Model, Recording, StatusMessage};
 use crate::msg::{Action, Effect, Msg, PaletteKey, TimeStep};
+use crate::subjects::doctor;
+use crate::subjects::elections::election_cause;
+use crate::subjects::events::{log_entries, past_events};
+use crate::subjects::keys::{editor, restore};
+use crate::subjects::raft::{leadership, recovery};
 
 /// The only way to change the model. Never fails.
 pub fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
@@ -174,12 +162,12 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::DemoDone { at, node, result, faults } => dialog::demo_done(model, at, &node, result, faults),
         Msg::Discovered { at, with_token, servers } => discovery::found(model, at, with_token, servers),
         Msg::RaftPorts { at, open, closed } => discovery::probed(model, at, open, closed),
-        Msg::Examined { at, diagnosis } => doctor::examined(model, at, diagnosis),
+        Msg::Examined { at, diagnosis } => doctor::update::examined(model, at, diagnosis),
         Msg::Migration { at, event } => task::migration_event(model, at, event),
         Msg::JobDone { at, outcome } => task::job_done(model, at, outcome),
         Msg::LookedUp { lookup, details } => lookup::found(model, &lookup, details),
-        Msg::Replied { at, query, reply } => restore::replied(model, at, &query, reply),
-        Msg::Saved { at, result } => recovery::saved(model, at, result),
+        Msg::Replied { at, query, reply } => restore::update::replied(model, at, &query, reply),
+        Msg::Saved { at, result } => recovery::update::saved(model, at, result),
         Msg::Edited { at, result } => editor::edited(model, at, result),
         Msg::NotSuspended { at } => {
             let text = t!("C-z ignored: no shell could resume this console").to_owned();

@@ -14,9 +14,9 @@ use crate::actions::own_agent::agent_address;
 use crate::actions::{AnyAction, Delivery};
 use crate::change_request::Response;
 use crate::model::Model;
-use crate::model::event_log::{Kind, NewEntry};
 use crate::model::operation::Operation;
 use crate::msg::Effect;
+use crate::subjects::events::state::{Kind, NewEntry};
 
 /// Starts tracking a request, and returns the effect that sends it.
 pub(super) fn begin(model: &mut Model, action: &AnyAction, delivery: &Delivery, request: &ChangeRequest) -> Effect {

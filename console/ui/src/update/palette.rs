@@ -165,7 +165,7 @@ fn show(model: &mut Model, screen: Screen) {
     model.focus.insert(screen, 0);
 }
 
-pub(super) fn select_node(model: &mut Model, screen: Screen, node: &str) -> Vec<Effect> {
+pub(crate) fn select_node(model: &mut Model, screen: Screen, node: &str) -> Vec<Effect> {
     show(model, screen);
     model.pinned_node = None;
     if screen == Screen::Raft {
@@ -187,7 +187,7 @@ pub(super) fn select_node(model: &mut Model, screen: Screen, node: &str) -> Vec<
     refresh_derived(model)
 }
 
-pub(super) fn select_service(model: &mut Model, service: &str) -> Vec<Effect> {
+pub(crate) fn select_service(model: &mut Model, service: &str) -> Vec<Effect> {
     show(model, Screen::Services);
     model.services.table.settings.filter.wipe();
     model.services.table.invalidate();
@@ -195,7 +195,7 @@ pub(super) fn select_service(model: &mut Model, service: &str) -> Vec<Effect> {
     refresh_derived(model)
 }
 
-pub(super) fn select_key(model: &mut Model, key: &str) -> Vec<Effect> {
+pub(crate) fn select_key(model: &mut Model, key: &str) -> Vec<Effect> {
     show(model, Screen::Keys);
     let folder = key.trim_end_matches('/').rfind('/').map_or("", |at| &key[..=at]);
     model.keys.open(folder, Some(key.to_owned()));

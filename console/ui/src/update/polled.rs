@@ -9,19 +9,20 @@ use shared_events::{MemberState, MemberStatus, Pool};
 use shared_text::t;
 use shared_time::WallTime;
 
-use super::server_names::{leader_at, member_at};
-use super::server_stats::go_millis;
-use super::{
-    catalog, compare, leadership, log_entries, member, monitor_log, past_events, raft_configuration, server_stats,
-};
 use crate::connection::{AgentId, AgentKind, Identity};
 use crate::model::Model;
-use crate::model::key_values::Holder;
-use crate::model::member::serf_status;
-use crate::model::metrics::Sample;
-use crate::model::raft_metrics::{AutopilotLimits, LogSyncTimes};
 use crate::msg::{PollError, Source};
 use crate::polled::{CheckRow, Polled, SessionEntry};
+use crate::subjects::events::{log_entries, monitor_log, past_events};
+use crate::subjects::keys::state::Holder;
+use crate::subjects::members::member::serf_status;
+use crate::subjects::metrics::state::Sample;
+use crate::subjects::raft::raft_metrics::{AutopilotLimits, LogSyncTimes};
+use crate::subjects::raft::server_names::{leader_at, member_at};
+use crate::subjects::raft::server_stats::{self, go_millis};
+use crate::subjects::raft::{leadership, raft_configuration};
+use crate::subjects::services::catalog;
+use crate::subjects::{compare, members};
 
 /// Time for which a suspicion from the log is kept although the members endpoint, which has no such status, reports
 /// the member as alive.
@@ -84,7 +85,7 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
         Polled::Tokens(rows) => model.access.tokens.set(rows),
         Polled::Policies(rows) => model.access.policies.set(rows),
         Polled::AuthMethods(rows) => model.access.methods.set(rows),
-        Polled::View(view) => return compare::reported(model, agent, at, *view),
+        Polled::View(view) => return compare::update::reported(model, agent, at, *view),
         Polled::AgentChecks { node, checks } => catalog::agent_checks(model, &node, &checks),
         Polled::Keys { folder, names } => model.keys.set_names(&folder, names),
         Polled::KeyValue { key, pair } => model.keys.set_value(&key, pair),
@@ -127,7 +128,7 @@ pub(super) fn other_agent_polled(model: &mut Model, id: AgentId, at: WallTime, p
         Polled::Metrics(sample) => metrics(model, id, at, sample),
         Polled::Stats(stats) => server_stats::other(model, id, at, &stats),
         Polled::MonitorLine(text) => monitor_log::line(model, id, at, &text),
-        Polled::View(view) => compare::reported(model, id, at, *view),
+        Polled::View(view) => compare::update::reported(model, id, at, *view),
         Polled::FilteredByAcls { list, is_filtered } => {
             model.set_filtered(id, list, is_filtered);
             false
@@ -335,7 +336,7 @@ fn take_members(model: &mut Model, at: WallTime, pool: Pool, members: Vec<AgentM
         if was_known && before != Some(status) {
             let name = state.name.clone();
             model.members.put(state, Some(at));
-            member::status_polled(model, at, pool, &name, before);
+            members::update::status_polled(model, at, pool, &name, before);
         } else {
             model.members.put(state, was_known.then_some(at));
         }
@@ -343,7 +344,7 @@ fn take_members(model: &mut Model, at: WallTime, pool: Pool, members: Vec<AgentM
     let gone = model.members.end_snapshot();
     if was_known {
         for old in gone {
-            member::unlisted(model, at, &old);
+            members::update::unlisted(model, at, &old);
         }
     }
 }

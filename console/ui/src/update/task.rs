@@ -11,11 +11,11 @@ use crate::actions;
 use crate::actions::cluster::rotate_key;
 use crate::connection::{AgentId, Route};
 use crate::job::{Job, MigrationEvent, Outcome};
-use crate::model::event_log::{Kind, NewEntry};
 use crate::model::rollout::{Move, RestartOptions, RollCall, Rollout};
 use crate::model::task::TaskState;
 use crate::model::{Model, process};
 use crate::msg::Effect;
+use crate::subjects::events::state::{Kind, NewEntry};
 
 /// A rolling restart has no first job: [`advance`] looks at the cluster first.
 pub(super) fn restart(model: &mut Model, rollout: Rollout) -> Vec<Effect> {
@@ -36,7 +36,7 @@ pub(super) fn run(model: &mut Model, job: Job) -> Vec<Effect> {
 }
 
 /// A server from the member list may lack the token.
-pub(super) fn agent_with_token(model: &Model) -> AgentId {
+pub(crate) fn agent_with_token(model: &Model) -> AgentId {
     if model.has_access_control() { discovery::given_agent(model) } else { model.active }
 }
 

@@ -6,8 +6,8 @@ use shared_text::t;
 
 use super::Scene;
 use super::popup::Popup;
+use crate::kind::lists;
 use crate::model::export::{Format, file_name};
-use crate::model::lists;
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, piece};

@@ -10,15 +10,16 @@ use shared_events::{Level, MemberStatus, Pool};
 use shared_text::{format, t, translate};
 
 use super::popup::{Popup, WIDTH_MAX};
-use super::{Scene, access, instances, labels};
+use super::{Scene, labels};
 use crate::connection::RetryJoin;
 use crate::job::Details;
+use crate::kind::column::Value;
 use crate::model::Agent;
-use crate::model::event_log::Kind;
-use crate::model::lists::{Value, members};
-use crate::model::members::Member;
 use crate::model::panes::Pane;
 use crate::msg::Source;
+use crate::subjects::events::state::Kind;
+use crate::subjects::members::state::Member;
+use crate::subjects::{access, instances, members};
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::piece;
@@ -66,18 +67,18 @@ fn details(scene: Scene<'_>) -> (String, Details) {
             let member = selected.and_then(|node| model.members.find(Pool::Lan, node));
             member.map_or_else(no_row, |member| member_details(scene, member))
         }
-        Pane::Findings => super::doctor::details(scene).unwrap_or_else(no_row),
+        Pane::Findings => crate::subjects::doctor::view::details(scene).unwrap_or_else(no_row),
         Pane::Attention => problem(scene),
         Pane::Checks => check(scene),
         Pane::Elections => model.raft.elections.selected().map_or_else(no_row, |it| election(scene, it)),
-        Pane::Services | Pane::Instances => instances::details(scene).unwrap_or_else(no_row),
+        Pane::Services | Pane::Instances => instances::view::details(scene).unwrap_or_else(no_row),
         Pane::Events | Pane::RecentEvents => entry(scene),
         // Their details are a folder or a value, which the screen shows.
         Pane::Keys | Pane::Value | Pane::Versions | Pane::Backup | Pane::Diff | Pane::Compare | Pane::Metrics => {
             no_row()
         }
         Pane::Sessions | Pane::Tokens | Pane::Policies | Pane::AuthMethods => {
-            access::details(scene).unwrap_or_else(no_row)
+            access::view::details(scene).unwrap_or_else(no_row)
         }
     }
 }
@@ -148,7 +149,7 @@ fn member_details(scene: Scene<'_>, member: &Member) -> (String, Details) {
     }
     details.push(detail(t!("protocols"), protocols(member)));
     if state.pool == Pool::Lan {
-        let words = match members::rtt(model, member) {
+        let words = match members::kind::rtt(model, member) {
             known if known != Value::Unknown => known.text(model).into_owned(),
             _ if model.poll_errors.contains_key(&Source::Coordinates) => {
                 t!("? (this agent does not report coordinates)").into()
@@ -166,7 +167,7 @@ fn member_details(scene: Scene<'_>, member: &Member) -> (String, Details) {
         details.push(detail("incarnation", state.incarnation.to_string()));
     }
     if let Some(suspicion) = member.suspicion.as_ref().filter(|_| state.status == MemberStatus::Suspect) {
-        details.push(detail(t!("suspected"), members::describe_suspicion(model, suspicion, translate)));
+        details.push(detail(t!("suspected"), members::kind::describe_suspicion(model, suspicion, translate)));
         if suspicion.by.len() > 1 {
             details.push(detail("", t!("by {names}", names = suspicion.by.join(", "))));
         }

@@ -6,7 +6,7 @@ use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 
 use super::Scene;
-use crate::model::lists::{self, List};
+use crate::kind::lists::{self, List};
 use crate::model::panes::Pane;
 use crate::theme::Part;
 use crate::widget::{Piece, line, line_right, piece, text_field};
@@ -17,7 +17,7 @@ pub(super) fn has_line(pane: Pane) -> bool {
 }
 
 /// Draws `/ text▏` and `summary`.
-pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer, pane: Pane, summary: &[Piece<'_>]) {
+pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer, pane: Pane, summary: &[Piece<'_>]) {
     let model = scene.model;
     let theme = scene.theme;
     let Some(list) = lists::of(pane) else { return };
@@ -35,7 +35,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer, pane: Pane, s
             pieces.push(piece(format!("  {text}"), theme.part(Part::Faint)));
         }
         if pane == Pane::Events
-            && let Some(time) = lists::events::time(model)
+            && let Some(time) = crate::subjects::events::kind::time(model)
         {
             let text = t!("goes to {time}", time = format::clock(time, model.setup.utc_offset_s));
             pieces.push(piece(format!("   {text}"), theme.part(Part::Faint)));

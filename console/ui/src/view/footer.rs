@@ -7,17 +7,17 @@ use shared_cluster::operation::{OperationKind, Task};
 use shared_text::{format, t, translate};
 use shared_time::WallTime;
 
-use super::{Scene, filter_line, restore};
-use crate::actions;
+use super::{Scene, filter_line};
 use crate::connection::AgentKind;
 use crate::keymap::{Binding, Group, TABLE, commands};
-use crate::model::members::Member;
 use crate::model::panes::Pane;
 use crate::model::{Model, Overlay, Recording, discovery};
 use crate::msg::{Action, DemoFault, FaultKind, Screen};
-use crate::text_width;
+use crate::subjects::keys::restore;
+use crate::subjects::members::state::Member;
 use crate::theme::Part;
 use crate::widget::{Piece, line, piece};
+use crate::{actions, text_width};
 
 /// How long the response to a key stays, and the result of an operation.
 const REMARK_US: u64 = 15_000_000;
@@ -98,8 +98,8 @@ fn note(scene: Scene<'_>) -> String {
         return note;
     }
     match model.screen {
-        Screen::KeyHistory => restore::history_note(model),
-        Screen::Backup => restore::backup_note(model),
+        Screen::KeyHistory => restore::view::history_note(model),
+        Screen::Backup => restore::view::backup_note(model),
         Screen::Members => slow_member(scene).unwrap_or_default(),
         Screen::Raft if hashicorp => match discovery::unconnected(model).as_slice() {
             [] => t!("HashiCorp's agents do not report elections from before the console was started.").to_owned(),

@@ -11,8 +11,8 @@ use shared_cluster::wording;
 use shared_text::{format, t};
 
 use super::{Scene, labels, placeholder};
-use crate::model::lists::column::Emphasis;
-use crate::model::lists::{self, Heading, List, Value};
+use crate::kind::column::{Emphasis, Heading, Value};
+use crate::kind::lists::{self, List};
 use crate::model::panes::Pane;
 use crate::model::screens;
 use crate::msg::Action;
@@ -29,7 +29,7 @@ const GROWTH_STEP: u16 = 16;
 const WRAPPED_MAX: usize = 12;
 
 /// Draws the visible rows. Lists on the Overview have no header.
-pub(super) fn draw(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
+pub(crate) fn draw(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
     let Some(list) = lists::of(pane) else { return };
     let model = scene.model;
     let theme = scene.theme;
@@ -234,7 +234,7 @@ impl<'a> Shown<'a> {
 
 /// `   by status ▲`, if the rows are sorted by a column. A remark on rows that ACLs hide comes first, and the filter
 /// follows in panes without a line for it.
-pub(super) fn order(scene: Scene<'_>, pane: Pane) -> Vec<Piece<'static>> {
+pub(crate) fn order(scene: Scene<'_>, pane: Pane) -> Vec<Piece<'static>> {
     let model = scene.model;
     let theme = scene.theme;
     let Some(list) = lists::of(pane) else { return Vec::new() };

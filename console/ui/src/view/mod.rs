@@ -9,36 +9,21 @@
 //! footer   keys
 //! ```
 
-mod access;
 mod choices;
 pub mod click;
-mod compare;
 mod detail;
 pub(crate) mod dialog;
-mod doctor;
-mod events;
-mod filter_line;
+pub(crate) mod filter_line;
 mod footer;
 mod header;
 mod help;
 mod impact;
-mod instances;
-mod key_values;
-mod labels;
-mod list;
-mod members;
-mod metrics;
-mod network;
+pub(crate) mod labels;
+pub(crate) mod list;
 mod no_agent;
-mod overview;
 mod palette;
-mod placeholder;
-mod popup;
-mod raft;
-mod recovery;
-mod restore;
-mod services;
-mod timeline;
+pub(crate) mod placeholder;
+pub(crate) mod popup;
 mod tiny;
 mod verdict;
 
@@ -52,6 +37,9 @@ use ratatui::layout::Rect;
 use crate::model::panes::{ABOVE, Layout, Pane};
 use crate::model::{Model, Overlay};
 use crate::msg::{Action, Screen};
+use crate::subjects::keys::{self, restore};
+use crate::subjects::raft::{self, recovery};
+use crate::subjects::{access, compare, doctor, events, members, metrics, network, overview, services};
 use crate::theme::Theme;
 use crate::widget::row;
 
@@ -78,9 +66,9 @@ pub fn draw(model: &Model, frame: &mut Frame<'_>) -> usize {
 }
 
 #[derive(Clone, Copy)]
-struct Scene<'a> {
-    model: &'a Model,
-    theme: &'a Theme,
+pub(crate) struct Scene<'a> {
+    pub(crate) model: &'a Model,
+    pub(crate) theme: &'a Theme,
     /// Set by the popup: how many of its lines are out of sight.
     hidden_lines: &'a Cell<usize>,
     /// Set by tabs and rows, if somebody clicked.
@@ -88,7 +76,7 @@ struct Scene<'a> {
 }
 
 impl Scene<'_> {
-    fn focused(&self, pane: Pane) -> bool {
+    pub(crate) fn focused(&self, pane: Pane) -> bool {
         self.model.pane() == pane && self.model.overlay == Overlay::None
     }
 
@@ -99,11 +87,11 @@ impl Scene<'_> {
         }
     }
 
-    fn ellipsis(&self) -> &'static str {
+    pub(crate) fn ellipsis(&self) -> &'static str {
         self.theme.lines().ellipsis
     }
 
-    fn dot(&self) -> &'static str {
+    pub(crate) fn dot(&self) -> &'static str {
         self.theme.lines().middle_dot
     }
 }
@@ -132,7 +120,7 @@ fn paint(model: &Model, hidden_lines: &Cell<usize>, places: Option<&Places>, are
         Overlay::Help => help::draw(scene, area, buf),
         Overlay::Detail => detail::draw(scene, area, buf),
         Overlay::Impact => impact::draw(scene, area, buf),
-        Overlay::Recovery => recovery::draw(scene, area, buf),
+        Overlay::Recovery => recovery::view::draw(scene, area, buf),
         Overlay::Dialog => dialog::draw(scene, area, buf),
         Overlay::Palette => palette::draw(scene, area, buf),
         Overlay::Columns => choices::columns(scene, area, buf),
@@ -145,43 +133,43 @@ fn screen(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         return pane(scene, scene.model.pane(), area, buf);
     }
     match scene.model.screen {
-        Screen::Overview => overview::draw(scene, area, buf),
-        Screen::Members => members::draw(scene, area, buf),
-        Screen::Raft => raft::draw(scene, area, buf),
-        Screen::Services => services::draw(scene, area, buf),
-        Screen::Events => events::draw(scene, area, buf),
-        Screen::Network => network::draw(scene, area, buf),
-        Screen::Doctor => doctor::draw(scene, area, buf),
-        Screen::Metrics => metrics::draw(scene, area, buf),
-        Screen::Access => access::draw(scene, area, buf),
-        Screen::KeyHistory | Screen::Backup => restore::draw(scene, area, buf),
-        Screen::Keys => key_values::draw(scene, area, buf),
+        Screen::Overview => overview::view::draw(scene, area, buf),
+        Screen::Members => members::view::draw(scene, area, buf),
+        Screen::Raft => raft::view::draw(scene, area, buf),
+        Screen::Services => services::view::draw(scene, area, buf),
+        Screen::Events => events::view::draw(scene, area, buf),
+        Screen::Network => network::view::draw(scene, area, buf),
+        Screen::Doctor => doctor::view::draw(scene, area, buf),
+        Screen::Metrics => metrics::view::draw(scene, area, buf),
+        Screen::Access => access::view::draw(scene, area, buf),
+        Screen::KeyHistory | Screen::Backup => restore::view::draw(scene, area, buf),
+        Screen::Keys => keys::view::draw(scene, area, buf),
     }
 }
 
 /// Draws a single pane on the whole body.
 fn pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
     match pane {
-        Pane::Servers => overview::servers(scene, area, buf),
-        Pane::Attention => overview::attention(scene, area, buf),
-        Pane::Checks => services::checks(scene, area, buf),
-        Pane::RecentEvents => events::recent(scene, area, buf),
-        Pane::Members => members::draw(scene, area, buf),
-        Pane::Replication => raft::replication(scene, area, buf),
-        Pane::Elections => raft::elections(scene, area, buf),
-        Pane::Events => events::draw(scene, area, buf),
-        Pane::Suspicions => network::suspicions(scene, area, buf),
-        Pane::RoundTrips => network::round_trips(scene, area, buf),
-        Pane::Services | Pane::Instances => services::single_pane(scene, pane, area, buf),
-        Pane::Findings => doctor::findings(scene, area, buf),
-        Pane::Metrics => metrics::draw(scene, area, buf),
+        Pane::Servers => overview::view::servers(scene, area, buf),
+        Pane::Attention => overview::view::attention(scene, area, buf),
+        Pane::Checks => services::view::checks(scene, area, buf),
+        Pane::RecentEvents => events::view::recent(scene, area, buf),
+        Pane::Members => members::view::draw(scene, area, buf),
+        Pane::Replication => raft::view::replication(scene, area, buf),
+        Pane::Elections => raft::view::elections(scene, area, buf),
+        Pane::Events => events::view::draw(scene, area, buf),
+        Pane::Suspicions => network::view::suspicions(scene, area, buf),
+        Pane::RoundTrips => network::view::round_trips(scene, area, buf),
+        Pane::Services | Pane::Instances => services::view::single_pane(scene, pane, area, buf),
+        Pane::Findings => doctor::view::findings(scene, area, buf),
+        Pane::Metrics => metrics::view::draw(scene, area, buf),
         Pane::Sessions | Pane::Tokens | Pane::Policies | Pane::AuthMethods => {
-            access::single_pane(scene, pane, area, buf)
+            access::view::single_pane(scene, pane, area, buf)
         }
-        Pane::Versions => restore::versions(scene, area, buf),
-        Pane::Backup => restore::backup(scene, area, buf),
-        Pane::Diff => restore::diff(scene, area, buf),
-        Pane::Compare => compare::draw(scene, area, buf),
-        Pane::Keys | Pane::Value => key_values::single_pane(scene, pane, area, buf),
+        Pane::Versions => restore::view::versions(scene, area, buf),
+        Pane::Backup => restore::view::backup(scene, area, buf),
+        Pane::Diff => restore::view::diff(scene, area, buf),
+        Pane::Compare => compare::view::draw(scene, area, buf),
+        Pane::Keys | Pane::Value => keys::view::single_pane(scene, pane, area, buf),
     }
 }

@@ -10,7 +10,7 @@ use crate::theme::Part;
 use crate::widget::{put, row};
 
 /// Draws one line in the middle of the pane.
-pub(super) fn draw(scene: Scene<'_>, area: Rect, text: &str, buf: &mut Buffer) {
+pub(crate) fn draw(scene: Scene<'_>, area: Rect, text: &str, buf: &mut Buffer) {
     let line = row(area, area.height.saturating_sub(1) / 2);
     if line.height > 0 {
         let columns = line.width.saturating_sub(2);
@@ -19,7 +19,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, text: &str, buf: &mut Buffer) {
 }
 
 /// For panes whose data have not arrived.
-pub(super) fn waiting(scene: Scene<'_>) -> String {
+pub(crate) fn waiting(scene: Scene<'_>) -> String {
     let model = scene.model;
     match model.agent() {
         Some(agent) if !model.is_live() => t!("no data: waiting for {address}", address = agent.address),
@@ -29,12 +29,12 @@ pub(super) fn waiting(scene: Scene<'_>) -> String {
 }
 
 /// For panes without nodes.
-pub(super) fn nodes(scene: Scene<'_>) -> String {
+pub(crate) fn nodes(scene: Scene<'_>) -> String {
     if scene.model.sees_no_members() { t!("the token can read none").to_owned() } else { waiting(scene) }
 }
 
 /// Why a list is empty: refused by the agent, still unknown, filtered out, or `none`.
-pub(super) fn reason(scene: Scene<'_>, source: Source, is_known: bool, is_filtered: bool, none: &str) -> String {
+pub(crate) fn reason(scene: Scene<'_>, source: Source, is_known: bool, is_filtered: bool, none: &str) -> String {
     match (scene.model.poll_errors.get(&source), is_known) {
         (Some(PollError::Forbidden), false) => t!("your token may not read this; p: another token").to_owned(),
         (Some(PollError::NotOffered), false) => t!("this agent does not support it").to_owned(),

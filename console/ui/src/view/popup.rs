@@ -8,29 +8,29 @@ use super::Scene;
 use crate::widget::panel::Panel;
 use crate::widget::{Piece, line, row};
 
-pub(super) const WIDTH_MAX: u16 = 96;
+pub(crate) const WIDTH_MAX: u16 = 96;
 
-pub(super) struct Popup<'a> {
-    pub(super) title: Vec<Piece<'a>>,
-    pub(super) lines: &'a [Vec<Piece<'a>>],
+pub(crate) struct Popup<'a> {
+    pub(crate) title: Vec<Piece<'a>>,
+    pub(crate) lines: &'a [Vec<Piece<'a>>],
     /// Fixed lines below the scrolling ones.
-    pub(super) footer: &'a [Vec<Piece<'a>>],
-    pub(super) hint: &'a str,
+    pub(crate) footer: &'a [Vec<Piece<'a>>],
+    pub(crate) hint: &'a str,
 }
 
 impl<'a> Popup<'a> {
     /// A popup that only shows lines.
-    pub(super) fn text(title: Vec<Piece<'a>>, lines: &'a [Vec<Piece<'a>>]) -> Self {
+    pub(crate) fn text(title: Vec<Piece<'a>>, lines: &'a [Vec<Piece<'a>>]) -> Self {
         Self { title, lines, footer: &[], hint: t!("esc closes") }
     }
 
     /// Draws the box in the centre, as high as its lines need and `area` allows.
-    pub(super) fn draw(&self, scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    pub(crate) fn draw(&self, scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         self.draw_wide(scene, area, buf, WIDTH_MAX);
     }
 
     /// Like [`Self::draw`], for lines that need another width.
-    pub(super) fn draw_wide(&self, scene: Scene<'_>, area: Rect, buf: &mut Buffer, width: u16) {
+    pub(crate) fn draw_wide(&self, scene: Scene<'_>, area: Rect, buf: &mut Buffer, width: u16) {
         let Self { title, lines, footer, hint } = self;
         let width = area.width.min(width);
         let wanted = u16::try_from(lines.len() + footer.len()).unwrap_or(u16::MAX).saturating_add(2);

@@ -12,9 +12,10 @@ mod raft;
 mod restore;
 mod services;
 
+use crate::kind::lists;
 use crate::model::list::SelectionMode;
 use crate::model::panes::Pane;
-use crate::model::{Model, Overlay, lists};
+use crate::model::{Model, Overlay};
 use crate::msg::Motion;
 
 /// The functions of one pane beside those of its list. All state is in the model.

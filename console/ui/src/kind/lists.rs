@@ -1,0 +1,378 @@
+//! The lists of all panes behind one interface: rows, columns, filter, sort order and selection.
+//!
+//! A list implements [`Rows`]; [`List`] follows from it. `view::list` draws any of them.
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+use std::cmp::Ordering;
+use std::ops::Range;
+
+use shared_cluster::mark::Mark;
+
+use super::column::{Column, Heading, SortKey, Value};
+use crate::model::Model;
+use crate::model::list::SelectionMode;
+use crate::model::panes::Pane;
+use crate::model::search_texts::SearchTexts;
+use crate::model::table_state::{TableSettings, TableState};
+use crate::msg::Motion;
+use crate::subjects::keys::{self, backup, versions};
+use crate::subjects::{access, checks, doctor, elections, events, instances, members, raft, services};
+
+/// The list of a pane, if it has one.
+pub fn of(pane: Pane) -> Option<&'static dyn List> {
+    match pane {
+        Pane::Members => Some(&members::kind::MemberRows),
+        Pane::Services => Some(&services::kind::ServiceRows),
+        Pane::Instances => Some(&instances::kind::InstanceRows),
+        Pane::Servers | Pane::Replication => Some(&raft::kind::ServerRows),
+        Pane::Elections => Some(&elections::kind::ElectionRows),
+        Pane::Attention => Some(&checks::kind::AttentionRows),
+        Pane::Checks => Some(&checks::kind::CheckRows),
+        Pane::Events => Some(&events::kind::EventRows),
+        Pane::Findings => Some(&doctor::kind::FindingRows),
+        Pane::Keys => Some(&keys::kind::KeyRows),
+        Pane::Sessions => Some(&access::kind::SessionRows),
+        Pane::Tokens => Some(&access::kind::TokenRows),
+        Pane::Policies => Some(&access::kind::PolicyRows),
+        Pane::AuthMethods => Some(&access::kind::MethodRows),
+        Pane::Versions => Some(&versions::kind::VersionRows),
+        Pane::Backup => Some(&backup::kind::BackupRows),
+        Pane::Diff
+        | Pane::Metrics
+        | Pane::RecentEvents
+        | Pane::Value
+        | Pane::Suspicions
+        | Pane::RoundTrips
+        | Pane::Compare => None,
+    }
+}
+
+/// Shows exactly these columns of a list. Fails with the name that is none.
+pub fn choose_columns<'n>(model: &mut Model, pane: Pane, names: &'n [String]) -> Result<(), &'n str> {
+    let Some(list) = of(pane) else { return Ok(()) };
+    let headings = list.headings();
+    if let Some(name) = names.iter().find(|name| !headings.iter().any(|it| it.names.contains(&name.as_str()))) {
+        return Err(name);
+    }
+    let is_chosen = |heading: &Heading| names.iter().any(|name| heading.names.contains(&name.as_str()));
+    let toggled = headings.iter().enumerate().filter(|(_, heading)| is_chosen(heading) == heading.optional);
+    list.change(model).toggled = toggled.map(|(at, _)| at).collect();
+    Ok(())
+}
+
+/// Shows a column that is hidden at first. Lists without it stay as they are.
+pub fn reveal_column(model: &mut Model, pane: Pane, name: &str) {
+    let Some(list) = of(pane) else { return };
+    let is_hidden = |heading: &&Heading| heading.optional && heading.names.contains(&name);
+    if let Some(at) = list.headings().iter().position(is_hidden) {
+        list.change(model).toggled.insert(at);
+    }
+}
+
+/// A list with rows of any type. Rows are addressed by their position on screen, columns by their index.
+pub trait List: Sync {
+    fn settings<'a>(&self, model: &'a Model) -> &'a TableSettings;
+    /// Access for changes. The rows are arranged again at the next refresh.
+    fn change<'a>(&self, model: &'a mut Model) -> &'a mut TableSettings;
+    /// Number of rows that the filter admits.
+    fn len(&self, model: &Model) -> usize;
+    /// Number of rows without the filter.
+    fn total(&self, model: &Model) -> usize;
+    /// Position of the first visible row, and of the selected one.
+    fn position(&self, model: &Model) -> (usize, Option<usize>);
+    fn headings(&self) -> Vec<&'static Heading>;
+    /// Title of a column, or `None` if it has no data now.
+    fn title<'a>(&self, model: &'a Model, column: usize) -> Option<Cow<'a, str>>;
+    fn value<'a>(&self, model: &'a Model, at: usize, column: usize) -> Value<'a>;
+    fn cell_mark(&self, model: &Model, at: usize, column: usize) -> Option<Mark>;
+    fn row_mark(&self, model: &Model, at: usize) -> Option<Mark>;
+    /// Columns with a high rank are dropped first in narrow terminals.
+    fn rank(&self, model: &Model, column: usize) -> u8;
+    /// Column of the order before the user chooses one. `None` is the order of the data.
+    fn own_sort(&self) -> Option<usize>;
+    /// Arranges the rows if they are outdated, and adapts the selection. `page` rows are visible.
+    fn refresh(&self, model: &mut Model, page: usize, mode: SelectionMode);
+    fn go(&self, model: &mut Model, motion: Motion);
+    /// Whether the row at a position matches the filter. Rows that do not are visible during a search.
+    fn matches(&self, model: &Model, at: usize) -> bool;
+    fn select(&self, model: &mut Model, at: usize);
+
+    /// Sorts by the next column: first the list's own order, then each column with a name.
+    fn sort_next(&self, model: &mut Model) {
+        let own = self.own_sort();
+        let headings = self.headings();
+        let is_sortable = |at: &usize| {
+            let heading = headings[*at];
+            Some(*at) != own && !heading.names.is_empty() && self.is_visible(model, *at)
+        };
+        let next = match self.settings(model).sort {
+            None => (0..headings.len()).find(is_sortable),
+            Some(at) => (at + 1..headings.len()).find(is_sortable),
+        };
+        self.change(model).sort = next;
+    }
+
+    /// Column that determines the order, if it is not the order of the data.
+    fn sort(&self, model: &Model) -> Option<usize> {
+        self.settings(model).sort.or(self.own_sort())
+    }
+
+    /// Whether a column is chosen and has data. It may still not fit.
+    fn is_visible(&self, model: &Model, column: usize) -> bool {
+        let is_chosen = self.headings()[column].optional == self.settings(model).toggled.contains(&column);
+        is_chosen && self.title(model, column).is_some()
+    }
+
+    /// Columns that the user can show or hide.
+    fn choices(&self, model: &Model) -> Vec<usize> {
+        let headings = self.headings();
+        (0..headings.len()).filter(|at| !headings[*at].names.is_empty() && self.title(model, *at).is_some()).collect()
+    }
+
+    /// Shows or hides a column. The last one stays.
+    fn toggle(&self, model: &mut Model, column: usize) {
+        let is_last = self.choices(model).into_iter().filter(|at| self.is_visible(model, *at)).eq([column]);
+        let toggled = &mut self.change(model).toggled;
+        if !is_last && !toggled.remove(&column) {
+            toggled.insert(column);
+        }
+    }
+
+    /// Name of a column in sort order, column choice and export.
+    fn name(&self, model: &Model, column: usize) -> String {
+        let names = self.headings()[column].names;
+        // Columns that are named after data, such as voters, share their first name.
+        let is_shared = self.headings().iter().filter(|other| other.names.first() == names.first()).count() > 1;
+        match self.title(model, column) {
+            Some(title) if is_shared => title.into_owned(),
+            _ => names.first().copied().unwrap_or_default().to_owned(),
+        }
+    }
+
+    /// Parts of a cell that match the filter.
+    fn highlights(&self, model: &Model, column: usize, text: &str) -> Vec<Range<usize>> {
+        let filter = &self.settings(model).filter;
+        if !filter.is_active() {
+            return Vec::new();
+        }
+        let heading = self.headings()[column];
+        filter.highlights(text, |field| field.map_or(heading.searched, |field| heading.names.contains(&field)))
+    }
+
+    /// Field names for filters.
+    fn fields(&self) -> Vec<&'static str> {
+        self.headings().iter().filter_map(|heading| heading.names.first().copied()).collect()
+    }
+
+    /// Whether a filter may name this field.
+    fn has_field(&self, model: &Model, field: &str) -> bool {
+        let is_title = |at: usize| self.title(model, at).is_some_and(|title| title.to_lowercase() == field);
+        self.headings().iter().enumerate().any(|(at, heading)| heading.names.contains(&field) || is_title(at))
+    }
+}
+
+/// The rows of one list, with a key that finds each of them again in new data.
+pub trait Rows: Sync + 'static {
+    type Row: 'static;
+    type Key: Clone + PartialEq + 'static;
+
+    const COLUMNS: &'static [Column<Self::Row>];
+    /// Column that sorts the rows until the user chooses another one. `None` keeps the order of the data.
+    const SORT: Option<usize>;
+    /// Arranged before each frame. Only for lists that are short.
+    const CHANGES_OFTEN: bool = false;
+
+    fn table(model: &Model) -> &TableState<Self::Key>;
+    fn table_mut(model: &mut Model) -> &mut TableState<Self::Key>;
+    fn count(model: &Model) -> usize;
+    fn row(model: &Model, at: usize) -> Option<&Self::Row>;
+    fn key(row: &Self::Row) -> Self::Key;
+    fn mark(model: &Model, row: &Self::Row) -> Option<Mark>;
+
+    fn is(row: &Self::Row, key: &Self::Key) -> bool {
+        Self::key(row) == *key
+    }
+
+    /// Order of rows with equal values, in both sort directions.
+    fn tie(_: &Self::Row, _: &Self::Row) -> Ordering {
+        Ordering::Equal
+    }
+
+    /// Whether the row belongs to the displayed part of the data.
+    fn is_included(_: &Model, _: &Self::Row) -> bool {
+        true
+    }
+
+    /// Updates what the columns need, before outdated rows are arranged.
+    fn prepare(_: &mut Model) {}
+
+    /// All texts of a row that words without a field are compared with, if the list keeps them together.
+    fn search_text(_: &Model, _at: usize) -> Option<&str> {
+        None
+    }
+}
+
+/// The row at a position on screen.
+pub fn row_at<R: Rows>(model: &Model, at: usize) -> Option<&R::Row> {
+    R::row(model, R::table(model).row(at)?)
+}
+
+pub fn selected<R: Rows>(model: &Model) -> Option<&R::Row> {
+    R::row(model, R::table(model).selected()?)
+}
+
+impl<R: Rows> List for R {
+    fn settings<'a>(&self, model: &'a Model) -> &'a TableSettings {
+        &R::table(model).settings
+    }
+
+    fn change<'a>(&self, model: &'a mut Model) -> &'a mut TableSettings {
+        &mut R::table_mut(model).settings
+    }
+
+    fn len(&self, model: &Model) -> usize {
+        R::table(model).len()
+    }
+
+    fn total(&self, model: &Model) -> usize {
+        R::count(model)
+    }
+
+    fn position(&self, model: &Model) -> (usize, Option<usize>) {
+        let list = &R::table(model).list;
+        (list.top, list.selected_index())
+    }
+
+    fn headings(&self) -> Vec<&'static Heading> {
+        R::COLUMNS.iter().map(|column| &column.heading).collect()
+    }
+
+    fn title<'a>(&self, model: &'a Model, column: usize) -> Option<Cow<'a, str>> {
+        let column = &R::COLUMNS[column];
+        column.title.map_or(Some(column.heading.title.into()), |title| title(model))
+    }
+
+    fn value<'a>(&self, model: &'a Model, at: usize, column: usize) -> Value<'a> {
+        row_at::<R>(model, at).map_or(Value::Empty, |row| (R::COLUMNS[column].value)(model, row))
+    }
+
+    fn cell_mark(&self, model: &Model, at: usize, column: usize) -> Option<Mark> {
+        R::COLUMNS[column].mark?(model, row_at::<R>(model, at)?)
+    }
+
+    fn row_mark(&self, model: &Model, at: usize) -> Option<Mark> {
+        R::mark(model, row_at::<R>(model, at)?)
+    }
+
+    fn rank(&self, model: &Model, column: usize) -> u8 {
+        let column = &R::COLUMNS[column];
+        column.ranked.map_or(column.heading.rank, |rank| rank(model))
+    }
+
+    fn own_sort(&self) -> Option<usize> {
+        R::SORT
+    }
+
+    fn refresh(&self, model: &mut Model, page: usize, mode: SelectionMode) {
+        if R::CHANGES_OFTEN {
+            R::table_mut(model).invalidate();
+        }
+        if R::table(model).is_outdated() {
+            R::prepare(model);
+        }
+        // Taken out, since the columns read the model while the table changes.
+        let mut table = std::mem::take(R::table_mut(model));
+        table.list.mode = mode;
+        if table.is_outdated() {
+            let order = match table.take_narrowed() {
+                Some(rows) => filter::<R>(model, &table.settings, rows),
+                None => order::<R>(model, &table.settings),
+            };
+            table.set_order(order);
+        }
+        let row = |at: usize| R::row(model, at);
+        table.reconcile(page, |at, key| row(at).is_some_and(|row| R::is(row, key)), |at| row(at).map(R::key));
+        *R::table_mut(model) = table;
+    }
+
+    fn go(&self, model: &mut Model, motion: Motion) {
+        let mut table = std::mem::take(R::table_mut(model));
+        table.go(motion, |at| R::row(model, at).map(R::key));
+        *R::table_mut(model) = table;
+    }
+
+    fn matches(&self, model: &Model, at: usize) -> bool {
+        let Some(row) = row_at::<R>(model, at) else { return false };
+        R::table(model).settings.filter.matches(|field, test| {
+            let mut columns = R::COLUMNS.iter().filter(|column| column.answers_to(model, field));
+            columns.any(|column| column.any(model, row, test))
+        })
+    }
+
+    fn select(&self, model: &mut Model, at: usize) {
+        let key = row_at::<R>(model, at).map(R::key);
+        R::table_mut(model).select(at, key);
+    }
+}
+
+/// Collects what [`Rows::search_text`] returns.
+pub(crate) fn search_texts<R: Rows>(model: &Model) -> SearchTexts {
+    let texts = RefCell::new(SearchTexts::default());
+    let columns = R::COLUMNS.iter().filter(|it| it.heading.searched);
+    // A test that no text passes sees all of them.
+    let add = |text: &str| {
+        texts.borrow_mut().add(text);
+        false
+    };
+    for row in (0..R::count(model)).filter_map(|at| R::row(model, at)) {
+        for column in columns.clone() {
+            column.any(model, row, &add);
+        }
+        texts.borrow_mut().end_row();
+    }
+    texts.into_inner()
+}
+
+/// The indexes whose rows the filter admits.
+fn filter<R: Rows>(model: &Model, settings: &TableSettings, mut rows: Vec<usize>) -> Vec<usize> {
+    // Resolve field names once, not for each row.
+    let columns_of = |field| R::COLUMNS.iter().filter(move |column| column.answers_to(model, field));
+    let fields: Vec<_> = settings.filter.fields().map(|field| (field, columns_of(field).collect::<Vec<_>>())).collect();
+    let admits = |at: usize| {
+        settings.filter.admits(|field, test| match (field, R::search_text(model, at)) {
+            (None, Some(text)) => test(text),
+            _ => R::row(model, at).is_some_and(|row| {
+                let columns = fields.iter().find(|(name, _)| *name == field).map(|(_, columns)| columns);
+                columns.into_iter().flatten().any(|column| column.any(model, row, test))
+            }),
+        })
+    };
+    rows.retain(|at| admits(*at) && R::row(model, *at).is_some_and(|row| R::is_included(model, row)));
+    rows
+}
+
+/// Indexes of the rows that the filter admits, sorted.
+fn order<R: Rows>(model: &Model, settings: &TableSettings) -> Vec<usize> {
+    let mut order = filter::<R>(model, settings, (0..R::count(model)).collect());
+    let Some(column) = settings.sort.or(R::SORT).and_then(|column| R::COLUMNS.get(column)) else {
+        if settings.reversed {
+            order.reverse();
+        }
+        return order;
+    };
+    let rows: Vec<(usize, &R::Row)> = order.iter().filter_map(|at| Some((*at, R::row(model, *at)?))).collect();
+    let mut keyed: Vec<_> = rows.iter().map(|(_, row)| column.sort_key(model, row)).zip(0..).collect();
+    sort(&mut keyed, settings.reversed, &|one, other| R::tie(rows[one].1, rows[other].1));
+    keyed.into_iter().map(|(_, position)| rows[position].0).collect()
+}
+
+/// Sorts positions by their keys, then by `tie`. Has no type parameter, so that all lists share its code.
+fn sort(keyed: &mut [(SortKey<'_>, usize)], is_reversed: bool, tie: &dyn Fn(usize, usize) -> Ordering) {
+    // A stable sort keeps the order of equal keys. If the rows have theirs already, comparing the keys is enough.
+    if keyed.is_sorted_by(|(_, one), (_, other)| tie(*one, *other).is_le()) {
+        keyed.sort_by(|(a, _), (b, _)| a.compare(b, is_reversed));
+    } else {
+        keyed.sort_by(|(a, one), (b, other)| a.compare(b, is_reversed).then_with(|| tie(*one, *other)));
+    }
+}

@@ -1,0 +1,5 @@
+//! Health checks.
+
+pub mod check_history;
+pub mod kind;
+pub mod state;

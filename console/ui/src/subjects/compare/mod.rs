@@ -1,0 +1,5 @@
+//! The cluster as two agents see it.
+
+pub mod state;
+pub(crate) mod update;
+pub(crate) mod view;

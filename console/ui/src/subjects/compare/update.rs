@@ -1,0 +1,135 @@
+//! Chooses the agents that the Network screen compares, and takes what they report.
+
+use std::collections::BTreeMap;
+
+use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_cluster::server::ServerRole;
+use shared_text::t;
+use shared_time::WallTime;
+
+use super::state::{Reported, View};
+use crate::actions::target;
+use crate::connection::{AgentId, ConnectionError};
+use crate::model::panes::Pane;
+use crate::model::{Model, StatusMessage, screens};
+use crate::msg::{Effect, ListedServer, Screen};
+use crate::polled::AgentView;
+use crate::subjects::members::member::serf_status;
+
+/// `v`: compares the agent of the selected node, or the next agent if the comparison has the focus.
+pub(crate) fn choose(model: &mut Model) -> Vec<Effect> {
+    if model.pane() == Pane::Compare {
+        model.compare.other = next(model);
+        return Vec::new();
+    }
+    let node = target::selected_member(model).filter(|node| *node != model.agent_node());
+    show(model);
+    let Some(node) = node else { return Vec::new() };
+    if let Some(agent) = agent_of(model, &node) {
+        model.compare.other = Some(agent);
+        return Vec::new();
+    }
+    let host = model.members.find(shared_events::Pool::Lan, &node).map(|member| member.state.address.clone());
+    let Some(host) = host else { return Vec::new() };
+    let text = t!("asking {node} at {host}", node, host);
+    model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
+    model.compare.awaited = Some(node.clone());
+    let servers = vec![ListedServer { node, host }];
+    vec![Effect::Discover { agent: model.active, servers, with_token: false }]
+}
+
+/// Opens the Network screen with the focus on the comparison.
+pub(crate) fn show(model: &mut Model) {
+    let panes = screens::row(Screen::Network).panes;
+    model.focus.insert(Screen::Network, panes.iter().position(|pane| *pane == Pane::Compare).unwrap_or(0));
+    (model.screen, model.zoomed) = (Screen::Network, false);
+}
+
+/// The agent on the other side of a split: a server that is cut off, or the leader if the one in use is.
+fn across_the_split(model: &Model) -> Option<AgentId> {
+    let role = if model.raft.is_view_partial() { ServerRole::Leader } else { ServerRole::CutOff };
+    let servers = model.servers.iter().filter(|row| row.role == role);
+    servers.filter_map(|row| agent_of(model, &row.node)).find(|agent| *agent != model.active)
+}
+
+fn agents(model: &Model) -> impl Iterator<Item = AgentId> {
+    (0..=u8::MAX).take(model.agents.len()).map(AgentId)
+}
+
+fn agent_of(model: &Model, node: &str) -> Option<AgentId> {
+    agents(model).find(|agent| model.node_of(*agent) == node)
+}
+
+/// The agent after the compared one, without the one in use.
+fn next(model: &Model) -> Option<AgentId> {
+    let others: Vec<AgentId> = agents(model).filter(|agent| *agent != model.active).collect();
+    let after = others.iter().find(|agent| Some(**agent) > model.compare.other);
+    after.or(others.first()).copied()
+}
+
+/// Requests the views of the compared agents while the screen is open, and no longer.
+pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
+    if let Some(agent) = model.compare.awaited.as_deref().and_then(|node| agent_of(model, node)) {
+        (model.compare.other, model.compare.awaited) = (Some(agent), None);
+    }
+    if model.pane() != Pane::Compare {
+        model.compare.other = across_the_split(model).or(model.compare.other);
+    }
+    // The agent in use may have changed to the compared one.
+    if model.compare.other.is_none_or(|other| other == model.active) {
+        model.compare.other = next(model);
+    }
+    let wanted = match (model.screen, model.compare.other) {
+        (Screen::Network, Some(other)) => vec![model.active, other],
+        (Screen::Network, None) => vec![model.active],
+        _ => Vec::new(),
+    };
+    if wanted == model.compare.requested {
+        return Vec::new();
+    }
+    model.compare.requested.clone_from(&wanted);
+    // Old views would show differences that are none.
+    model.compare.views.clear();
+    vec![Effect::Compare(wanted)]
+}
+
+pub(crate) fn reported(
+    model: &mut Model,
+    agent: AgentId,
+    at: WallTime,
+    view: Result<AgentView, ConnectionError>,
+) -> bool {
+    let view = view.map(|view| simplify(model, view));
+    model.compare.views.insert(agent, Reported { at, view });
+    model.screen == Screen::Network
+}
+
+fn simplify(model: &Model, view: AgentView) -> View {
+    let AgentView { identity, stats, members, leader, servers, catalog_index } = view;
+    let number = |key: &str| stats.get(key).and_then(|text| text.parse().ok());
+    let leader = leader.filter(|address| !address.is_empty()).map(|address| {
+        let server = servers.iter().flatten().find(|server| server.address == address);
+        let known = || model.raft.peer_at(&address).map(|peer| peer.node.clone());
+        server.map(|server| server.node.clone()).or_else(known).unwrap_or(address)
+    });
+    let members: BTreeMap<String, String> = members
+        .into_iter()
+        .filter_map(|member| Some((member.name, status_word(serf_status(member.status)?).to_owned())))
+        .collect();
+    let voters = |servers: Vec<shared_api::operator::RaftServer>| {
+        servers.into_iter().filter(|server| server.voter).map(|server| server.node).collect()
+    };
+    View {
+        node: identity.node,
+        datacenter: identity.datacenter,
+        role: stats.get("state").cloned().unwrap_or_default(),
+        leader,
+        term: number("term"),
+        commit: number("commit_index"),
+        last_log: number("last_log_index"),
+        catalog_index,
+        members,
+        voters: servers.map(voters),
+    }
+}

@@ -1,0 +1,93 @@
+//! The Doctor screen: the findings, evidence and fix of the selected one, and what was found well.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
+
+use super::state::Diagnosis;
+use crate::job::Details;
+use crate::model::panes::Pane;
+use crate::text_width;
+use crate::theme::Part;
+use crate::view::{Scene, list, placeholder};
+use crate::widget::panel::Panel;
+use crate::widget::{Piece, line, piece, row};
+
+const LABEL_WIDTH: usize = 10;
+
+pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let height = scene.model.doctor.list_height(area.height).min(area.height);
+    findings(scene, Rect { height, ..area }, buf);
+    let mut rest = Rect { y: area.y + height, height: area.height - height, ..area };
+    if let Some((title, details)) = details(scene) {
+        let labelled = |(label, text): &(String, String)| {
+            let gap = " ".repeat(LABEL_WIDTH.saturating_sub(text_width::of(label)));
+            hanging(scene, piece(format!(" {label}{gap}"), scene.theme.part(Part::Faint)), text, area.width)
+        };
+        let lines: Vec<_> = details.iter().flat_map(labelled).collect();
+        let wanted = u16::try_from(lines.len() + 2).unwrap_or(u16::MAX);
+        let height = if wanted.saturating_add(3) > rest.height { rest.height } else { wanted };
+        text_panel(scene, &title, &lines, Rect { height, ..rest }, buf);
+        rest = Rect { y: rest.y + height, height: rest.height - height, ..rest };
+    }
+    if rest.height > 0 {
+        let mark = piece(format!(" {} ", scene.theme.glyph(Mark::Good)), scene.theme.mark(Mark::Good));
+        let lines: Vec<_> =
+            scene.model.doctor.well().iter().flat_map(|text| hanging(scene, mark.clone(), text, area.width)).collect();
+        text_panel(scene, t!("Found well"), &lines, rest, buf);
+    }
+}
+
+pub(crate) fn findings(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let Scene { model, theme, .. } = scene;
+    let count = model.doctor.findings().len();
+    let mut title = vec![piece(t!("Findings"), theme.part(Part::Strong))];
+    if count > 0 {
+        title.push(piece(format!(" {count}"), theme.part(Part::Text)));
+        title.extend(list::order(scene, Pane::Findings));
+    }
+    let state = match &model.doctor.last {
+        None => None,
+        Some(_) if model.doctor.is_running => Some(t!("examining ...").to_owned()),
+        Some((at, _)) => Some(t!("{age} ago; r examines again", age = format::age_whole(model.now.micros_since(*at)))),
+    };
+    let note = state.into_iter().map(|state| piece(state, theme.part(Part::Faint))).collect();
+    let hint = if count > 0 { t!("enter goes to its subject") } else { "" };
+    let inner = Panel { title, note, hint, focused: scene.focused(Pane::Findings) }.draw(theme, area, buf);
+    let text = match &model.doctor.last {
+        _ if count > 0 => return list::draw(scene, Pane::Findings, inner, buf),
+        Some((_, Diagnosis::Failed(why))) => why.as_str(),
+        Some(_) => t!("none"),
+        None if model.moment.is_some() => t!("the doctor examines only the present"),
+        None => t!("examining ..."),
+    };
+    placeholder::draw(scene, inner, text, buf);
+}
+
+/// The title and the texts of the selected finding.
+pub(crate) fn details(scene: Scene<'_>) -> Option<(String, Details)> {
+    let finding = scene.model.doctor.selected()?;
+    let rows = [(t!("evidence"), &finding.evidence), (t!("fix"), &finding.fix)];
+    let rows = rows.into_iter().map(|(label, text)| (label.to_owned(), text.clone())).collect();
+    Some((format!("{}: {}", finding.id, finding.subject), rows))
+}
+
+/// Wraps a text after its lead, for a panel of this width.
+fn hanging(scene: Scene<'_>, lead: Piece<'static>, text: &str, width: u16) -> Vec<[Piece<'static>; 2]> {
+    let style = scene.theme.part(Part::Text);
+    let indent = text_width::of(&lead.0);
+    let leads = std::iter::once(lead).chain(std::iter::repeat(piece(" ".repeat(indent), style)));
+    let parts = text_width::wrap(text, usize::from(width).saturating_sub(indent + 3));
+    leads.zip(parts).map(|(lead, part)| [lead, piece(part, style)]).collect()
+}
+
+fn text_panel(scene: Scene<'_>, title: &str, lines: &[[Piece<'_>; 2]], area: Rect, buf: &mut Buffer) {
+    let title = vec![piece(title, scene.theme.part(Part::Strong))];
+    let is_cut = lines.len() + 2 > usize::from(area.height);
+    let hint = if is_cut { t!("console doctor prints the rest") } else { "" };
+    let inner = Panel { title, note: Vec::new(), hint, focused: false }.draw(scene.theme, area, buf);
+    for (at, pieces) in (0..inner.height).zip(lines) {
+        line(buf, row(inner, at), pieces, scene.ellipsis());
+    }
+}

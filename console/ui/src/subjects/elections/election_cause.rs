@@ -1,0 +1,98 @@
+//! Names the end of a leader as the cause of the elections that follow it.
+//!
+//! HashiCorp's servers log only a timeout. The evidence is a refused connection or gossip, and may arrive after the
+//! election.
+
+use shared_cluster::election::Outcome;
+use shared_cluster::raft::Leader;
+use shared_events::{MemberStatus, Pool};
+use shared_text::t;
+use shared_time::WallTime;
+
+use super::state::{Elections, Fate, LeaderLoss};
+use crate::connection::{ConnectionError, ConnectionState};
+use crate::model::Model;
+
+/// The causes that a log shows.
+pub(super) const HEARTBEAT_TIMEOUT: &str = "heartbeat timeout";
+pub(super) const ELECTION_TIMEOUT: &str = "election timeout";
+
+/// The console asks a stopped server again within 2 seconds. A leader that refuses it later than this died after its loss.
+const REFUSED_WITHIN_US: u64 = 3_000_000;
+/// Gossip fails a silent member within this time.
+const FAILED_WITHIN_US: u64 = 15_000_000;
+
+/// Records a sign that this leader is lost.
+pub(super) fn leader_lost(elections: &mut Elections, leader: &str, at: WallTime, received: WallTime) {
+    match &mut elections.loss {
+        Some(loss) if loss.leader == leader => (loss.at, loss.received) = (loss.at.min(at), received),
+        loss => {
+            *loss = Some(LeaderLoss { leader: leader.to_owned(), at, received, refuses_candidates: false, fate: None })
+        }
+    }
+}
+
+/// Applies the evidence so far. Called after every message.
+pub(crate) fn update(model: &mut Model) {
+    follow_leader(model);
+    let Some(mut loss) = model.raft.elections.loss.take() else { return };
+    loss.fate = loss.fate.or_else(|| fate(model, &loss));
+    if let Some(fate) = loss.fate {
+        let leader = &loss.leader;
+        let cause = match fate {
+            Fate::Died => t!("leader {leader} died", leader),
+            Fate::Failed => t!("leader {leader} failed", leader),
+            Fate::Left => t!("leader {leader} left", leader),
+        };
+        for election in model.raft.elections.since_mut(loss.at) {
+            if ["", HEARTBEAT_TIMEOUT, ELECTION_TIMEOUT].contains(&election.cause.as_str()) {
+                election.cause.clone_from(&cause);
+            }
+            if election.outcome == Outcome::Won {
+                break;
+            }
+        }
+    }
+    let is_recent = model.now.micros_since(loss.received) < FAILED_WITHIN_US;
+    if is_recent || (loss.fate.is_some() && !model.raft.has_leader()) {
+        model.raft.elections.loss = Some(loss);
+    }
+}
+
+/// A new leader is the only sign of a loss if no candidate's log is read.
+fn follow_leader(model: &mut Model) {
+    let raft = &mut model.raft;
+    let Leader::Known(info) = &raft.observed.leader else { return };
+    if info.node.is_some()
+        && info.node != raft.elections.last_leader
+        && let Some(previous) = std::mem::replace(&mut raft.elections.last_leader, info.node.clone())
+    {
+        leader_lost(&mut raft.elections, &previous, info.since.unwrap_or(model.now), model.now);
+    }
+}
+
+fn fate(model: &Model, loss: &LeaderLoss) -> Option<Fate> {
+    let agents = model.agents.iter().filter(|agent| agent.identity.as_ref().is_some_and(|it| it.node == loss.leader));
+    let mut refuses_console = false;
+    for agent in agents {
+        match &agent.connection {
+            // It runs, whatever the other servers say.
+            ConnectionState::Live { .. } | ConnectionState::Observed { .. } => return None,
+            ConnectionState::Lost { error, .. }
+            | ConnectionState::Unobserved { error }
+            | ConnectionState::Connecting { after: Some(error), .. } => {
+                refuses_console |= *error == ConnectionError::Refused;
+            }
+            ConnectionState::Idle | ConnectionState::Connecting { after: None, .. } => {}
+        }
+    }
+    let is_in_time = model.now.micros_since(loss.received) < REFUSED_WITHIN_US;
+    let member = model.members.find(Pool::Lan, &loss.leader);
+    // Autopilot turns a failed server into one that left.
+    let has_failed = member.is_some_and(|member| member.has_failed);
+    match member.map(|member| member.state.status) {
+        Some(MemberStatus::Leaving | MemberStatus::Left) if !has_failed => Some(Fate::Left),
+        _ if loss.refuses_candidates || (refuses_console && is_in_time) => Some(Fate::Died),
+        _ => has_failed.then_some(Fate::Failed),
+    }
+}

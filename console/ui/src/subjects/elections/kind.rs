@@ -1,0 +1,125 @@
+//! Columns of the elections: one for each voter among them.
+
+use std::borrow::Cow;
+
+use shared_cluster::election::{Election, ElectionKey, OutageDuration};
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
+
+use crate::kind::column::{Column, Value};
+use crate::kind::lists::Rows;
+use crate::model::Model;
+use crate::model::panes::Layout;
+use crate::model::table_state::TableState;
+
+/// Voters with a column of their own.
+const VOTER_COLUMNS_MAX: usize = 7;
+
+pub struct ElectionRows;
+
+impl Rows for ElectionRows {
+    type Row = Election;
+    type Key = ElectionKey;
+
+    const COLUMNS: &'static [Column<Election>] = &[
+        Column::<Election>::new("TERM", &["term"], (4, 9), |_, row| Value::Count(row.term)).strong().right().searched(),
+        Column::<Election>::new("AT", &["at"], (8, 12), |_, row| Value::Moment(row.at)),
+        Column::<Election>::new("CAND.", &["candidate"], (6, 24), |_, row| row.candidate.as_str().into()).searched(),
+        Column::<Election>::new("CAUSE", &["cause"], (12, 12), |_, row| match row.cause.as_str() {
+            "" => Value::Unknown,
+            cause => shared_cluster::wording::election_text::cause(cause).into(),
+        })
+        .searched()
+        .grows(),
+        vote::<0>(),
+        vote::<1>(),
+        vote::<2>(),
+        vote::<3>(),
+        vote::<4>(),
+        vote::<5>(),
+        vote::<6>(),
+        Column::<Election>::new("TALLY", &["tally"], (5, 5), |_, row| {
+            Value::known(row.granted_votes(), |n| Value::Count(n.into()))
+        })
+        .right(),
+        Column::<Election>::new("NEED", &["need"], (4, 4), |_, row| Value::known(row.need, |n| Value::Count(n.into())))
+            .right()
+            .rank(4),
+        Column::<Election>::new("RESULT", &["result"], (9, 9), |_, row| wording::outcome_word(row.outcome).0.into())
+            .mark(|_, row| Some(wording::outcome_word(row.outcome).1))
+            .searched(),
+        Column::<Election>::new("NO WRITES", &["no_writes"], (6, 9), |_, row| match row.outage {
+            Some(OutageDuration::Millis(ms)) => Value::Millis(ms),
+            Some(OutageDuration::Unknown) => Value::Unknown,
+            None => Value::Inapplicable,
+        })
+        .title(|model| Some(if model.layout() == Layout::Wide { "NO WRITES" } else { "OUTAGE" }.into()))
+        .duration()
+        .right()
+        .rank(2),
+    ];
+    /// The newest comes first.
+    const SORT: Option<usize> = None;
+    const CHANGES_OFTEN: bool = true;
+
+    fn table(model: &Model) -> &TableState<ElectionKey> {
+        &model.raft.elections.table
+    }
+
+    fn table_mut(model: &mut Model) -> &mut TableState<ElectionKey> {
+        &mut model.raft.elections.table
+    }
+
+    fn count(model: &Model) -> usize {
+        model.raft.elections.len()
+    }
+
+    fn row(model: &Model, at: usize) -> Option<&Election> {
+        model.raft.elections.newest().nth(at)
+    }
+
+    fn key(row: &Election) -> ElectionKey {
+        row.key()
+    }
+
+    fn is(row: &Election, key: &ElectionKey) -> bool {
+        row.key() == *key
+    }
+
+    fn mark(_: &Model, _: &Election) -> Option<Mark> {
+        None
+    }
+
+    fn prepare(model: &mut Model) {
+        model.raft.elections.voters = voters(model);
+    }
+}
+
+/// The answer of one voter.
+const fn vote<const AT: usize>() -> Column<Election> {
+    fn voter<const AT: usize>(model: &Model) -> Option<Cow<'_, str>> {
+        Some(model.raft.elections.voters.get(AT)?.into())
+    }
+    Column::<Election>::new("", &["vote"], (3, 9), |model, row| match model.raft.elections.voters.get(AT) {
+        Some(voter) => wording::vote_answer_word(row.votes.get(voter).copied()).into(),
+        None => Value::Empty,
+    })
+    .title(voter::<AT>)
+    .rank(3)
+}
+
+/// The names of all voters in the Raft configuration or in any election.
+fn voters(model: &Model) -> Vec<String> {
+    let raft = &model.raft;
+    let mut names: Vec<String> = raft.peers.iter().map(|peer| peer.node.clone()).filter(|n| !n.is_empty()).collect();
+    for election in raft.elections.newest() {
+        for voter in election.votes.keys() {
+            if !names.contains(voter) {
+                names.push(voter.clone());
+            }
+        }
+    }
+    names.sort();
+    names.truncate(VOTER_COLUMNS_MAX);
+    names
+}

@@ -1,0 +1,114 @@
+//! The log of elections with the state of its table, and the reports that belong to no election yet.
+
+use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
+
+use serde::{Deserialize, Serialize};
+use shared_cluster::election::{Election, ElectionKey, ElectionLog, Outcome};
+use shared_time::WallTime;
+
+use crate::model::table_state::TableState;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Elections {
+    /// `Elections` dereferences to it.
+    log: ElectionLog,
+    pub table: TableState<ElectionKey>,
+    /// Voters with a column of their own. Derived.
+    pub voters: Vec<String>,
+    /// By the name of the server.
+    pub candidacies: BTreeMap<String, Candidacy>,
+    /// Refused votes whose election is not known so far. Each server has a log of its own.
+    pub refusals: Vec<Refusal>,
+    /// The latest leader, also while there is none.
+    pub last_leader: Option<String>,
+    pub loss: Option<LeaderLoss>,
+}
+
+/// The first lines of a candidacy in a server's log. Only the next line tells a pre-vote from an election.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Candidacy {
+    pub timeout: Option<Timeout>,
+    /// Time and term of `entering candidate state`.
+    pub entered: Option<(WallTime, u64)>,
+}
+
+/// The timeout that makes a server a candidate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Timeout {
+    /// `leader` is empty if the server had none.
+    Heartbeat {
+        at: WallTime,
+        leader: String,
+    },
+    Election,
+}
+
+/// A vote that a server refused, from its log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    /// By the voter's clock.
+    pub at: WallTime,
+    /// By the console's clock.
+    pub received: WallTime,
+    pub voter: String,
+    pub candidate: String,
+    pub reason: String,
+    pub is_pre_vote: bool,
+}
+
+/// A leader that its followers lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaderLoss {
+    pub leader: String,
+    /// The first sign. The elections from then on follow from the loss.
+    pub at: WallTime,
+    /// The latest sign, by the console's clock.
+    pub received: WallTime,
+    /// Its Raft port refused a candidate's connection.
+    pub refuses_candidates: bool,
+    pub fate: Option<Fate>,
+}
+
+/// The observed end of a lost leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fate {
+    /// Its host refuses connections to its ports.
+    Died,
+    /// Gossip declared it failed: it may also be paused or cut off.
+    Failed,
+    Left,
+}
+
+impl Deref for Elections {
+    type Target = ElectionLog;
+
+    fn deref(&self) -> &ElectionLog {
+        &self.log
+    }
+}
+
+impl DerefMut for Elections {
+    fn deref_mut(&mut self) -> &mut ElectionLog {
+        &mut self.log
+    }
+}
+
+impl Elections {
+    /// Until the user moves, selects the election of the leader: lost candidacies may be newer. Without a leader, the
+    /// first row stays selected.
+    pub fn preselect(&mut self, has_leader: bool) {
+        if self.table.list.selected.is_some() {
+            return;
+        }
+        let won = self.newest().position(|election| has_leader && election.outcome == Outcome::Won);
+        let is_by_time = self.table.settings.sort.is_none() && !self.table.settings.reversed;
+        let at = (0..self.table.len().min(self.table.list.page)).find(|at| is_by_time && self.table.row(*at) == won);
+        self.table.list.at = at.unwrap_or(0);
+        self.table.list.top = 0;
+    }
+
+    pub fn selected(&self) -> Option<&Election> {
+        self.newest().nth(self.table.selected()?)
+    }
+}

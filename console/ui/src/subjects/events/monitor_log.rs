@@ -1,0 +1,215 @@
+//! Applies log lines of HashiCorp's agents to the model.
+//!
+//! A log covers only its own agent. Of agents that are not in use, only elections, suspicions and problems are taken.
+
+use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_events::{Level, MemberStatus, Pool};
+use shared_text::t;
+use shared_time::WallTime;
+
+use super::log_entries;
+use super::log_parser::{self, Fact, Line};
+use super::state::{Kind, NewEntry};
+use crate::connection::AgentId;
+use crate::model::Model;
+use crate::subjects::elections::log_elections::{self, Reporter};
+use crate::subjects::members;
+use crate::subjects::raft::leadership;
+
+/// Handles one line from the monitor endpoint. Returns whether it is displayed.
+pub(crate) fn line(model: &mut Model, agent: AgentId, received: WallTime, text: &str) -> bool {
+    let is_active = agent == model.active;
+    let node = model.node_of(agent).to_owned();
+    if !is_active && !model.knows_node(&node) {
+        return false;
+    }
+    let Some(line) = log_parser::parse(text) else {
+        if is_active && !text.trim().is_empty() {
+            log_entries::log(model, received, &node, Level::Info, Kind::Log, text.trim().to_owned());
+        }
+        return is_active;
+    };
+    let at = line.at.unwrap_or(received);
+    let fact = log_parser::fact(&line);
+    if let Some(fact) = fact {
+        suspicion(model, received, &node, fact);
+        if let Fact::HealthUnknown { server } = fact {
+            doubt_health(model, server);
+        }
+        let reporter = Reporter { agent, node: &node, at, received };
+        if !log_elections::apply(model, &reporter, fact) && is_active {
+            apply(model, at, &node, fact);
+        }
+    }
+    if !is_active && !is_shown_of_others(model, fact) {
+        return false;
+    }
+    let (kind, mark) = classify(&line);
+    let text = match line.logger {
+        "" => line.message.to_owned(),
+        // The kind already names the source.
+        _ if kind != Kind::Log => line.message.to_owned(),
+        logger => format!("{}: {}", logger.strip_prefix("agent.").unwrap_or(logger), line.message),
+    };
+    let level = match fact {
+        Some(Fact::Won { .. }) => Level::Debug,
+        Some(_) if mark == Mark::Candidate => Level::Debug,
+        Some(_) => line.level,
+        None => log_entries::raw_level(line.level),
+    };
+    let headline = fact.filter(|_| !line.logger.ends_with(".wan")).and_then(headline);
+    let entry = NewEntry { at, node, kind, level, mark, text };
+    match headline {
+        Some(text) => {
+            model.event_log.push_detail(NewEntry { level: Level::Debug, ..entry.clone() });
+            model.event_log.push(NewEntry { text, ..entry });
+        }
+        None => model.event_log.push_detail(entry),
+    }
+    true
+}
+
+/// Words for the changes that only the log reports. Their lines stay behind the level filter.
+fn headline(fact: Fact<'_>) -> Option<String> {
+    let (node, word) = match fact {
+        Fact::NewLeader { node } => return Some(t!("{name} leads now", name = node)),
+        Fact::Joined { node, .. } => (node, "joined"),
+        Fact::Suspect { node } => (node, "suspected"),
+        Fact::Failed { node, .. } => (node, "failed"),
+        Fact::Left { node, .. } => (node, "left"),
+        _ => return None,
+    };
+    Some(format!("{node} {}", shared_text::translate(word)))
+}
+
+/// Autopilot could not ask this server, so it will repeat the last figures.
+fn doubt_health(model: &mut Model, node: &str) {
+    let raft = &mut model.raft.observed;
+    let peer = raft.peers.iter().find(|peer| peer.node == node);
+    if let Some(progress) = peer.and_then(|peer| raft.progress.get_mut(&peer.id)) {
+        progress.may_be_repeated = true;
+    }
+}
+
+/// Records who suspects whom, as any agent reports it.
+fn suspicion(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
+    let is_alive = |name: &str| {
+        let member = model.members.find(Pool::Lan, name);
+        member.is_some_and(|member| matches!(member.state.status, MemberStatus::Alive | MemberStatus::Suspect))
+    };
+    match fact {
+        Fact::Suspect { node: target } if is_alive(target) => model.network.suspect(node, target, at),
+        Fact::Refuted { by } if is_alive(by) => {
+            model.network.suspect(by, node, at);
+            model.network.settle(node, true);
+        }
+        Fact::MarkedFailed { node: target, .. } => model.network.settle(target, false),
+        _ => {}
+    }
+}
+
+/// Selects elections, changes of the voters and suspicions. The agent in use already reports joins and failures.
+fn is_shown_of_others(model: &Model, fact: Option<Fact<'_>>) -> bool {
+    match fact {
+        None | Some(Fact::Joined { .. } | Fact::Left { .. } | Fact::Failed { .. } | Fact::NewLeader { .. }) => false,
+        // Logged every 2 seconds, or followed by a line with more content.
+        Some(Fact::HealthUnknown { .. } | Fact::PreVoteReceived) => false,
+        // Not the WAN pool.
+        Some(Fact::Suspect { node } | Fact::MarkedFailed { node, .. }) => {
+            model.members.find(Pool::Lan, node).is_some_and(|member| member.state.status != MemberStatus::Failed)
+        }
+        Some(_) => true,
+    }
+}
+
+/// Kind and mark of the event log entry.
+fn classify(line: &Line<'_>) -> (Kind, Mark) {
+    let kind = match line.logger {
+        logger if logger.ends_with(".raft") || logger.ends_with(".autopilot") => Kind::Raft,
+        logger if logger.contains("memberlist") || logger.contains(".serf.") => Kind::Gossip,
+        "agent.server" | "agent.client" if line.message.starts_with("New leader elected") => Kind::Raft,
+        "agent" | "agent.server" | "agent.client" => Kind::Agent,
+        _ => Kind::Log,
+    };
+    let mark = match log_parser::fact(line) {
+        Some(Fact::Won { .. } | Fact::NewLeader { .. }) => Mark::Leader,
+        Some(
+            Fact::BecameCandidate { .. }
+            | Fact::VotesNeeded(_)
+            | Fact::VoteGranted { .. }
+            | Fact::VoteRefused { .. }
+            | Fact::Requests { .. }
+            | Fact::PreVoteReceived
+            | Fact::PreVoteAnswered { .. }
+            | Fact::PreVoteUnsupported { .. }
+            | Fact::PreVoteWon { .. }
+            | Fact::PreVoteFailed
+            | Fact::PreVoteOutdated { .. }
+            | Fact::TransfersLeadership
+            | Fact::TimedOut,
+        ) => Mark::Candidate,
+        Some(Fact::Suspect { .. } | Fact::Refuted { .. }) => Mark::Suspect,
+        Some(Fact::Failed { .. } | Fact::MarkedFailed { .. } | Fact::SteppedDown) => Mark::Failed,
+        Some(Fact::Left { .. }) => Mark::Quiet,
+        _ => match line.level {
+            Level::Error => Mark::Failed,
+            Level::Warn => Mark::Warning,
+            Level::Info => Mark::Good,
+            Level::Debug | Level::Trace => Mark::Quiet,
+        },
+    };
+    (kind, mark)
+}
+
+/// Applies what the agent in use reports about members.
+fn apply(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
+    match fact {
+        Fact::Suspect { node: of } => {
+            // A failed member is probed further, with the same line in the log.
+            if model.members.find(Pool::Lan, of).is_none_or(|member| member.state.status == MemberStatus::Failed) {
+                return;
+            }
+            model.members.note(of, at, Some(MemberStatus::Suspect), Some(t!("suspected by {from}", from = node)));
+            members::update::log_line(
+                model,
+                of,
+                at,
+                MemberStatus::Suspect.into(),
+                "suspected",
+                t!("by {from}", from = node),
+            );
+        }
+        Fact::Refuted { by } => {
+            model.members.note(node, at, None, Some(t!("refuted a suspicion from {by}", by)));
+            members::update::log_line(model, node, at, Mark::Good, "refuted", t!("suspected by {from}", from = by));
+        }
+        Fact::MarkedFailed { node: of, confirmations } => {
+            model.members.note(of, at, None, Some(confirmations.to_owned()));
+        }
+        Fact::Failed { node: of } => gone(model, at, of, MemberStatus::Failed),
+        Fact::Left { node: of } => gone(model, at, of, MemberStatus::Left),
+        Fact::Joined { node: of, .. } => {
+            let before = model.members.find(Pool::Lan, of).map(|member| member.state.status);
+            model.members.note(of, at, Some(MemberStatus::Alive), None);
+            let word = match before {
+                Some(MemberStatus::Failed | MemberStatus::Left) => "rejoined",
+                _ => "joined",
+            };
+            members::update::log_line(model, of, at, Mark::Good, word, t!("reported by {from}", from = node));
+        }
+        _ => {}
+    }
+}
+
+fn gone(model: &mut Model, at: WallTime, node: &str, status: MemberStatus) {
+    let Some(member) = model.members.find(Pool::Lan, node) else { return };
+    let is_server = member.is_server();
+    let note = member.note.clone();
+    let why = note.clone().filter(|_| status == MemberStatus::Failed).unwrap_or_default();
+    members::update::log_line(model, node, at, status.into(), status_word(status), why);
+    model.members.note(node, at, Some(status), note.filter(|_| status == MemberStatus::Failed));
+    if is_server {
+        leadership::gone_by_gossip(model, at, node, status);
+    }
+}

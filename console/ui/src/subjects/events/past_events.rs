@@ -1,0 +1,79 @@
+//! Adds the events from before the console connected to the event log. They change no state.
+
+use shared_cluster::mark::Mark;
+use shared_cluster::wording::event_text;
+use shared_events::{Body, ElectionEvent, Event, Level, LogEvent, MemberEvent, RaftEvent};
+
+use super::state::{EventLog, Kind, NewEntry};
+use crate::model::{Model, PastEvents};
+
+/// Takes the first response only. Later connections would repeat what the log has since then, in other words.
+pub(crate) fn received(model: &mut Model, events: Option<Vec<Event>>) {
+    if model.past_events != PastEvents::Awaited {
+        return;
+    }
+    let Some(events) = events else {
+        model.past_events = PastEvents::Unavailable;
+        return;
+    };
+    // A server reports the Raft events of the other servers too. They repeat its own, except the leader's restore.
+    let is_relayed = |event: &Event| event.origin.boot != event.id.boot;
+    let is_raft = |event: &Event| matches!(event.body, Body::Raft(_));
+    let has_own = events.iter().any(|event| is_raft(event) && !is_relayed(event));
+    let is_restore = |event: &Event| matches!(event.body, Body::Raft(RaftEvent::SnapshotRestored { .. }));
+    let is_repeated = |event: &Event| has_own && is_raft(event) && is_relayed(event) && !is_restore(event);
+    let mut log = EventLog::default();
+    let events = events.into_iter().filter(|event| !is_repeated(event));
+    for event in events {
+        if let Body::Member(joined @ MemberEvent::Joined(_)) = &event.body {
+            model.members.earlier_joins.insert(joined.state().name.clone(), event.time);
+        }
+        let is_detail = match &event.body {
+            Body::Member(member) => super::log_entries::is_wan_double(model, member.state()),
+            Body::User(user) => super::log_entries::is_internal(user),
+            body => matches!(body, Body::Log(_)),
+        };
+        let Some(entry) = entry(event) else { continue };
+        if is_detail {
+            log.push_detail(entry);
+        } else {
+            log.push(entry);
+        }
+    }
+    model.past_events = PastEvents::Pending(Box::new(log));
+    add_to_log(model);
+}
+
+/// Waits for the stream's snapshot, whose past elections would otherwise be logged a second time.
+pub(crate) fn add_to_log(model: &mut Model) {
+    if let PastEvents::Pending(log) = &model.past_events
+        && model.has_data()
+        && !model.is_loading_snapshot
+    {
+        model.event_log.merge(log);
+        model.past_events = PastEvents::Logged;
+        model.dirty = true;
+    }
+}
+
+fn entry(event: Event) -> Option<NewEntry> {
+    let (mark, text) = event_text::line(&event.body)?;
+    let level = if mark == Mark::Failed { Level::Warn } else { Level::Info };
+    let (kind, level) = match &event.body {
+        // The snapshot of the stream has a row for each election.
+        Body::Election(ElectionEvent::SteppedDown { .. }) => (Kind::Raft, level),
+        Body::Election(_) | Body::Raft(RaftEvent::LeaderElected { .. } | RaftEvent::LeaderConfirmed { .. }) => {
+            return None;
+        }
+        Body::Raft(_) | Body::Replication(_) => (Kind::Raft, level),
+        Body::Member(_) | Body::User(_) => (Kind::Gossip, level),
+        Body::Service(_) | Body::Check(_) => (Kind::Check, level),
+        Body::Session(_) => (Kind::Session, level),
+        Body::Lock(_) => (Kind::Lock, level),
+        Body::Agent(_) => (Kind::Agent, level),
+        Body::Log(LogEvent::Line { level, logger, .. }) => {
+            (if logger == "agent" { Kind::Agent } else { Kind::Log }, super::log_entries::raw_level(*level))
+        }
+    };
+    Some(NewEntry { at: event.time, node: event.node, kind, level, mark, text })
+}

@@ -1,0 +1,158 @@
+//! The Events screen, and the newest events on the Overview.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use shared_cluster::mark::Mark;
+use shared_events::Level;
+use shared_text::{format, t};
+
+use super::kind::kind_word;
+use super::state::{ENTRIES_MAX, Entry, Kind, Kinds, level_word};
+use crate::connection::AgentKind;
+use crate::model::panes::{Layout, Pane};
+use crate::theme::Part;
+use crate::view::{Scene, filter_line, labels, list, placeholder};
+use crate::widget::panel::Panel;
+use crate::widget::table::{Cell, Column, Table};
+use crate::widget::{Piece, piece, row};
+
+pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let model = scene.model;
+    let theme = scene.theme;
+    let event_log = &model.event_log;
+    filter_line::draw(scene, row(area, 0), buf, Pane::Events, &follow_state(scene));
+    let area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
+    let focused = scene.focused(Pane::Events);
+    let text = theme.part(Part::Text);
+    let counts = t!("{count} kept of {most}", count = count(event_log.len()), most = count(ENTRIES_MAX));
+    let mut title = vec![
+        piece(t!("Events"), theme.part(Part::Strong)),
+        piece(format!("   {counts}"), text),
+        piece(format!("   {}", t!("level {level}+", level = level_word(event_log.level))), text),
+        piece(kinds_words(event_log.kinds), text),
+    ];
+    title.extend(list::order(scene, Pane::Events));
+    let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
+    if event_log.shown() == 0 {
+        let is_unfiltered =
+            event_log.level <= Level::Info && event_log.kinds == Kinds::All && !event_log.settings.filter.is_active();
+        let words = if event_log.is_empty() || is_unfiltered {
+            nothing_yet(scene)
+        } else {
+            let count = count(event_log.len());
+            t!("none of the {count} events matches the level, kinds and filter", count)
+        };
+        return placeholder::draw(scene, inner, &words, buf);
+    }
+    list::draw(scene, Pane::Events, inner, buf);
+}
+
+fn cell<'a>(scene: Scene<'a>, entry: &'a Entry, column: usize, wide: bool) -> Cell<'a> {
+    let model = scene.model;
+    let theme = scene.theme;
+    let offset = model.setup.utc_offset_s;
+    match column {
+        0 if wide => Cell::new(format::clock_millis(entry.at, offset), theme.part(Part::Faint)),
+        0 => Cell::new(format::clock(entry.at, offset), theme.part(Part::Faint)),
+        1 => Cell::new(&*entry.node, theme.part(Part::Strong)),
+        2 => Cell::new(kind_word(entry), theme.mark(entry.mark)),
+        3 => Cell::new(&*entry.text, theme.part(Part::Text)),
+        _ => Cell::new(repetitions(entry), theme.part(Part::Faint)),
+    }
+}
+
+fn repetitions(entry: &Entry) -> String {
+    if entry.times > 1 { format!("{}x", entry.times) } else { String::new() }
+}
+
+fn nothing_yet(scene: Scene<'_>) -> String {
+    let is_hashicorp = scene.model.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
+    if !scene.model.has_data() {
+        placeholder::waiting(scene)
+    } else if is_hashicorp {
+        t!("no events yet; HashiCorp's agents keep no past events").to_owned()
+    } else {
+        t!("no events yet").to_owned()
+    }
+}
+
+/// The column for repetitions takes no space if there are none.
+fn repetitions_width(visible: &[&Entry]) -> u16 {
+    labels::column_width(
+        visible.iter().map(|entry| repetitions(entry)).collect::<Vec<_>>().iter().map(String::as_str),
+        0,
+        6,
+    )
+}
+
+fn kinds_words(kinds: Kinds) -> String {
+    match kinds {
+        Kinds::All => String::new(),
+        Kinds::Only(_) => format!("   {}", t!("{kind} only", kind = kinds.word())),
+    }
+}
+
+fn count(n: usize) -> String {
+    format::count(u64::try_from(n).unwrap_or(u64::MAX))
+}
+
+/// `following`, or `frozen, 12 newer  f follows`.
+fn follow_state(scene: Scene<'_>) -> Vec<Piece<'static>> {
+    let event_log = &scene.model.event_log;
+    let theme = scene.theme;
+    if event_log.follow {
+        return vec![
+            piece(theme.glyph(Mark::Good), theme.mark(Mark::Good)),
+            piece(format!(" {}", t!("following")), theme.part(Part::Text)),
+        ];
+    }
+    let frozen = t!("frozen, {newer} newer", newer = count(event_log.newer()));
+    let mut pieces = vec![
+        piece(theme.glyph(Mark::Warning), theme.mark(Mark::Warning)),
+        piece(format!(" {frozen}  "), theme.part(Part::Text)),
+    ];
+    pieces.push(piece("f", theme.part(Part::Key)));
+    pieces.push(piece(format!(" {}", t!("follows")), theme.part(Part::Faint)));
+    pieces
+}
+
+/// The newest events. Sessions and locks are frequent, so only their warnings appear.
+pub(crate) fn recent(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let model = scene.model;
+    let theme = scene.theme;
+    let focused = scene.focused(Pane::RecentEvents);
+    let order = format!("   {}", t!("newest last"));
+    let title = vec![piece(t!("Events"), theme.part(Part::Strong)), piece(order, theme.part(Part::Text))];
+    let hint = if area.height > 3 { t!("5 shows all") } else { "" };
+    let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
+    let mut visible: Vec<&Entry> = model
+        .event_log
+        .newest()
+        .filter(|entry| {
+            let is_frequent = matches!(entry.kind, Kind::Session | Kind::Lock);
+            !entry.is_detail && entry.level >= if is_frequent { Level::Warn } else { Level::Info }
+        })
+        .take(usize::from(inner.height))
+        .collect();
+    if visible.is_empty() {
+        return placeholder::draw(scene, inner, &nothing_yet(scene), buf);
+    }
+    visible.reverse();
+    let wide = model.layout() == Layout::Wide;
+    let columns = [
+        Column::new("", if wide { 12 } else { 8 }),
+        Column::new("", labels::column_width(visible.iter().map(|entry| &*entry.node), 6, 24)),
+        Column::new("", 7).rank(if wide { 1 } else { 9 }),
+        Column::new("", 20).grows(),
+        Column::new("", repetitions_width(&visible)).right(),
+    ];
+    let columns = if wide { columns.to_vec() } else { [&columns[..2], &columns[3..]].concat() };
+    let table = Table { theme, columns: &columns, marked: true, focused };
+    let fit = table.fit(inner.width);
+    for (line_at, entry) in (0..).zip(&visible) {
+        let lead = crate::widget::table::Lead { mark: Some(entry.mark), selected: false };
+        table.row(&fit, row(inner, line_at), buf, lead, |column| {
+            cell(scene, entry, if wide || column < 2 { column } else { column + 1 }, wide)
+        });
+    }
+}

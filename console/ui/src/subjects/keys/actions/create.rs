@@ -1,0 +1,74 @@
+//! Asks for the name of a new key. The editor and [`super::write`] follow.
+
+use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::OperationKind;
+use shared_text::t;
+use shared_values::key_value::name_error;
+
+use crate::actions::own_agent::agent_address;
+use crate::actions::{Definition, DialogAction, Opening, Plan};
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::subjects::keys::state::Draft;
+use crate::text_field::TextField;
+use crate::view::dialog::{DialogView, Line};
+
+const NAME: Field = Field::Text("name");
+
+pub(crate) const DEFINITION: Definition =
+    Definition { usage: super::write::DEFINITION.usage, ..Definition::new(|| t!("New key"), open) };
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateKey {
+    name: TextField,
+}
+
+fn open(model: &Model) -> Result<Opening, String> {
+    Ok(CreateKey { name: TextField::short(&model.keys.folder) }.into())
+}
+
+impl DialogAction for CreateKey {
+    fn kind(&self) -> OperationKind {
+        OperationKind::CreateKey
+    }
+
+    fn button(&self) -> &'static str {
+        t!("Edit")
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        vec![NAME]
+    }
+
+    fn text_field(&mut self, _field: Field) -> Option<&mut TextField> {
+        Some(&mut self.name)
+    }
+
+    fn is_sent_from_fields(&self) -> bool {
+        true
+    }
+
+    fn blocked_reason(&self, _model: &Model) -> Option<String> {
+        name_error(self.name.value()).map(str::to_owned)
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let mut lines = vec![view.field(t!("Name"), &self.name, NAME), Vec::new()];
+        lines.extend(view.note_unless_blocked(Mark::Good, t!("your editor opens for its value")));
+        lines
+    }
+
+    fn command(&self, model: &Model) -> Option<String> {
+        let key = self.name.value().to_owned();
+        let request = ChangeRequest::WriteKey { key, value: String::new(), flags: 0, index: 0 };
+        Some(request.shell(model.program(), agent_address(model)))
+    }
+
+    fn plan(&self, model: &Model) -> Option<Plan> {
+        let name = self.name.value();
+        // The previous attempt to create this key failed.
+        let unwritten = model.keys.draft.clone().filter(|draft| draft.key == name && draft.index == 0);
+        Some(Plan::Editor(unwritten.unwrap_or_else(|| Draft { key: name.to_owned(), ..Draft::default() })))
+    }
+}

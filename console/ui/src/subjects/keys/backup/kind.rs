@@ -1,0 +1,71 @@
+//! Columns of a folder of a backup.
+
+use shared_cluster::mark::Mark;
+
+use super::contents::Section;
+use super::state::BackupRow;
+use crate::kind::column::{Column, Value};
+use crate::kind::lists::Rows;
+use crate::model::Model;
+use crate::model::table_state::TableState;
+
+pub struct BackupRows;
+
+impl Rows for BackupRows {
+    type Row = BackupRow;
+    type Key = String;
+
+    const COLUMNS: &'static [Column<BackupRow>] = &[
+        Column::<BackupRow>::new("NAME", &["name", "key"], (16, 16), |model, row| {
+            // A key can have the name of its folder.
+            let short = row.keys.name.strip_prefix(&model.keys.browser.folder).filter(|short| !short.is_empty());
+            short.unwrap_or(".").into()
+        })
+        .searched()
+        .grows(),
+        Column::<BackupRow>::new("DESCRIPTION", &["description"], (11, 40), |_, row| row.description.as_str().into())
+            .title(|model| (model.keys.browser.section == Section::Tokens).then(|| "DESCRIPTION".into()))
+            .searched()
+            .shrinks(),
+        Column::<BackupRow>::new("IN BACKUP", &["count"], (9, 11), |_, row| Value::Count(row.count)).right().rank(1),
+        Column::<BackupRow>::new("IN CLUSTER", &["cluster"], (10, 44), |model, row| {
+            Value::known(model.keys.browser.live.as_ref(), |_| row.state().into())
+        })
+        .title(|model| (!model.agents.is_empty()).then(|| "IN CLUSTER".into()))
+        .mark(|_, row| (row.missing + row.changed > 0).then_some(Mark::Warning))
+        .shrinks(),
+    ];
+    const SORT: Option<usize> = None;
+
+    fn table(model: &Model) -> &TableState<String> {
+        &model.keys.browser.table
+    }
+
+    fn table_mut(model: &mut Model) -> &mut TableState<String> {
+        &mut model.keys.browser.table
+    }
+
+    fn count(model: &Model) -> usize {
+        model.keys.browser.rows.len()
+    }
+
+    fn row(model: &Model, at: usize) -> Option<&BackupRow> {
+        model.keys.browser.rows.get(at)
+    }
+
+    fn key(row: &BackupRow) -> String {
+        row.keys.name.clone()
+    }
+
+    fn is(row: &BackupRow, key: &String) -> bool {
+        row.keys.name == *key
+    }
+
+    fn mark(_: &Model, _: &BackupRow) -> Option<Mark> {
+        None
+    }
+
+    fn prepare(model: &mut Model) {
+        model.keys.browser.refresh_rows();
+    }
+}

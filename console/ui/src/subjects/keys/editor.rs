@@ -1,0 +1,62 @@
+//! The way of a key's value through the editor to the dialog that confirms the write.
+
+use shared_cluster::mark::Mark;
+use shared_text::t;
+use shared_time::WallTime;
+use shared_values::syntax;
+
+use super::actions::write::WriteKey;
+use super::state::Draft;
+use crate::actions::AnyAction;
+use crate::model::{Model, StatusMessage};
+use crate::msg::Effect;
+use crate::update::dialog::show;
+
+pub(crate) fn open(model: &mut Model, draft: Draft) -> Vec<Effect> {
+    let name = draft.key.rsplit('/').next().unwrap_or_default().to_owned();
+    let text = draft.text.clone();
+    model.keys.draft = Some(draft);
+    vec![Effect::Edit { name, text }]
+}
+
+/// Asks for confirmation of the edited text.
+pub(crate) fn edited(model: &mut Model, at: WallTime, result: Result<Option<String>, String>) -> bool {
+    model.now = model.now.max(at);
+    let Some(draft) = &mut model.keys.draft else { return false };
+    let is_unwritten = draft.text != draft.original;
+    let (mark, text) = match result {
+        // Text that could not be written before is offered again.
+        Ok(None) if is_unwritten => {
+            let action = AnyAction::WriteKey(WriteKey { key: draft.key.clone() });
+            show(model, action);
+            return true;
+        }
+        Ok(Some(mut text)) => {
+            // Editors end the last line, which the value may not have.
+            if !draft.original.ends_with('\n') && text.ends_with('\n') {
+                text.pop();
+            }
+            if draft.index == 0 || text != draft.original {
+                (draft.warning, draft.text) = (syntax::regression(&draft.original, &text), text);
+                let action = AnyAction::WriteKey(WriteKey { key: draft.key.clone() });
+                show(model, action);
+                return true;
+            }
+            (Mark::Quiet, t!("the value is unchanged").to_owned())
+        }
+        Ok(None) if draft.index == 0 => {
+            (Mark::Quiet, t!("{key} was not created: the text was not saved", key = draft.key))
+        }
+        Ok(None) => (Mark::Quiet, t!("the value is unchanged").to_owned()),
+        Err(why) => {
+            model.status_message = Some(StatusMessage { at, mark: Mark::Warning, text: why });
+            if !is_unwritten {
+                model.keys.draft = None;
+            }
+            return true;
+        }
+    };
+    model.keys.draft = None;
+    model.status_message = Some(StatusMessage { at, mark, text });
+    true
+}

@@ -1,0 +1,12 @@
+//! The key-value store: folders, values, their versions, backups and restores.
+
+pub mod actions;
+pub mod backup;
+pub mod diff;
+pub(crate) mod editor;
+pub mod kind;
+pub mod restore;
+pub mod state;
+pub mod value_text;
+pub mod versions;
+pub(crate) mod view;

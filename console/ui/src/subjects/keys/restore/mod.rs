@@ -1,0 +1,5 @@
+//! Restoring keys from their history or from a backup.
+
+pub mod query;
+pub mod update;
+pub(crate) mod view;

@@ -1,0 +1,122 @@
+//! Requests and responses about earlier states of keys: their history, a backup, and a restore from either.
+//!
+//! None of these types can be serialized, so no recording has them: values may be secrets.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use shared_api::kv_history::{History, RestorePlan, View};
+use shared_cluster::change_request::key_argument;
+
+use crate::subjects::keys::backup::contents::{Backup, Entries, Section};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Selection {
+    pub name: String,
+    /// Selects all keys that begin with the name.
+    pub is_prefix: bool,
+}
+
+impl Selection {
+    pub fn key(name: &str) -> Self {
+        Self { name: name.to_owned(), is_prefix: false }
+    }
+
+    pub fn prefix(name: &str) -> Self {
+        Self { name: name.to_owned(), is_prefix: true }
+    }
+
+    pub fn contains(&self, key: &str) -> bool {
+        if self.is_prefix { key.starts_with(&self.name) } else { key == self.name }
+    }
+
+    /// The folder above. The root is its own parent.
+    pub fn parent(&self) -> Self {
+        let inner = self.name.strip_suffix('/').unwrap_or(&self.name);
+        Self::prefix(inner.rfind('/').map_or("", |at| &inner[..=at]))
+    }
+
+    /// The end of a `kv` command line.
+    pub fn arguments(&self) -> String {
+        let recurse = if self.is_prefix { " -recurse" } else { "" };
+        format!("{recurse} {}", key_argument(&self.name))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Query {
+    History {
+        keys: Selection,
+        view: View,
+    },
+    /// The cluster's side of the comparison with a backup.
+    Live {
+        section: Section,
+        folder: String,
+    },
+    Preview(Origin),
+}
+
+/// The state to restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Version {
+        key: String,
+        to_index: u64,
+    },
+    /// The smallest folder with all keys of the write.
+    Write {
+        write: BulkWrite,
+        to_index: u64,
+    },
+    Folder {
+        prefix: String,
+        to_index: u64,
+    },
+    Backup {
+        backup: Arc<Backup>,
+        keys: Selection,
+    },
+}
+
+/// A write of several keys, as the history of `folder` lists it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BulkWrite {
+    pub folder: String,
+    pub index: u64,
+    pub last_key: String,
+    pub keys: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    History(History),
+    Live(Entries),
+    Preview(Box<Preview>),
+    /// The reason, for the operator.
+    Failed(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Preview {
+    pub keys: Selection,
+    pub plan: RestorePlan,
+    pub method: Method,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Method {
+    /// The servers restore from their history, in one write.
+    History { to_index: u64 },
+    /// The console writes the values of a backup. `kept` counts the keys that the backup lacks.
+    Writes { writes: Vec<CasWrite>, kept: usize },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CasWrite {
+    pub key: String,
+    pub value: Bytes,
+    pub flags: u64,
+    /// The key's index in the preview; 0 for no key.
+    pub index: u64,
+}

@@ -1,0 +1,116 @@
+//! Opens the history of keys and a backup, and requests what they and the dialog of a restore show.
+//!
+//! These reads can be large, so they are not polled: they are repeated for `r`, a new connection and a restore.
+
+use std::sync::Arc;
+
+use shared_text::t;
+use shared_time::WallTime;
+
+use super::query::{Preview, Query, Reply, Selection};
+use crate::actions::AnyAction;
+use crate::model::{Model, Overlay};
+use crate::msg::{Effect, Screen};
+use crate::subjects::keys::backup::contents::Backup;
+use crate::subjects::keys::state::Reading;
+use crate::subjects::keys::versions::state::KeyHistory;
+use crate::update::{dialog, task};
+
+pub fn open_backup(model: &mut Model, backup: Arc<Backup>) {
+    model.keys.browser.backup = Some(backup);
+    model.screen = Screen::Backup;
+}
+
+/// On Keys the open folder; in a history, the folder above, which need not exist any more.
+pub(crate) fn open_folder_history(model: &mut Model) {
+    let is_in_history = model.screen == Screen::KeyHistory;
+    let folder = if is_in_history { model.keys.history.keys.parent() } else { Selection::prefix(&model.keys.folder) };
+    open_history(model, folder);
+}
+
+pub(crate) fn open_selected_history(model: &mut Model) {
+    match model.keys.selected() {
+        Some(name) => open_history(model, Selection { name: name.to_owned(), is_prefix: name.ends_with('/') }),
+        None => open_folder_history(model),
+    }
+}
+
+fn open_history(model: &mut Model, keys: Selection) {
+    model.keys.history = KeyHistory::of(keys);
+    model.keys.reading = None;
+    model.screen = Screen::KeyHistory;
+    model.opened_from = Some(Screen::Keys);
+    model.overlay = Overlay::None;
+    model.focus.remove(&Screen::KeyHistory);
+}
+
+pub(crate) fn next_list(model: &mut Model) -> Vec<Effect> {
+    if model.screen == Screen::Backup {
+        model.keys.browser.next_section();
+    } else if model.keys.history.keys.is_prefix {
+        model.keys.history.next_view();
+    } else {
+        return dialog::reject(model, t!("a key has one list: H opens its folder").to_owned());
+    }
+    model.keys.reading = None;
+    Vec::new()
+}
+
+pub(crate) fn effects(model: &mut Model) -> Option<Effect> {
+    let wanted = wanted(model);
+    if wanted.as_ref() == model.keys.reading.as_ref().map(|reading| &reading.query) {
+        return None;
+    }
+    model.keys.reading = wanted.clone().map(|query| Reading { query, answered_at: None, failure: None });
+    Some(Effect::Query { agent: task::agent_with_token(model), query: wanted? })
+}
+
+fn wanted(model: &Model) -> Option<Query> {
+    let keys = &model.keys;
+    let is_restoring = model.task.as_ref().is_some_and(|run| run.task.is_restore() && !run.has_ended());
+    match (model.form().map(|form| &form.action), model.screen) {
+        _ if is_restoring || !model.is_live() => None,
+        (Some(AnyAction::Restore(restore)), _) => restore.awaited().cloned().map(Query::Preview),
+        (_, Screen::KeyHistory) => Some(Query::History { keys: keys.history.keys.clone(), view: keys.history.view }),
+        (_, Screen::Backup) => {
+            Some(Query::Live { section: keys.browser.section, folder: keys.browser.live_folder.clone() })
+        }
+        _ => None,
+    }
+}
+
+pub(crate) fn replied(model: &mut Model, at: WallTime, query: &Query, reply: Reply) -> bool {
+    model.now = model.now.max(at);
+    if wanted(model).as_ref() != Some(query) {
+        return false;
+    }
+    let keys = &mut model.keys;
+    let Some(reading) = &mut keys.reading else { return false };
+    reading.answered_at = Some(at);
+    match (reply, query) {
+        (Reply::History(history), _) => keys.history.set(history),
+        (Reply::Live(entries), _) => keys.browser.set_live(Some(entries)),
+        (Reply::Preview(preview), _) => previewed(model, Ok(preview)),
+        (Reply::Failed(why), Query::Preview(_)) => previewed(model, Err(why)),
+        (Reply::Failed(why), Query::Live { .. }) => {
+            keys.browser.set_live(None);
+            reading.failure = Some(why);
+        }
+        (Reply::Failed(why), Query::History { .. }) => {
+            keys.history.set(Default::default());
+            keys.history.status = None;
+            reading.failure = Some(why);
+        }
+    }
+    true
+}
+
+fn previewed(model: &mut Model, result: Result<Box<Preview>, String>) {
+    let now = model.now;
+    if let Some(form) = model.form_mut()
+        && let AnyAction::Restore(restore) = &mut form.action
+    {
+        restore.set_preview(result);
+        form.unread_since = now;
+    }
+}

@@ -1,0 +1,316 @@
+//! The key-value store, one folder at a time, and the value of the selected key.
+//!
+//! Never part of the history or of a recording: values may be secrets.
+
+use std::collections::BTreeSet;
+
+use shared_api::kv::KvPair;
+use shared_cluster::locks::{self, LockChangeKind, LockLog};
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
+use shared_time::WallTime;
+use shared_values::key_value::ValueFormat;
+
+use super::backup::state::BackupBrowser;
+use super::diff::Diff;
+use super::restore::query::Query;
+use super::value_text;
+use super::versions::state::KeyHistory;
+use crate::job::KeyChange;
+use crate::model::table_state::TableState;
+use crate::msg::KeyWatch;
+
+/// Names kept of one folder.
+pub const NAMES_MAX: usize = 100_000;
+/// Consul: larger values are refused with status 413.
+pub const VALUE_MAX: usize = 512 * 1024;
+
+/// A key with its value.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyValue {
+    pub key: String,
+    pub value: Vec<u8>,
+    pub flags: u64,
+    pub session: Option<String>,
+    pub create_index: u64,
+    /// Index of the last change, for check-and-set.
+    pub modify_index: u64,
+}
+
+impl KeyValue {
+    fn new(pair: KvPair) -> Self {
+        Self {
+            value: pair.value.into(),
+            key: pair.key,
+            flags: pair.flags,
+            session: pair.session,
+            create_index: pair.create_index,
+            modify_index: pair.modify_index,
+        }
+    }
+}
+
+/// The session that holds a key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Holder {
+    /// May be empty.
+    pub name: String,
+    pub node: String,
+}
+
+/// A change that the operator wrote in the editor.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Draft {
+    pub key: String,
+    pub text: String,
+    /// The value that was edited.
+    pub original: String,
+    /// Index at which the value was read; 0 for a new key.
+    pub index: u64,
+    pub flags: u64,
+    /// The syntax that the original has and the text has lost.
+    pub warning: Option<String>,
+}
+
+/// The last query for a history or a backup.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Reading {
+    pub query: Query,
+    pub answered_at: Option<WallTime>,
+    pub failure: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct KeyValues {
+    /// The folder on screen: empty for the root, otherwise with a `/` at its end.
+    pub folder: String,
+    /// The names of the folder were received.
+    pub known: bool,
+    /// Full names, sorted. Those of folders end with `/`.
+    names: Vec<String>,
+    /// Number of names in the folder, of which at most [`NAMES_MAX`] are kept.
+    pub total: usize,
+    pub table: TableState<String>,
+    /// The selected key's value; `None` until received.
+    pub value: Option<KeyValue>,
+    /// The selected key was deleted.
+    pub is_deleted: bool,
+    /// The last session whose name was requested. `None` if it had ended.
+    holder: Option<(String, Option<Holder>)>,
+    pub locks: LockLog,
+    pub format: ValueFormat,
+    /// First visible line of the value.
+    pub value_top: usize,
+    /// The value as wrapped lines, and the width and format for which they were made.
+    lines: (Vec<String>, Option<(u16, ValueFormat)>),
+    /// Text that is in the editor, or was not written yet.
+    pub draft: Option<Draft>,
+    /// The change that was sent last, until it succeeds; then it can be undone.
+    pub attempted: Option<KeyChange>,
+    pub undo: Option<KeyChange>,
+    pub history: KeyHistory,
+    pub browser: BackupBrowser,
+    pub diff: Diff,
+    pub reading: Option<Reading>,
+}
+
+impl KeyValues {
+    /// Opens a folder. `selected` is the name to select in it.
+    pub fn open(&mut self, folder: &str, selected: Option<String>) {
+        folder.clone_into(&mut self.folder);
+        (self.names, self.known, self.total) = (Vec::new(), false, 0);
+        self.table.settings.filter.wipe();
+        self.table.settings.filter.open = false;
+        self.table.list.selected = selected;
+        self.table.list.at = 0;
+        self.table.invalidate();
+        self.forget_value();
+    }
+
+    /// Opens the folder above and selects the one that was left. Returns whether there is one.
+    pub fn up(&mut self) -> bool {
+        let Some(inner) = self.folder.strip_suffix('/') else { return false };
+        let folder = inner.rfind('/').map_or(0, |at| at + 1);
+        let left = self.folder.clone();
+        let above = self.folder[..folder].to_owned();
+        self.open(&above, Some(left));
+        true
+    }
+
+    pub fn set_names(&mut self, folder: &str, mut names: Vec<String>) {
+        if folder != self.folder {
+            return;
+        }
+        // Consul: a key with the folder's own name is listed too.
+        names.retain(|name| name != folder);
+        // A list of all levels has only keys.
+        let inner = names.iter().flat_map(|name| name.match_indices('/').map(move |(at, _)| &name[..=at]));
+        let folders: BTreeSet<String> = inner.filter(|inner| inner.len() > folder.len()).map(str::to_owned).collect();
+        names.retain(|name| !name.ends_with('/'));
+        names.extend(folders);
+        self.total = names.len();
+        names.truncate(NAMES_MAX);
+        names.sort_unstable();
+        (self.names, self.known) = (names, true);
+        self.table.invalidate();
+    }
+
+    pub fn set_value(&mut self, key: &str, pair: Option<KvPair>) {
+        if self.selected_key() != Some(key) {
+            return;
+        }
+        self.is_deleted = pair.is_none();
+        self.value = pair.map(KeyValue::new);
+        self.lines.1 = None;
+    }
+
+    pub fn set_holder(&mut self, id: String, holder: Option<Holder>) {
+        self.holder = Some((id, holder));
+    }
+
+    /// The name and node of a session, if they were received.
+    fn holder(&self, id: &str) -> Option<&Holder> {
+        self.holder.as_ref().filter(|(known, _)| known == id)?.1.as_ref()
+    }
+
+    /// The holder of the selected key or, if nobody holds it, why the last holder lost it.
+    pub fn lock(&self, now: WallTime, utc_offset_s: i32) -> Option<(Mark, String)> {
+        let KeyValue { key, session, .. } = self.value.as_ref()?;
+        let when = |at| format::when(at, now, utc_offset_s);
+        let Some(id) = session else {
+            let change = self.locks.last(key)?;
+            let mark = if matches!(change.kind, LockChangeKind::Lost { .. }) { Mark::Warning } else { Mark::Quiet };
+            return Some((mark, format!("{}, {}", change.loss()?, when(change.at))));
+        };
+        let since = self.locks.held_since(key, id).map_or(String::new(), |at| t!(" since {time}", time = when(at)));
+        Some((
+            Mark::Good,
+            match self.holder(id) {
+                Some(Holder { name, node }) => {
+                    let holder = locks::holder(id, name, node);
+                    let id = if name.is_empty() { "" } else { id };
+                    t!("locked by {holder}{since}  {id}", holder, since, id).trim_end().to_owned()
+                }
+                None => t!("locked by session {id}{since}", id, since),
+            },
+        ))
+    }
+
+    fn forget_value(&mut self) {
+        (self.value, self.is_deleted, self.value_top) = (None, false, 0);
+        self.lines = (Vec::new(), None);
+    }
+
+    /// Full names of the keys and folders in this folder, sorted.
+    pub fn names(&self) -> &[String] {
+        &self.names
+    }
+
+    /// The selected key or folder.
+    pub fn selected(&self) -> Option<&str> {
+        self.names.get(self.table.selected()?).map(String::as_str)
+    }
+
+    pub fn selected_key(&self) -> Option<&str> {
+        self.selected().filter(|name| !name.ends_with('/'))
+    }
+
+    pub fn selected_folder(&self) -> Option<&str> {
+        self.selected().filter(|name| name.ends_with('/'))
+    }
+
+    /// The name without the folder on screen.
+    pub fn short_name<'a>(&self, name: &'a str) -> &'a str {
+        name.strip_prefix(&self.folder).unwrap_or(name)
+    }
+
+    /// Forgets the value if another key is selected.
+    pub fn follow_selection(&mut self) {
+        if self.value.as_ref().is_some_and(|value| Some(value.key.as_str()) != self.selected_key())
+            || self.is_deleted && self.selected_key().is_none()
+        {
+            self.forget_value();
+        }
+    }
+
+    /// Wraps the value for a pane of this size. Does nothing if neither value, format nor width changed.
+    pub fn wrap_value(&mut self, columns: u16, page: usize) {
+        if self.lines.1 != Some((columns, self.format)) {
+            let value = self.value.as_ref().map_or(&[][..], |value| &value.value);
+            self.lines = (value_text::lines(value, self.format, columns.into()), Some((columns, self.format)));
+        }
+        self.value_top = self.value_top.min(self.lines.0.len().saturating_sub(page.max(1)));
+    }
+
+    pub fn lines(&self) -> &[String] {
+        &self.lines.0
+    }
+
+    pub fn read_failure(&self) -> Option<&str> {
+        self.reading.as_ref()?.failure.as_deref()
+    }
+
+    /// The data that the screen needs.
+    pub fn watch(&self) -> KeyWatch {
+        let holder = self.value.as_ref().and_then(|value| value.session.clone());
+        let is_known = |id: &String| self.holder.as_ref().is_some_and(|(known, _)| known == id);
+        KeyWatch {
+            folder: self.folder.clone(),
+            is_deep: self.table.settings.filter.is_active(),
+            key: self.selected_key().map(str::to_owned),
+            session: holder.filter(|id| !is_known(id)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refresh(keys: &mut KeyValues) {
+        let KeyValues { names, table, .. } = keys;
+        table.set_order((0..names.len()).collect());
+        table.reconcile(10, |at, name| names[at] == *name, |at| names.get(at).cloned());
+        keys.follow_selection();
+    }
+
+    fn store(folder: &str, names: &[&str]) -> KeyValues {
+        let mut keys = KeyValues::default();
+        keys.open(folder, None);
+        keys.set_names(folder, names.iter().map(|name| (*name).to_owned()).collect());
+        refresh(&mut keys);
+        keys
+    }
+
+    fn pair(key: &str, value: &str, modify_index: u64) -> KvPair {
+        let value = value.to_owned().into();
+        KvPair { lock_index: 0, key: key.into(), flags: 0, value, session: None, create_index: 1, modify_index }
+    }
+
+    #[test]
+    fn leaving_a_folder_selects_it_in_the_one_above() {
+        let mut keys = store("a/b/", &["a/b/", "a/b/c"]);
+        assert_eq!((keys.total, keys.selected()), (1, Some("a/b/c")), "a folder does not contain itself");
+        assert!(keys.up());
+        assert_eq!((keys.folder.as_str(), keys.known), ("a/", false));
+        keys.set_names("a/", vec!["a/x".into(), "a/b/".into(), "a/a".into()]);
+        refresh(&mut keys);
+        assert_eq!(keys.selected_folder(), Some("a/b/"));
+        assert!(keys.up());
+        assert!(!keys.up(), "the root has no folder above");
+    }
+
+    #[test]
+    fn late_responses_for_another_folder_or_key_are_ignored() {
+        let mut keys = store("", &["a", "b"]);
+        keys.set_value("b", Some(pair("b", "late", 7)));
+        assert_eq!(keys.value, None);
+        keys.set_value("a", Some(pair("a", "now", 8)));
+        assert_eq!(keys.value.as_ref().map(|value| value.value.as_slice()), Some(&b"now"[..]));
+        keys.set_names("other/", vec!["other/x".into()]);
+        assert_eq!(keys.selected(), Some("a"));
+        keys.table.list.selected = Some("b".into());
+        refresh(&mut keys);
+        assert_eq!(keys.value, None, "the value of another key is not shown");
+    }
+}

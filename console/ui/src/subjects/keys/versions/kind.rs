@@ -1,0 +1,70 @@
+//! Columns of the history of keys.
+
+use shared_cluster::mark::Mark;
+
+use super::state::{VersionId, VersionRow};
+use crate::kind::column::{Column, Value};
+use crate::kind::lists::Rows;
+use crate::model::Model;
+use crate::model::table_state::TableState;
+
+pub struct VersionRows;
+
+impl Rows for VersionRows {
+    type Row = VersionRow;
+    type Key = VersionId;
+
+    const COLUMNS: &'static [Column<VersionRow>] = &[
+        Column::<VersionRow>::new("INDEX", &["index"], (5, 14), |_, row| Value::Count(row.version.index))
+            .right()
+            .rank(2),
+        Column::<VersionRow>::new("TIME", &["time"], (8, 12), |_, row| Value::known(row.version.time, Value::Moment))
+            .rank(1),
+        Column::<VersionRow>::new("OPERATION", &["operation"], (9, 11), |_, row| {
+            row.version.operation.to_string().into()
+        })
+        .mark(|_, row| row.version.deleted.then_some(Mark::Warning))
+        .searched(),
+        Column::<VersionRow>::new("KEYS", &["keys"], (4, 9), |_, row| Value::Count(row.version.keys as u64)).right(),
+        Column::<VersionRow>::new("AUTHOR", &["author"], (8, 36), |_, row| match &row.version.author {
+            Some(author) if author.description.is_empty() => author.accessor_id.as_str().into(),
+            Some(author) => author.description.as_str().into(),
+            None => Value::Inapplicable,
+        })
+        .more(|row, test| row.version.author.as_ref().is_some_and(|author| test(&author.accessor_id)))
+        .searched()
+        .shrinks(),
+        Column::<VersionRow>::new("KEY", &["key"], (16, 16), |_, row| row.version.key.as_str().into())
+            .searched()
+            .grows(),
+    ];
+    const SORT: Option<usize> = None;
+
+    fn table(model: &Model) -> &TableState<VersionId> {
+        &model.keys.history.table
+    }
+
+    fn table_mut(model: &mut Model) -> &mut TableState<VersionId> {
+        &mut model.keys.history.table
+    }
+
+    fn count(model: &Model) -> usize {
+        model.keys.history.rows.len()
+    }
+
+    fn row(model: &Model, at: usize) -> Option<&VersionRow> {
+        model.keys.history.rows.get(at)
+    }
+
+    fn key(row: &VersionRow) -> VersionId {
+        (row.version.index, row.version.key.clone(), row.repetition)
+    }
+
+    fn is(row: &VersionRow, (index, key, repetition): &VersionId) -> bool {
+        row.version.index == *index && row.version.key == *key && row.repetition == *repetition
+    }
+
+    fn mark(_: &Model, _: &VersionRow) -> Option<Mark> {
+        None
+    }
+}

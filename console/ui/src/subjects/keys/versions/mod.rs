@@ -1,0 +1,4 @@
+//! The history of keys that the servers keep.
+
+pub mod kind;
+pub mod state;

@@ -1,0 +1,130 @@
+//! Makes a running agent leave the cluster and stop.
+
+use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::impact::{self, QuorumImpact};
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind};
+use shared_cluster::wording::consequences;
+use shared_text::t;
+
+use super::departure::Departure;
+use crate::actions::own_agent::{ADDRESS, OwnAgent};
+use crate::actions::target::{lan_member, unavailable_reason};
+use crate::actions::{Definition, DialogAction, Opening, Plan, Title};
+use crate::change_request::{AddressProbe, ProbeResult};
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::model::operation::Operation;
+use crate::text_field::TextField;
+use crate::view::dialog::{DialogView, Line};
+
+pub(crate) const DEFINITION: Definition = Definition {
+    needs_local_agent: true,
+    usage: |program, _| Some(format!("{program} leave")),
+    ..Definition::new(|| t!("Leave"), open)
+};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Leave {
+    agent: OwnAgent,
+    departure: Departure,
+}
+
+fn open(model: &Model) -> Result<Opening, String> {
+    let node = lan_member(model, OperationKind::Leave)?;
+    Ok(Leave { agent: OwnAgent::of(model, node), departure: Departure::default() }.into())
+}
+
+impl DialogAction for Leave {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Leave
+    }
+
+    fn subject(&self) -> &str {
+        &self.agent.node
+    }
+
+    fn title(&self, model: &Model) -> Title {
+        let cluster = model.datacenter.as_deref().unwrap_or(t!("the cluster"));
+        Title {
+            target: self.agent.node.clone(),
+            rest: t!(": it leaves {cluster} and its agent process STOPS", cluster),
+        }
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        vec![ADDRESS]
+    }
+
+    fn first_focus(&self) -> Field {
+        Field::Cancel
+    }
+
+    fn text_field(&mut self, _field: Field) -> Option<&mut TextField> {
+        Some(&mut self.agent.address)
+    }
+
+    fn probe(&self, focus: Field) -> Option<AddressProbe> {
+        self.agent.probe(focus)
+    }
+
+    fn set_probe_result(&mut self, result: Option<ProbeResult>) {
+        self.agent.probe_result = result;
+    }
+
+    fn has_target(&self) -> bool {
+        self.agent.is_verified()
+    }
+
+    fn blocked_reason(&self, model: &Model) -> Option<String> {
+        unavailable_reason(model, self.kind(), &self.agent.node)
+    }
+
+    fn impact(&self, model: &Model) -> Option<QuorumImpact> {
+        impact::leaving(&model.servers, &self.agent.node, false)
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let model = view.model();
+        let mut lines = view.impact(self);
+        if let Some(why) = view.blocked_reason() {
+            lines.extend(view.marked(Mark::Failed, why));
+            return lines;
+        }
+        lines.extend(self.agent.lines(
+            view,
+            t!(", and would leave instead"),
+            t!(", or run the command below on its host"),
+        ));
+        lines.push(Vec::new());
+        let removes_dead = model.raft.autopilot_limits.map(|limits| limits.removes_dead);
+        lines.extend(view.sentences(&consequences::leave(self.impact(model).is_some(), removes_dead)));
+        lines
+    }
+
+    fn command(&self, model: &Model) -> Option<String> {
+        Some(self.agent.command(model, &self.request(model)))
+    }
+
+    fn plan(&self, model: &Model) -> Option<Plan> {
+        Some(self.agent.plan(model, self.request(model)))
+    }
+
+    fn begin(&mut self, model: &mut Model) {
+        self.departure = Departure::of(model, &self.agent.node);
+    }
+
+    fn operation_title(&self, _operation: &Operation) -> String {
+        t!("leave of {subject}", subject = self.agent.node)
+    }
+
+    fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
+        self.departure.follow(model, operation);
+    }
+}
+
+impl Leave {
+    fn request(&self, model: &Model) -> ChangeRequest {
+        ChangeRequest::Leave { lose_quorum: self.confirmation(model) == Confirmation::Words(LOSE_QUORUM.to_owned()) }
+    }
+}

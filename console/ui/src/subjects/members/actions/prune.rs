@@ -1,0 +1,79 @@
+//! Removes a left or failed member from the list.
+
+use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::impact::{self, QuorumImpact};
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::OperationKind;
+use shared_cluster::wording::consequences;
+use shared_text::t;
+
+use super::departure::Departure;
+use crate::actions::target::{lan_member, member_status, unavailable_reason};
+use crate::actions::{Definition, DialogAction, Opening, Plan, Title};
+use crate::model::Model;
+use crate::model::operation::Operation;
+use crate::view::dialog::{DialogView, Line};
+
+pub(crate) const DEFINITION: Definition = Definition {
+    needs_local_agent: true,
+    usage: |program, node| Some(format!("{program} force-leave -prune {}", node.unwrap_or("NODE"))),
+    ..Definition::new(|| t!("Prune"), open)
+};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Prune {
+    node: String,
+    departure: Departure,
+}
+
+fn open(model: &Model) -> Result<Opening, String> {
+    Ok(Prune { node: lan_member(model, OperationKind::Prune)?, departure: Departure::default() }.into())
+}
+
+impl DialogAction for Prune {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Prune
+    }
+
+    fn subject(&self) -> &str {
+        &self.node
+    }
+
+    fn title(&self, model: &Model) -> Title {
+        member_status(model, &self.node)
+    }
+
+    fn blocked_reason(&self, model: &Model) -> Option<String> {
+        unavailable_reason(model, self.kind(), &self.node)
+    }
+
+    fn impact(&self, model: &Model) -> Option<QuorumImpact> {
+        impact::leaving(&model.servers, &self.node, true)
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let has_leader = view.model().raft.leader_info().is_some();
+        let mut lines = view.impact(self);
+        lines.extend(match view.blocked_reason() {
+            Some(why) => view.marked(Mark::Failed, why),
+            None => view.sentences(&consequences::prune(&self.node, has_leader)),
+        });
+        lines
+    }
+
+    fn plan(&self, model: &Model) -> Option<Plan> {
+        Some(Plan::request(model, ChangeRequest::ForceLeave { node: self.node.clone(), prune: true }))
+    }
+
+    fn begin(&mut self, model: &mut Model) {
+        self.departure = Departure::of(model, &self.node);
+    }
+
+    fn operation_title(&self, _operation: &Operation) -> String {
+        t!("prune {subject}", subject = self.node)
+    }
+
+    fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
+        self.departure.follow(model, operation);
+    }
+}

@@ -1,0 +1,201 @@
+//! Columns of the Members screen.
+
+use std::cmp::Ordering;
+use std::convert::identity;
+
+use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_cluster::registration::is_expected;
+use shared_cluster::server::ServerRow;
+use shared_cluster::wording;
+use shared_events::{MemberStatus, Pool};
+use shared_text::fill;
+
+use super::state::{Member, Suspicion};
+use crate::kind::column::{Column, Value};
+use crate::kind::lists::Rows;
+use crate::model::Model;
+use crate::model::panes::Layout;
+use crate::model::table_state::TableState;
+
+pub struct MemberRows;
+
+impl Rows for MemberRows {
+    type Row = Member;
+    type Key = String;
+
+    const COLUMNS: &'static [Column<Member>] = &[
+        Column::<Member>::new("NODE", &["node", "name"], (8, 40), |_, row| row.state.name.as_str().into())
+            .strong()
+            .searched(),
+        Column::<Member>::new("ADDRESS", &["address"], (8, 45), |_, row| {
+            Value::Address(&row.state.address, u64::from(row.state.port))
+        })
+        .sheds_ports()
+        .searched()
+        .rank(2),
+        // Most urgent first.
+        Column::<Member>::new("STATUS", &["status"], (7, 7), |_, row| status_word(row.state.status).into())
+            .mark(|_, row| Some(row.state.status.into()))
+            .order(|_, row| urgency(row) * 2 + u64::from(!row.is_server()))
+            .searched(),
+        Column::<Member>::new("TYPE", &["type"], (6, 6), |_, row| row.kind().into())
+            .order(|_, row| u64::from(!row.is_server()))
+            .searched()
+            .rank(1),
+        Column::<Member>::new("ROLE", &["role"], (9, 9), |model, row| match server(model, row) {
+            Some(server) if row.is_server() => wording::role_word(server).into(),
+            _ => Value::Inapplicable,
+        })
+        .title(|model| (model.members.pool == Pool::Lan).then_some("ROLE".into()))
+        .rank(1),
+        // The LAN pool has one datacenter.
+        Column::<Member>::new("DC", &["dc"], (2, 12), |_, row| Value::known(row.tag("dc"), Value::from))
+            .title(|model| (model.members.pool == Pool::Wan).then_some("DC".into()))
+            .rank(3),
+        // Present while clients are late, as after a change of servers. The filter knows it always.
+        Column::<Member>::new("REG", &["registered"], (3, 3), |model, row| {
+            if !is_expected(&row.state) || row.state.pool != Pool::Lan {
+                return Value::Inapplicable;
+            }
+            Value::known(model.members.is_registered(row), |is| if is { "yes" } else { "no" }.into())
+        })
+        .title(|model| (model.members.pool == Pool::Lan && model.members.late.count > 0).then_some("REG".into()))
+        .rank(1),
+        // In a mixed cluster, more important than what gossip says.
+        Column::<Member>::new("AGENT", &["agent"], (6, 16), |_, row| Value::known(row.program(), Value::from))
+            .more(|row, test| row.program().is_some_and(|program| program.split(' ').any(test)))
+            .searched()
+            .rank(5)
+            .ranked(|model| if model.members.is_mixed { 2 } else { 5 }),
+        // The version of Consul's API, which AGENT has for HashiCorp's agents.
+        Column::<Member>::new("BUILD", &["build"], (7, 7), |_, row| row.build().into()).searched().optional().rank(1),
+        Column::<Member>::new("PROTO", &["protocol"], (5, 5), |_, row| Value::Count(u64::from(row.state.protocol)))
+            .right()
+            .optional()
+            .rank(1),
+        Column::<Member>::new("RTT", &["rtt"], (6, 6), rtt)
+            .title(|model| (model.members.pool == Pool::Lan).then_some("RTT".into()))
+            .duration()
+            .right()
+            .rank(4),
+        Column::<Member>::new("SINCE", &["since"], (5, 6), |_, row| Value::known(row.since, Value::Age))
+            .right()
+            .rank(3),
+        Column::<Member>::new("GOSSIP SAYS", &["gossip"], (12, 12), |model, row| gossip_note(model, row).into())
+            .grows()
+            .rank(3),
+        Column::<Member>::new("ID", &["id"], (8, 36), |_, row| Value::known(row.id(), Value::from)).optional().rank(1),
+    ];
+    const SORT: Option<usize> = Some(2);
+
+    fn table(model: &Model) -> &TableState<String> {
+        &model.members.table
+    }
+
+    fn table_mut(model: &mut Model) -> &mut TableState<String> {
+        &mut model.members.table
+    }
+
+    fn count(model: &Model) -> usize {
+        model.members.rows().len()
+    }
+
+    fn row(model: &Model, at: usize) -> Option<&Member> {
+        model.members.rows().get(at).map(|member| &**member)
+    }
+
+    fn key(row: &Member) -> String {
+        row.state.name.clone()
+    }
+
+    fn is(row: &Member, key: &String) -> bool {
+        row.state.name == *key
+    }
+
+    fn mark(model: &Model, row: &Member) -> Option<Mark> {
+        Some(match (row.state.status, server(model, row)) {
+            (MemberStatus::Alive, Some(server)) => wording::server_mark(server),
+            (status, _) => status.into(),
+        })
+    }
+
+    fn tie(one: &Member, other: &Member) -> Ordering {
+        one.state.name.cmp(&other.state.name)
+    }
+
+    fn is_included(model: &Model, row: &Member) -> bool {
+        row.state.pool == model.members.pool
+    }
+
+    fn prepare(model: &mut Model) {
+        model.members.count_all();
+    }
+}
+
+fn urgency(member: &Member) -> u64 {
+    match member.state.status {
+        MemberStatus::Failed => 0,
+        MemberStatus::Suspect => 1,
+        MemberStatus::Leaving => 2,
+        MemberStatus::Alive => 3,
+        MemberStatus::Left => 4,
+    }
+}
+
+/// The member's row in the table of servers, if it is one.
+fn server<'a>(model: &'a Model, member: &Member) -> Option<&'a ServerRow> {
+    model.servers.iter().find(|row| match member.id() {
+        Some(id) => row.id == id,
+        None => row.node == member.state.name,
+    })
+}
+
+/// The estimated round trip from the agent in use.
+pub fn rtt<'a>(model: &'a Model, member: &'a Member) -> Value<'a> {
+    if member.node() == model.agent_node() {
+        return Value::Inapplicable;
+    }
+    Value::known(model.members.rtt_us(member), Value::Micros)
+}
+
+/// Details of the member's gossip state.
+fn gossip_note(model: &Model, member: &Member) -> String {
+    let state = &member.state;
+    let mut notes = Vec::new();
+    if member.node() == model.agent_node() {
+        notes.push("this agent".to_owned());
+    }
+    if let Some(suspicion) = member.suspicion.as_ref().filter(|_| state.status == MemberStatus::Suspect) {
+        notes.push(describe_suspicion(model, suspicion, identity));
+    } else if let Some(note) = &member.note {
+        notes.push(note.clone());
+    }
+    // Narrow terminals show the incarnation in the details only.
+    if state.incarnation > 0 && (notes.is_empty() || model.layout() == Layout::Wide) {
+        notes.push(format!("inc. {}", state.incarnation));
+    }
+    notes.join(", ")
+}
+
+/// `by srv-3, 1 of 2 confirmed, fails in 3s`. Cells stay English, so the caller chooses the language of the texts.
+pub fn describe_suspicion(model: &Model, suspicion: &Suspicion, text: fn(&'static str) -> &'static str) -> String {
+    let mut notes = Vec::new();
+    match suspicion.by.as_slice() {
+        [] => {}
+        [first] => notes.push(fill(text("by {names}"), &[("names", first)])),
+        [first, rest @ ..] => {
+            notes.push(fill(text("by {first} and {others} more"), &[("first", first), ("others", &rest.len())]));
+        }
+    }
+    if suspicion.expected > 0 {
+        let count = &suspicion.confirmations;
+        let expected = &suspicion.expected;
+        notes.push(fill(text("{count} of {expected} confirmed"), &[("count", count), ("expected", expected)]));
+    }
+    if let Some(at) = suspicion.fails_at.filter(|at| *at > model.now) {
+        let seconds = at.micros_since(model.now).div_ceil(1_000_000);
+        notes.push(fill(text("fails in {seconds}s"), &[("seconds", &seconds)]));
+    }
+    notes.join(", ")
+}

@@ -1,0 +1,107 @@
+//! Member changes from events, polling and log lines. Each is written to the event log and to the member's own
+//! history in the same words.
+
+use shared_cluster::mark::Mark;
+use shared_cluster::member::{self, status_word};
+use shared_cluster::wording::member_text::{self, MemberChangeText, pool_suffix};
+use shared_events::{MemberEvent, MemberReport, MemberState, MemberStatus, Pool, Provenance};
+use shared_text::t;
+use shared_time::WallTime;
+
+use super::state::{Member, MemberChange, Suspicion};
+use crate::model::Model;
+use crate::msg::Source;
+use crate::subjects::events::log_entries;
+use crate::subjects::raft::leadership;
+
+/// Applies a member event of the stream. `is_logged`: another agent reported it before.
+pub(crate) fn event(model: &mut Model, time: WallTime, from: &str, event: MemberEvent, is_logged: bool) {
+    let change = member_text::change(&event);
+    if let (Some(change), false, false) = (&change, is_logged, model.is_loading_snapshot) {
+        log(model, time, from, &event, change);
+    }
+    let MemberReport { state, provenance } = event.report().clone();
+    let pool = state.pool;
+    let name = state.name.clone();
+    match event {
+        MemberEvent::Reaped(_) => return model.members.remove(pool, &name),
+        // These nodes are not members.
+        MemberEvent::Rejected(_) | MemberEvent::Conflict(_) => return,
+        MemberEvent::Present(_) => {
+            let suspicion = suspicion(time, &state, &provenance);
+            model.members.put(state, None);
+            model.members.set_suspicion(pool, &name, suspicion);
+            return;
+        }
+        _ => {}
+    }
+    let is_server = pool == Pool::Lan && member::is_server(&state);
+    if is_server && matches!(state.status, MemberStatus::Failed | MemberStatus::Left) {
+        leadership::gone_by_gossip(model, time, &name, state.status);
+    }
+    if pool == Pool::Lan {
+        let is_refuted = matches!(event, MemberEvent::Refuted(_));
+        model.network.observe(time, &state, &provenance, is_refuted);
+    }
+    let suspicion = suspicion(time, &state, &provenance);
+    model.members.put(state, Some(time));
+    model.members.set_suspicion(pool, &name, suspicion);
+    if let Some(change) = change {
+        let MemberChangeText { mark, word, text } = change;
+        let change = MemberChange { at: time, mark, word: word.to_owned(), text };
+        let note = (!change.text.is_empty()).then(|| change.sentence());
+        model.members.set_note(pool, &name, note);
+        model.members.record_change(pool, &name, change);
+    }
+}
+
+fn suspicion(time: WallTime, state: &MemberState, provenance: &Provenance) -> Option<Suspicion> {
+    (state.status == MemberStatus::Suspect).then(|| Suspicion {
+        by: provenance.suspected_by.clone(),
+        confirmations: provenance.confirmations.unwrap_or(0),
+        expected: provenance.expected.unwrap_or(0),
+        fails_at: provenance.fails_in_ms.map(|ms| later(time, ms)),
+    })
+}
+
+fn later(time: WallTime, ms: u64) -> WallTime {
+    WallTime::from_micros(time.micros().saturating_add(i64::try_from(ms.saturating_mul(1_000)).unwrap_or(i64::MAX)))
+}
+
+/// Writes an event log entry such as `server failed: srv-3, no response, 2 confirmations`.
+fn log(model: &mut Model, at: WallTime, from: &str, event: &MemberEvent, change: &MemberChangeText) {
+    log_entries::member(model, at, from, event.state(), change.mark, member_text::line(event, change));
+}
+
+/// Records a status change found by polling. `before` is `None` for a new member.
+pub(crate) fn status_polled(model: &mut Model, at: WallTime, pool: Pool, name: &str, before: Option<MemberStatus>) {
+    let Some(member) = model.members.find(pool, name) else { return };
+    let state = member.state.clone();
+    let status = state.status;
+    let word = match (before, status) {
+        (None, MemberStatus::Alive) => "joined",
+        (Some(MemberStatus::Failed | MemberStatus::Left), MemberStatus::Alive) => "rejoined",
+        (_, status) => status_word(status),
+    };
+    let text = before.map_or(String::new(), |before| t!("was {status}", status = status_word(before)));
+    model.members.record_change(pool, name, MemberChange { at, mark: status.into(), word: word.to_owned(), text });
+    // Otherwise the agent's log has this change, with its cause.
+    if pool == Pool::Wan || model.poll_errors.contains_key(&Source::Monitor) {
+        let reporter = model.agent_node().to_owned();
+        let pool = pool_suffix(pool);
+        log_entries::member(model, at, &reporter, &state, Mark::from(status), format!("{name}{pool} {word}"));
+    }
+}
+
+/// Logs that a member is no longer listed.
+pub(crate) fn unlisted(model: &mut Model, at: WallTime, member: &Member) {
+    let reporter = model.agent_node().to_owned();
+    let pool = pool_suffix(member.state.pool);
+    let text = t!("{name}{pool} is no longer listed", name = member.state.name, pool);
+    log_entries::member(model, at, &reporter, &member.state, Mark::Quiet, text);
+}
+
+/// Records a change of a LAN member from a log line.
+pub(crate) fn log_line(model: &mut Model, of: &str, at: WallTime, mark: Mark, word: &str, text: String) {
+    model.members.record_change(Pool::Lan, of, MemberChange { at, mark, word: word.to_owned(), text });
+}

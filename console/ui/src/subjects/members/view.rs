@@ -1,0 +1,79 @@
+//! The Members screen: all members of a gossip pool.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use shared_cluster::member::status_word;
+use shared_events::{MemberStatus, Pool};
+use shared_text::t;
+
+use crate::model::panes::Pane;
+use crate::theme::Part;
+use crate::view::{Scene, filter_line, list, placeholder};
+use crate::widget::panel::Panel;
+use crate::widget::{Piece, piece, row};
+
+pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let model = scene.model;
+    let theme = scene.theme;
+    let members = &model.members;
+    filter_line::draw(scene, row(area, 0), buf, Pane::Members, &counts(scene));
+    let area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
+    let mut title = vec![piece(t!("Members"), theme.part(Part::Strong))];
+    title.extend(pools(scene));
+    title.extend(list::order(scene, Pane::Members));
+    let hint = if members.count(Pool::Wan) > 0 { t!("tab other pool") } else { "" };
+    let inner = Panel { title, note: Vec::new(), hint, focused: scene.focused(Pane::Members) }.draw(theme, area, buf);
+    if members.shown() == 0 {
+        let text = match (members.known, members.table.settings.filter.is_active()) {
+            (_, true) => t!("no member matches the filter").to_owned(),
+            (true, false) => t!("the token can read none").to_owned(),
+            (false, false) => placeholder::waiting(scene),
+        };
+        return placeholder::draw(scene, inner, &text, buf);
+    }
+    list::draw(scene, Pane::Members, inner, buf);
+}
+
+/// `LAN 9   WAN 3`, with the current pool in brackets. Empty if there is no WAN pool.
+fn pools(scene: Scene<'_>) -> Vec<Piece<'static>> {
+    let members = &scene.model.members;
+    let theme = scene.theme;
+    if members.count(Pool::Wan) == 0 {
+        return Vec::new();
+    }
+    let one = |pool: Pool, word: &str| {
+        if members.pool == pool {
+            piece(format!("[{word} {}]", members.count(pool)), theme.part(Part::Strong))
+        } else {
+            piece(format!("{word} {}", members.count(pool)), theme.part(Part::Faint))
+        }
+    };
+    let gap = |text: &'static str| piece(text, theme.part(Part::Text));
+    vec![gap("   "), one(Pool::Lan, "LAN"), gap("  "), one(Pool::Wan, "WAN")]
+}
+
+/// `6 of 9   alive 7  suspect 1  failed 1  left 0`
+fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
+    let model = scene.model;
+    let theme = scene.theme;
+    let counts = model.members.shown_counts();
+    let text = theme.part(Part::Text);
+    let faint = theme.part(Part::Faint);
+    if !model.members.known {
+        return Vec::new();
+    }
+    if model.sees_no_members() {
+        return vec![piece("? ", text)];
+    }
+    let shown = t!("{shown} of {count}", shown = model.members.shown(), count = counts.total());
+    let mut pieces = vec![piece(format!("{shown} "), text)];
+    for (status, count) in counts.by_status() {
+        if count == 0 && matches!(status, MemberStatus::Leaving | MemberStatus::Suspect) {
+            continue;
+        }
+        let style = if count > 0 { theme.mark(status.into()) } else { faint };
+        pieces.push(piece("  ", text));
+        pieces.push(piece(format!("{} {count}", status_word(status)), style));
+    }
+    pieces
+}

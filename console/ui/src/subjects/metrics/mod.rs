@@ -1,0 +1,4 @@
+//! The figures of the servers over time.
+
+pub mod state;
+pub(crate) mod view;

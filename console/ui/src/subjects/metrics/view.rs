@@ -1,0 +1,99 @@
+//! The Metrics screen: a chart for each figure, over one time axis with the elections.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use shared_cluster::election::Outcome;
+use shared_cluster::mark::Mark;
+use shared_events::Pool;
+use shared_text::{format, t};
+use shared_time::WallTime;
+
+use super::state::{CHARTS, Chart};
+use crate::msg::Source;
+use crate::theme::Part;
+use crate::view::{Scene, placeholder};
+use crate::widget::panel::Panel;
+use crate::widget::{chart, line, piece, put, row};
+
+/// Below this height of the body, three columns leave the charts more rows than two.
+const LOW: u16 = 15;
+/// The highest value stays below the top.
+const HEADROOM: f64 = 1.1;
+/// The figures that a client measures too.
+const CLIENT_CHARTS: [&str; 2] = ["requests_per_s", "memory_bytes"];
+
+pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let model = scene.model;
+    let nodes: Vec<&str> = model.metrics.latest().map(|(node, ..)| node).collect();
+    if nodes.is_empty() {
+        return placeholder::draw(scene, area, &placeholder::reason(scene, Source::Metrics, false, false, ""), buf);
+    }
+    let span = format::age_whole(model.metrics.span_us(model.now));
+    let head = match nodes.as_slice() {
+        [node] => t!("last {span} of {node}", span, node),
+        nodes => {
+            t!("last {span} of {nodes}: the highest time and memory, the sum of counts", span, nodes = nodes.join(" "))
+        }
+    };
+    line(buf, row(area, 0), &[piece(format!(" {head}"), scene.theme.part(Part::Faint))], scene.ellipsis());
+    let area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
+    let (columns, rows) = if area.height < LOW { (3, 2) } else { (2, 3) };
+    for (at, chart) in (0..).zip(&CHARTS) {
+        let edge = |length: u16, part: u16, parts: u16| length / parts * part + (length % parts).min(part);
+        let x = edge(area.width, at % columns, columns);
+        let y = edge(area.height, at / columns, rows);
+        let right = edge(area.width, at % columns + 1, columns);
+        let bottom = edge(area.height, at / columns + 1, rows);
+        panel(scene, chart, usize::from(at / 2), Rect::new(area.x + x, area.y + y, right - x, bottom - y), buf);
+    }
+}
+
+fn panel(scene: Scene<'_>, chart: &Chart, hue: usize, area: Rect, buf: &mut Buffer) {
+    let model = scene.model;
+    let theme = scene.theme;
+    let is_client = |node: &str| model.members.find(Pool::Lan, node).is_some_and(|member| !member.is_server());
+    if !CLIENT_CHARTS.contains(&chart.field) && model.metrics.latest().all(|(node, ..)| is_client(node)) {
+        let title = vec![piece((chart.title)(), theme.part(Part::Strong))];
+        let inner = Panel { title, note: Vec::new(), hint: "", focused: false }.draw(theme, area, buf);
+        return placeholder::draw(scene, inner, t!("only servers measure this"), buf);
+    }
+    let span_us = model.metrics.span_us(model.now).cast_signed();
+    let points = i64::from(area.width.saturating_sub(2)) * 2;
+    let time = |point: i64| WallTime::from_micros(model.now.micros() - span_us + span_us * point / points.max(1));
+    let values: Vec<Option<f64>> = (0..points).map(|at| model.metrics.value(chart, time(at), time(at + 1))).collect();
+    let highest = values.iter().flatten().copied().reduce(f64::max);
+    let now = values.last().copied().flatten().map_or("-".to_owned(), chart.text);
+    let title =
+        vec![piece((chart.title)(), theme.part(Part::Strong)), piece(format!("  {now}"), theme.part(Part::Text))];
+    let note = highest.map(|value| piece(t!("max {value}", value = (chart.text)(value)), theme.part(Part::Faint)));
+    let inner = Panel { title, note: note.into_iter().collect(), hint: "", focused: false }.draw(theme, area, buf);
+    let Some(highest) = highest else {
+        return placeholder::draw(scene, inner, t!("nothing was measured"), buf);
+    };
+    chart::draw(theme, inner, buf, &values, highest.max(f64::MIN_POSITIVE) * HEADROOM, hue);
+    // The lower border is the time axis.
+    let y = area.bottom().saturating_sub(1);
+    let start = format!(" {} ", format::clock(time(0), model.setup.utc_offset_s));
+    let mut end = inner.right();
+    let free =
+        inner.x + 1 + put(buf, (inner.x + 1, y), inner.width.saturating_sub(1), &start, theme.part(Part::Faint), "");
+    for election in model.raft.elections.newest().filter(|it| it.outcome == Outcome::Won && it.at >= time(0)) {
+        let column = election.at.micros_since(time(0)).cast_signed() * i64::from(inner.width) / span_us;
+        let x = inner.x + u16::try_from(column).unwrap_or(u16::MAX).min(inner.width.saturating_sub(1));
+        let style = theme.mark(Mark::Candidate);
+        let label = format!("{} {} ", theme.glyph(Mark::Candidate), t!("term {term}", term = election.term));
+        // The label gives way to the time and to newer labels, and its number is never cut.
+        let room = end.saturating_sub(x);
+        let label =
+            if crate::text_width::of(&label) <= usize::from(room) { &label } else { theme.glyph(Mark::Candidate) };
+        if x >= free {
+            put(buf, (x, y), room, label, style, "");
+            end = x;
+        }
+        for y in inner.y..inner.bottom() {
+            if buf[(x, y)].symbol() == " " {
+                buf[(x, y)].set_symbol(theme.lines().middle_dot).set_style(style);
+            }
+        }
+    }
+}

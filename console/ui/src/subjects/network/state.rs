@@ -1,0 +1,246 @@
+//! The network between the nodes: who suspected whom, with what result, and the estimated round trips.
+//!
+//! A suspicion that its target refutes was wrong. If one node is wrong about several others, the fault is its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use shared_api::coordinate::Coordinate;
+use shared_cluster::diagnosis::Culprit;
+use shared_cluster::member::is_up;
+use shared_events::{MemberState, MemberStatus, Provenance};
+use shared_time::WallTime;
+
+use crate::model::list::ListState;
+use crate::subjects::members::state::Members;
+
+/// Pairs kept. Further ones are not counted.
+const PAIRS_MAX: usize = 5_000;
+/// A suspected member that is alive after this time has refuted the suspicion, even if nobody reported it.
+const REFUTED_US: u64 = 30_000_000;
+/// Gossip may suspect members this long before Raft notices that their accuser is cut off.
+const NOTICED_US: u64 = 2_000_000;
+/// Refuted suspicions from which on a node is named.
+const WRONG_MIN: u32 = 3;
+
+/// The suspicions of one node against another.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Suspicions {
+    pub refuted: u32,
+    pub confirmed: u32,
+    /// Start of the suspicion without a result so far.
+    pub open: Option<WallTime>,
+    /// Start of the last confirmed suspicion, unless it was overturned.
+    pub last_confirmed: Option<WallTime>,
+}
+
+impl Suspicions {
+    pub fn total(self) -> u32 {
+        self.refuted + self.confirmed + u32::from(self.open.is_some())
+    }
+
+    fn end(&mut self, is_refuted: bool) {
+        match self.open.take() {
+            Some(_) if is_refuted => self.refuted += 1,
+            Some(at) => (self.confirmed, self.last_confirmed) = (self.confirmed + 1, Some(at)),
+            None => {}
+        }
+    }
+
+    fn add(self, other: Self) -> Self {
+        Self {
+            refuted: self.refuted + other.refuted,
+            confirmed: self.confirmed + other.confirmed,
+            open: self.open.or(other.open),
+            last_confirmed: self.last_confirmed.max(other.last_confirmed),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Network {
+    /// By accuser and target.
+    suspicions: BTreeMap<String, BTreeMap<String, Suspicions>>,
+    coordinates: BTreeMap<String, Coordinate>,
+    /// The coordinates were requested successfully.
+    pub is_measured: bool,
+    /// Rows and columns of both tables: the servers, then the nodes with suspicions, then the others.
+    pub nodes: Vec<String>,
+    /// Number of servers at the start of `nodes`.
+    pub servers: usize,
+    /// Selection in both tables, which have the same rows.
+    pub list: ListState<String>,
+}
+
+impl Network {
+    /// Records who suspects a member after one of its events, and the result.
+    pub fn observe(&mut self, at: WallTime, state: &MemberState, provenance: &Provenance, is_refuted: bool) {
+        if is_refuted || state.status == MemberStatus::Suspect {
+            let accusers = provenance.suspected_by.iter().chain(provenance.from.as_ref());
+            accusers.for_each(|accuser| self.suspect(accuser, &state.name, at));
+        }
+        if is_refuted || !is_up(state.status) {
+            self.settle(&state.name, is_refuted);
+        }
+    }
+
+    /// Records a suspicion. Repeated reports of the same one count once.
+    pub fn suspect(&mut self, accuser: &str, target: &str, at: WallTime) {
+        let pairs: usize = self.suspicions.values().map(BTreeMap::len).sum();
+        if accuser == target || accuser.is_empty() || pairs >= PAIRS_MAX {
+            return;
+        }
+        let pair = self.suspicions.entry(accuser.to_owned()).or_default().entry(target.to_owned()).or_default();
+        pair.open.get_or_insert(at);
+    }
+
+    /// Ends all suspicions against a node.
+    pub fn settle(&mut self, target: &str, is_refuted: bool) {
+        for pair in self.suspicions.values_mut().filter_map(|targets| targets.get_mut(target)) {
+            pair.end(is_refuted);
+        }
+    }
+
+    /// Counts as wrong what a node has declared failed since it was cut off: nobody could refute it.
+    pub fn overturn(&mut self, accuser: &str, since: WallTime) {
+        for pair in self.suspicions.get_mut(accuser).into_iter().flat_map(BTreeMap::values_mut) {
+            if pair.last_confirmed.take_if(|at| since.micros_since(*at) < NOTICED_US).is_some() {
+                (pair.confirmed, pair.refuted) = (pair.confirmed - 1, pair.refuted + 1);
+            }
+        }
+    }
+
+    pub fn between(&self, accuser: &str, target: &str) -> Suspicions {
+        self.suspicions.get(accuser).and_then(|targets| targets.get(target)).copied().unwrap_or_default()
+    }
+
+    /// The suspicions of a node against all but these.
+    pub fn against_others(&self, accuser: &str, shown: &[String]) -> Suspicions {
+        let targets = self.suspicions.get(accuser).into_iter().flatten();
+        let others = targets.filter(|(target, _)| !shown.contains(target)).map(|(_, pair)| *pair);
+        others.fold(Suspicions::default(), Suspicions::add)
+    }
+
+    pub fn has_suspicions(&self) -> bool {
+        !self.suspicions.is_empty()
+    }
+
+    pub fn set_coordinates(&mut self, rows: impl Iterator<Item = (String, Coordinate)>) {
+        self.coordinates = rows.collect();
+        self.is_measured = true;
+    }
+
+    pub fn has_coordinates(&self) -> bool {
+        self.coordinates.len() > 1
+    }
+
+    /// Estimated round trip in microseconds.
+    pub fn rtt_us(&self, one: &str, other: &str) -> Option<u64> {
+        let seconds = self.coordinates.get(one)?.distance_to(self.coordinates.get(other)?);
+        (one != other).then_some((seconds * 1e6).round() as u64)
+    }
+
+    /// The median round trip from a node to these.
+    pub fn median_rtt_us<'a>(&self, from: &str, to: impl Iterator<Item = &'a String>) -> Option<u64> {
+        let mut rtts: Vec<u64> = to.filter_map(|node| self.rtt_us(from, node)).collect();
+        let middle = rtts.len() / 2;
+        (!rtts.is_empty()).then(|| *rtts.select_nth_unstable(middle).1)
+    }
+
+    /// Orders the nodes and adapts the selection.
+    pub fn refresh(&mut self, members: &Members, now: WallTime, page: usize) {
+        for (target, pair) in self.suspicions.values_mut().flatten() {
+            let is_alive = || {
+                let member = members.find(shared_events::Pool::Lan, target);
+                member.is_some_and(|member| member.state.status == MemberStatus::Alive)
+            };
+            if pair.open.is_some_and(|since| now.micros_since(since) > REFUTED_US) && is_alive() {
+                pair.end(true);
+            }
+        }
+        let involved: BTreeSet<&String> =
+            self.suspicions.iter().flat_map(|(accuser, targets)| targets.keys().chain([accuser])).collect();
+        let mut rows: Vec<(bool, bool, &String)> = members
+            .lan()
+            .filter(|member| member.state.status != MemberStatus::Left)
+            .map(|member| (!member.is_server(), !involved.contains(&member.state.name), &member.state.name))
+            .collect();
+        rows.sort_unstable();
+        self.servers = rows.iter().filter(|(is_client, ..)| !is_client).count();
+        self.nodes = rows.into_iter().map(|(.., name)| name.clone()).collect();
+        let Self { nodes, list, .. } = self;
+        let find = |name: &String| nodes.iter().position(|node| node == name);
+        list.reconcile(nodes.len(), page, find, |at| nodes.get(at).cloned());
+    }
+
+    /// Names the node that is behind most refuted suspicions, if there are enough of them.
+    pub fn culprit(&self) -> Option<Culprit> {
+        let accusers = self.suspicions.iter().map(|(accuser, targets)| {
+            let sum = targets.values().fold(Suspicions::default(), |sum, pair| sum.add(*pair));
+            (accuser, sum, targets.values().filter(|pair| pair.refuted > 0).count())
+        });
+        let accusers = accusers.filter(|(_, sum, _)| sum.refuted >= WRONG_MIN && sum.refuted > sum.confirmed);
+        let accuser = accusers.max_by_key(|(_, sum, targets)| (*targets, sum.refuted));
+        let mut targets: BTreeMap<&String, (usize, u32)> = BTreeMap::new();
+        for (target, pair) in self.suspicions.values().flatten().filter(|(_, pair)| pair.refuted > 0) {
+            let (accusers, refuted) = targets.entry(target).or_default();
+            (*accusers, *refuted) = (*accusers + 1, *refuted + pair.refuted);
+        }
+        let target = targets.into_iter().filter(|(_, (accusers, refuted))| *accusers > 1 && *refuted >= WRONG_MIN);
+        let target = target.max_by_key(|(_, evidence)| *evidence);
+        match (accuser, target) {
+            (accuser, Some((node, (accusers, refuted)))) if accuser.is_none_or(|(.., targets)| accusers > targets) => {
+                Some(Culprit::Target { node: node.clone(), refuted, accusers })
+            }
+            (Some((node, sum, targets)), _) => {
+                let total = sum.refuted + sum.confirmed;
+                Some(Culprit::Accuser { node: node.clone(), refuted: sum.refuted, total, targets })
+            }
+            _ => None,
+        }
+    }
+
+    /// Takes over the selection from another moment.
+    pub fn copy_view(&mut self, other: &Self) {
+        self.list = other.list.clone();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each word is an accuser, a target and the result: `+` confirmed, `-` refuted.
+    fn network(suspicions: &str) -> Network {
+        let mut network = Network::default();
+        for word in suspicions.split_whitespace() {
+            let accuser = &word[..1];
+            let target = &word[1..2];
+            network.suspect(accuser, target, WallTime::from_micros(1));
+            network.suspect(accuser, target, WallTime::from_micros(2));
+            network.settle(target, word.ends_with('-'));
+        }
+        network
+    }
+
+    #[test]
+    fn node_behind_most_refuted_suspicions_is_named() {
+        let accuser = |refuted, total, targets| Some(Culprit::Accuser { node: "a".into(), refuted, total, targets });
+        for (suspicions, expected) in [
+            ("", None),
+            ("ab- ac-", None),
+            ("ab+ ac+ ad+", None),
+            ("ab- ac- ad- bd-", accuser(3, 3, 3)),
+            ("ab- ab- ab- ac+", accuser(3, 4, 1)),
+            ("ad- bd- cd- ab-", Some(Culprit::Target { node: "d".into(), refuted: 3, accusers: 3 })),
+        ] {
+            assert_eq!(network(suspicions).culprit(), expected, "{suspicions}");
+        }
+    }
+
+    #[test]
+    fn repeated_reports_of_a_suspicion_count_once() {
+        let Suspicions { refuted, confirmed, open, .. } = network("ab- ab+").between("a", "b");
+        assert_eq!((refuted, confirmed, open), (1, 1, None));
+    }
+}

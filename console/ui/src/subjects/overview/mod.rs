@@ -1,0 +1,4 @@
+//! The Overview, and the problems that need attention.
+
+pub mod attention;
+pub(crate) mod view;

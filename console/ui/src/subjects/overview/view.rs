@@ -1,0 +1,171 @@
+//! The Overview screen: servers, failing services, problems and events; while a server is missing, the impact of a crash.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use shared_cluster::impact::CrashResult;
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
+use shared_text::t;
+
+use crate::model::panes::{self, Layout, Pane};
+use crate::msg::Source;
+use crate::subjects::{events, raft};
+use crate::text_width;
+use crate::theme::Part;
+use crate::view::{Scene, list, placeholder};
+use crate::widget::panel::Panel;
+use crate::widget::table::{Cell, Column, Table};
+use crate::widget::{line, piece, row};
+
+/// Width of the impact pane.
+const IMPACT_WIDTH: u16 = 46;
+
+pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let room = scene.model.layout();
+    let heights = panes::overview(area.height, room, scene.model.row_counts());
+    let mut y = area.y;
+    let mut band = |height: u16| {
+        let band = Rect { y, height, ..area };
+        y += height;
+        band
+    };
+    let top = band(heights.servers);
+    if room == Layout::Wide && scene.model.shows_impacts() {
+        servers(scene, Rect { width: area.width - IMPACT_WIDTH, ..top }, buf);
+        impact(scene, Rect { x: area.right() - IMPACT_WIDTH, width: IMPACT_WIDTH, ..top }, buf);
+    } else {
+        servers(scene, top, buf);
+    }
+    troubled_services(scene, band(heights.services), buf);
+    attention(scene, band(heights.attention), buf);
+    if heights.timeline > 0 {
+        raft::view::timeline(scene, band(heights.timeline), buf);
+    }
+    events::view::recent(scene, band(heights.events), buf);
+}
+
+pub(crate) fn servers(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let model = scene.model;
+    let theme = scene.theme;
+    let focused = scene.focused(Pane::Servers);
+    let mut title = vec![piece(t!("Servers"), theme.part(Part::Strong))];
+    title.extend(list::order(scene, Pane::Servers));
+    let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
+    if model.servers.is_empty() {
+        return placeholder::draw(scene, inner, &placeholder::waiting(scene), buf);
+    }
+    list::draw(scene, Pane::Servers, inner, buf);
+}
+
+/// `✖ payments-api 0/2`: the services that are down or degraded, as many as fit.
+fn troubled_services(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let Scene { model, theme, .. } = scene;
+    let services = &model.services;
+    let troubled = services.troubled().count();
+    let down = services.troubled().take_while(|row| row.is_down()).count();
+    let mut title = vec![piece(t!("Services"), theme.part(Part::Strong))];
+    if services.count() > 0 {
+        title.push(piece(format!(" {}", services.count()), theme.part(Part::Text)));
+    }
+    if down > 0 {
+        title.push(piece(t!("  {count} down", count = down), theme.mark(Mark::Failed)));
+    }
+    if troubled > down {
+        title.push(piece(t!("  {count} degraded", count = troubled - down), theme.mark(Mark::Warning)));
+    }
+    let note = (troubled > 0).then(|| piece(t!("passing/all instances"), theme.part(Part::Faint)));
+    let across = panes::services_across(model);
+    let room = across * usize::from(area.height.saturating_sub(2));
+    let hint = if troubled > room { t!("{count} more: 4 shows all", count = troubled - room) } else { String::new() };
+    let inner = Panel { title, note: note.into_iter().collect(), hint: &hint, focused: false }.draw(theme, area, buf);
+    if troubled == 0 {
+        return placeholder::draw(scene, inner, &no_trouble(scene), buf);
+    }
+    let across = u16::try_from(across).unwrap_or(1);
+    let width = inner.width / across;
+    for (at, service) in (0..).zip(services.troubled().take(room)) {
+        let mark = if service.is_down() { Mark::Failed } else { Mark::Warning };
+        let counts = service.counts.unwrap_or_default();
+        let share = format!(" {}/{}", counts.passing, counts.total());
+        let name = text_width::fit(&service.name, usize::from(width).saturating_sub(share.len() + 3), scene.ellipsis());
+        let pieces = [
+            piece(format!(" {} ", theme.glyph(mark)), theme.mark(mark)),
+            piece(name, theme.part(Part::Strong)),
+            piece(share, theme.mark(mark)),
+        ];
+        line(buf, Rect { x: inner.x + at % across * width, width, ..row(inner, at / across) }, &pieces, "");
+    }
+}
+
+/// The reason why no service is listed.
+fn no_trouble(scene: Scene<'_>) -> String {
+    let model = scene.model;
+    if !model.services.known {
+        return placeholder::reason(scene, Source::Services, false, false, "");
+    }
+    if !model.checks.known || model.poll_errors.contains_key(&Source::Checks) {
+        return placeholder::reason(scene, Source::Checks, false, false, "");
+    }
+    if model.sees_no_services() || model.sees_no_checks() {
+        return t!("the token can read none").to_owned();
+    }
+    t!("none is down or degraded").to_owned()
+}
+
+/// The quorum after a crash of each server.
+fn impact(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let model = scene.model;
+    let theme = scene.theme;
+    let title = vec![piece(t!("If this node fails"), theme.part(Part::Strong))];
+    let inner = Panel { title, note: Vec::new(), hint: t!("i details"), focused: false }.draw(theme, area, buf);
+    let columns = [
+        Column::new("LOSE", 12).grows(),
+        Column::new("LEFT", 4).right(),
+        Column::new("NEED", 4).right(),
+        Column::new("THEN", 19),
+    ];
+    let table = Table { theme, columns: &columns, marked: false, focused: false };
+    let has_hidden_votes = model.servers.iter().any(|server| server.in_raft && server.vote.is_none());
+    let text = theme.part(Part::Text);
+    table.draw(
+        inner,
+        buf,
+        (0, model.impacts.len(), None),
+        |_| None,
+        |at, column| {
+            let impact = &model.impacts[at];
+            match column {
+                0 if impact.leader => {
+                    Cell::new(format!("{} {}", wording::lost(&impact.lost), theme.glyph(Mark::Leader)), text)
+                }
+                0 => Cell::new(wording::lost(&impact.lost), text),
+                1 if impact.result == CrashResult::Unknown => Cell::new("?", text),
+                1 => Cell::new(impact.left.to_string(), text),
+                2 if impact.result == CrashResult::Unknown && has_hidden_votes => Cell::new("?", text),
+                2 => Cell::new(impact.need.to_string(), text),
+                _ => {
+                    let (mark, words) = wording::consequence(impact);
+                    Cell::new(format!("{} {words}", theme.glyph(mark)), theme.mark(mark))
+                }
+            }
+        },
+    );
+}
+
+pub(crate) fn attention(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let model = scene.model;
+    let theme = scene.theme;
+    let focused = scene.focused(Pane::Attention);
+    let rows = &model.attention.rows;
+    let mut title = vec![piece(t!("Needs attention"), theme.part(Part::Strong))];
+    if !rows.is_empty() {
+        title.push(piece(format!(" {}", rows.len()), theme.part(Part::Text)));
+        title.extend(list::order(scene, Pane::Attention));
+    }
+    let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
+    if rows.is_empty() {
+        let text = if model.has_data() { t!("nothing") } else { t!("no data yet") };
+        return placeholder::draw(scene, inner, text, buf);
+    }
+    list::draw(scene, Pane::Attention, inner, buf);
+}

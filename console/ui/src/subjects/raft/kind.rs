@@ -1,0 +1,204 @@
+//! Columns of the servers, which the Overview and the Raft screen show with different titles.
+
+use std::borrow::Cow;
+
+use shared_cluster::impact::{CrashResult, Impact};
+use shared_cluster::mark::Mark;
+use shared_cluster::raft::ServerProgress;
+use shared_cluster::server::{ServerRole, ServerRow};
+use shared_cluster::wording;
+
+use crate::kind::column::{Column, Value};
+use crate::kind::lists::Rows;
+use crate::model::Model;
+use crate::model::panes::Layout;
+use crate::model::table_state::TableState;
+use crate::msg::Screen;
+
+/// Entries that a follower may lag behind before autopilot calls it unhealthy. Used while autopilot's configuration
+/// is unknown.
+const TRAILING_LOGS_MAX: u64 = 250;
+
+pub struct ServerRows;
+
+impl Rows for ServerRows {
+    type Row = ServerRow;
+    type Key = String;
+
+    const COLUMNS: &'static [Column<ServerRow>] = &[
+        Column::<ServerRow>::new("NODE", &["node", "name"], (8, 28), |_, row| row.name().into()).strong().searched(),
+        // Without permission to read the Raft configuration, the address replaces the ID.
+        Column::<ServerRow>::new("ID", &["id"], (8, 8), |_, row| {
+            if row.id == row.address { Value::Unknown } else { row.id.as_str().into() }
+        })
+        .title(|model| on_raft(model, "ID"))
+        .cut()
+        .searched()
+        .rank(6),
+        Column::<ServerRow>::new("ADDRESS", &["address"], (8, 45), |_, row| match row.address.rsplit_once(':') {
+            Some((host, port)) => {
+                Value::Address(host.trim_start_matches('[').trim_end_matches(']'), port.parse().unwrap_or_default())
+            }
+            None => row.address.as_str().into(),
+        })
+        .title(|model| on_overview(model, "ADDRESS"))
+        .sheds_ports()
+        .searched()
+        .rank(3),
+        Column::<ServerRow>::new("ROLE", &["role", "state"], (9, 9), |_, row| wording::role_word(row).into())
+            .title(|model| Some(if is_raft(model) { "STATE" } else { "ROLE" }.into()))
+            .mark(|_, row| Some(wording::server_mark(row)))
+            .searched(),
+        Column::<ServerRow>::new("VOTE", &["vote"], (4, 4), |_, row| wording::vote_word(row.vote).into()).rank(1),
+        Column::<ServerRow>::new("TERM", &["term"], (4, 9), |_, row| count(row, |it| it.term))
+            .right()
+            .ranked(|model| if is_raft(model) { 2 } else { 5 }),
+        Column::<ServerRow>::new("INDEX", &["index", "last_log"], (7, 13), |_, row| count(row, |it| it.last_log))
+            .title(|model| Some(if is_raft(model) { "LAST LOG" } else { "INDEX" }.into()))
+            .right(),
+        Column::<ServerRow>::new("COMMIT", &["commit"], (6, 13), |_, row| count(row, |it| it.commit))
+            .title(|model| on_raft(model, "COMMIT"))
+            .right()
+            .rank(5),
+        Column::<ServerRow>::new("APPLIED", &["applied"], (6, 13), |_, row| count(row, |it| it.applied))
+            .title(|model| on_raft(model, "APPLIED"))
+            .right()
+            .rank(5),
+        Column::<ServerRow>::new("LAG", &["lag", "behind"], (3, 9), |_, row| Value::known(row.behind, Value::Count))
+            .title(|model| Some(if is_raft(model) { "BEHIND" } else { "LAG" }.into()))
+            .right(),
+        Column::<ServerRow>::new(" ", &[], (4, 4), |model, row| match row.behind {
+            Some(behind) => Value::Bar(behind, trailing_max(model)),
+            None => Value::Empty,
+        })
+        .mark(|model, row| {
+            Some(if row.behind.is_some_and(|behind| behind > trailing_max(model)) { Mark::Warning } else { Mark::Good })
+        })
+        .title(|model| on_raft(model, " "))
+        .grows()
+        .rank(7),
+        Column::<ServerRow>::new("CONTACT", &["contact"], (7, 7), |_, row| match (row.role, row.progress.contact_ms) {
+            // The last contact before a failure says nothing about now.
+            (ServerRole::Leader | ServerRole::Unconfirmed | ServerRole::Down, _) => Value::Inapplicable,
+            (_, contact) => Value::known(contact, Value::Millis),
+        })
+        .duration()
+        .right()
+        .rank(1),
+        Column::<ServerRow>::new("STABLE", &["stable"], (6, 6), |_, row| {
+            Value::known(row.progress.stable_since, Value::Age)
+        })
+        .title(|model| if_spacious(model, "STABLE").filter(|_| any(model, |it| it.stable_since.is_some())))
+        .right()
+        .rank(4),
+        Column::<ServerRow>::new("HEALTHY", &["healthy"], (10, 10), |model, row| match row.progress.healthy {
+            Some(true) => "yes".into(),
+            Some(false) => unhealthy_reason(model, row).into(),
+            None => Value::Unknown,
+        })
+        .mark(|_, row| row.progress.healthy.map(|healthy| if healthy { Mark::Good } else { Mark::Failed }))
+        .title(|model| if_spacious(model, "HEALTHY").filter(|_| any(model, |it| it.healthy.is_some())))
+        .rank(1),
+        // Wide terminals have a pane for it.
+        Column::<ServerRow>::new("IF LOST", &["if_lost"], (9, 9), |model, row| match impact(model, row) {
+            Some(impact) => short_consequence(impact).1.into(),
+            None => Value::Inapplicable,
+        })
+        .mark(|model, row| impact(model, row).map(|impact| short_consequence(impact).0))
+        .title(|model| {
+            on_overview(model, "IF LOST").filter(|_| model.layout() != Layout::Wide && model.shows_impacts())
+        }),
+    ];
+    /// By name.
+    const SORT: Option<usize> = None;
+    const CHANGES_OFTEN: bool = true;
+
+    fn table(model: &Model) -> &TableState<String> {
+        &model.raft.table
+    }
+
+    fn table_mut(model: &mut Model) -> &mut TableState<String> {
+        &mut model.raft.table
+    }
+
+    fn count(model: &Model) -> usize {
+        model.servers.len()
+    }
+
+    fn row(model: &Model, at: usize) -> Option<&ServerRow> {
+        model.servers.get(at)
+    }
+
+    fn key(row: &ServerRow) -> String {
+        row.id.clone()
+    }
+
+    fn is(row: &ServerRow, key: &String) -> bool {
+        row.id == *key
+    }
+
+    fn mark(_: &Model, row: &ServerRow) -> Option<Mark> {
+        Some(wording::server_mark(row))
+    }
+}
+
+fn is_raft(model: &Model) -> bool {
+    model.screen == Screen::Raft
+}
+
+fn on_raft(model: &Model, title: &'static str) -> Option<Cow<'static, str>> {
+    is_raft(model).then_some(title.into())
+}
+
+/// On Raft, and on an Overview that has the room.
+fn if_spacious(model: &Model, title: &'static str) -> Option<Cow<'static, str>> {
+    (is_raft(model) || model.layout() == Layout::Wide && !model.shows_impacts()).then_some(title.into())
+}
+
+fn on_overview(model: &Model, title: &'static str) -> Option<Cow<'static, str>> {
+    (!is_raft(model)).then_some(title.into())
+}
+
+/// Whether a server reports a value. Columns without any value are hidden.
+fn any(model: &Model, has: fn(&ServerProgress) -> bool) -> bool {
+    model.servers.iter().any(|row| has(&row.progress))
+}
+
+fn count(row: &ServerRow, of: fn(&ServerProgress) -> Option<u64>) -> Value<'static> {
+    Value::known(of(&row.progress), Value::Count)
+}
+
+fn trailing_max(model: &Model) -> u64 {
+    model.raft.autopilot_limits.map_or(TRAILING_LOGS_MAX, |limits| limits.trailing)
+}
+
+/// Why autopilot considers a server unhealthy, as far as its configuration shows.
+fn unhealthy_reason(model: &Model, server: &ServerRow) -> String {
+    let is_late = server.progress.contact_ms.zip(model.contact_limit_ms()).is_some_and(|(ms, limit)| ms > limit);
+    match model.raft.autopilot_limits {
+        _ if server.role == ServerRole::Silent => "NO, silent".into(),
+        _ if server.role == ServerRole::CutOff => "cut off".into(),
+        _ if server.up == Some(false) => "NO, down".into(),
+        Some(limits) if server.behind.is_some_and(|behind| behind > limits.trailing) => {
+            format!("lag > {}", limits.trailing)
+        }
+        _ if is_late => "NO, silent".into(),
+        _ => "NO".into(),
+    }
+}
+
+/// Effect of losing this server.
+fn impact<'a>(model: &'a Model, row: &ServerRow) -> Option<&'a Impact> {
+    model.impacts.iter().find(|impact| impact.is_of(row.name()))
+}
+
+fn short_consequence(impact: &Impact) -> (Mark, String) {
+    match impact.result {
+        CrashResult::QuorumHolds { spare: 0 } => (Mark::Warning, "0 spare".into()),
+        CrashResult::QuorumHolds { spare } => (Mark::Good, format!("{spare} spare")),
+        CrashResult::NoQuorum => (Mark::Failed, "NO QUORUM".into()),
+        CrashResult::NoVote => (Mark::Quiet, "no vote".into()),
+        CrashResult::AlreadyDown => (Mark::Quiet, "is out".into()),
+        CrashResult::Unknown => (Mark::Unknown, "?".into()),
+    }
+}

@@ -1,0 +1,306 @@
+//! Collects what each agent says about its leader, and derives the leader of the cluster from all of it.
+//!
+//! Only [`settle`] changes the leader of the model. It also keeps the history of that leader: outages, and the
+//! corrections that become possible when an agent that was cut off returns.
+
+use std::collections::BTreeMap;
+
+use shared_cluster::election::{OutageDuration, Outcome};
+use shared_cluster::leadership::Leadership;
+use shared_cluster::raft::{Leader, LeaderInfo, Peer, Report};
+use shared_cluster::server;
+use shared_cluster::timeline::Phase;
+use shared_events::{EventId, MemberStatus, Pool, RaftState, VoteAnswer};
+use shared_time::WallTime;
+
+use super::raft_configuration;
+use super::state::Gap;
+use crate::connection::AgentId;
+use crate::model::{Agent, Model};
+
+/// The report of an agent that has just said something, to be changed.
+fn report(model: &mut Model, agent: AgentId) -> Option<&mut Report> {
+    let witness = model.agent_mut(agent)?.witness.get_or_insert_default();
+    witness.renew();
+    Some(&mut witness.report)
+}
+
+/// Records the leader that a polled agent names, or that it has none. Returns whether it named another one before.
+pub(crate) fn named(model: &mut Model, agent: AgentId, at: WallTime, mut leader: Option<LeaderInfo>) -> bool {
+    let known = model.agents.get(usize::from(agent.0)).and_then(|agent| agent.witness.as_ref());
+    let is_first = known.is_none();
+    // Each source has another identifier of the leader.
+    let before = known.and_then(|it| it.report.leader.clone()).map(|leader| model.raft.completed(leader));
+    leader = leader.map(|leader| model.raft.completed(leader));
+    let is_same = match (&before, &leader) {
+        (Some(before), Some(leader)) => before.is_same_server(leader),
+        (before, leader) => before.is_none() && leader.is_none(),
+    };
+    if let Some(report) = report(model, agent) {
+        report.leader = before;
+        report.set_leader(leader, at);
+    }
+    !is_first && !is_same
+}
+
+/// Records the state of one of Quorate's servers: its own, or for a client that of the server that it heard last.
+pub(crate) fn pushed(model: &mut Model, agent: AgentId, at: WallTime, id: &EventId, state: &RaftState) {
+    let Some(witness) = model.agent_mut(agent).map(|agent| agent.witness.get_or_insert_default()) else { return };
+    // A stream that resumes after a handover repeats events that the other stream of this agent has delivered.
+    if witness.event.as_ref().is_some_and(|known| known.boot == id.boot && known.seq > id.seq) {
+        return;
+    }
+    (witness.event, witness.heard_at) = (Some(id.clone()), at);
+    witness.report.set_state(state, at);
+    witness.renew();
+}
+
+/// Records on the timeline that gossip lists a server as failed or left, unless better evidence exists.
+pub(crate) fn gone_by_gossip(model: &mut Model, at: WallTime, node: &str, status: MemberStatus) {
+    let is_running = model.raft.reports.iter().any(|report| report.node == node);
+    let is_doubted =
+        is_running || model.raft.is_view_partial() || model.raft.has_leader() && model.raft.leader_name() == Some(node);
+    if status == MemberStatus::Left || !is_doubted {
+        model.raft.timeline.record(node, at, Phase::Down);
+    }
+}
+
+/// Derives the leader from the current reports. Without any, the last picture stays.
+pub(crate) fn settle(model: &mut Model) {
+    let now = model.now;
+    doubt_relays(model);
+    let reports = current_reports(model);
+    if model.is_loading_snapshot || reports.is_empty() {
+        return;
+    }
+    model.raft.reports = reports;
+    model.raft.stopped = stopped(model);
+    let mut leadership = decide(model);
+    if configure_from_leader(model, &leadership) {
+        leadership = decide(model);
+    }
+    match leadership {
+        Leadership::Leader(leader) => acknowledged(model, now, leader),
+        Leadership::None { claimant } => lost(model, now, true, claimant),
+        Leadership::Unseen => lost(model, now, false, None),
+    }
+    model.raft.unobserved_since = None;
+}
+
+/// Marks the reports of clients that may no longer hear from the server that they follow.
+fn doubt_relays(model: &mut Model) {
+    let Model { agents, members, now, .. } = model;
+    let has_trouble = members.counts.failed + members.counts.suspect > 0;
+    let witnesses = agents.iter_mut().filter_map(|agent| agent.witness.as_mut());
+    for witness in witnesses.filter(|witness| has_trouble && !witness.relayed.is_empty()) {
+        let quiet_us = now.micros_since(witness.heard_at);
+        if witness.report.is_relay_doubtful(members.lan().map(|member| &member.state), quiet_us) {
+            witness.doubt(*now);
+        }
+    }
+}
+
+fn decide(model: &Model) -> Leadership {
+    Leadership::of(&model.raft, &electorate(model))
+}
+
+fn electorate(model: &Model) -> Vec<Peer> {
+    server::electorate(&model.raft, model.members.lan().map(|member| &member.state))
+}
+
+fn current_reports(model: &Model) -> Vec<Report> {
+    let of = |(at, agent): (usize, &Agent)| {
+        let mut report = agent.witness.as_ref().filter(|it| it.is_current(model.now))?.report.clone();
+        report.is_active = at == usize::from(model.active.0);
+        report.at = agent.last_contact.unwrap_or(report.changed_at);
+        if let Some(identity) = &agent.identity {
+            report.node.clone_from(&identity.node);
+            report.id = if identity.server { identity.node_id.clone() } else { String::new() };
+        }
+        if agent.witness.as_ref().is_some_and(|witness| witness.is_doubted(model.now)) {
+            report.leader = None;
+        }
+        (report.is_active || is_of_this_cluster(model, agent, &report)).then_some(report)
+    };
+    // A node may answer at several addresses, such as a balancer's and its own. The agent in use speaks for it.
+    let mut reports: Vec<Report> = Vec::new();
+    for report in model.agents.iter().enumerate().filter_map(of) {
+        match reports.iter_mut().find(|known| !known.id.is_empty() && known.id == report.id) {
+            Some(known) if report.is_active => *known = report,
+            Some(_) => {}
+            None => reports.push(report),
+        }
+    }
+    reports
+}
+
+/// Given addresses may belong to other clusters, and servers of one pool may have formed two.
+fn is_of_this_cluster(model: &Model, agent: &Agent, report: &Report) -> bool {
+    let datacenter = agent.identity.as_ref().map(|identity| &identity.datacenter);
+    let is_peer = model.raft.peers.iter().any(|peer| report.is_of(peer));
+    datacenter == model.datacenter.as_ref()
+        && (is_peer || model.knows_node(&report.node) && !model.raft.is_other_cluster(&report.peers))
+}
+
+/// The servers that refuse connections: at their Raft port or, unless that is known to be open, at their HTTP port.
+fn stopped(model: &Model) -> BTreeMap<String, WallTime> {
+    let ports = &model.discovery.raft_ports;
+    let refusing = model.agents.iter().filter_map(|agent| {
+        let identity = agent.identity.as_ref().filter(|it| it.server && ports.get(&it.node_id) != Some(&None))?;
+        Some((identity.node_id.clone(), agent.refused_since?))
+    });
+    let closed = ports.iter().filter_map(|(id, since)| Some((id.clone(), (*since)?)));
+    closed.chain(refusing).filter(|(id, _)| model.raft.reports.iter().all(|report| report.id != *id)).collect()
+}
+
+/// Takes the configuration from the leader's side while the active agent is not on it: a server that is cut off does
+/// not learn of changes. Returns whether the configuration changed.
+fn configure_from_leader(model: &mut Model, leadership: &Leadership) -> bool {
+    let Leadership::Leader(leader) = leadership else { return false };
+    let raft = &model.raft;
+    let side = raft.reports.iter().filter(|it| raft.leader_of(it).is_some_and(|named| named.is_same_term(leader)));
+    let source = side.max_by_key(|it| (it.is_active && !it.id.is_empty(), Some(&it.id) == leader.id.as_ref()));
+    let Some(source) = source.filter(|it| !it.peers.is_empty() || it.is_active) else { return false };
+    let is_remote = !source.is_active;
+    let peers = source.peers.clone();
+    let was_remote = std::mem::replace(&mut model.raft.is_configured_remotely, is_remote);
+    (is_remote || was_remote) && raft_configuration::adopt(model, peers)
+}
+
+fn acknowledged(model: &mut Model, at: WallTime, leader: LeaderInfo) {
+    let leader = leader.since_election(&model.raft.elections);
+    model.raft.leader_seen(at);
+    let is_known = model.raft.has_leader() && model.raft.leader_info().is_some_and(|it| it.is_same_term(&leader));
+    if !is_known {
+        open_gap(model, at);
+        model.raft.leader = Leader::Known(leader);
+        // The reports of a quorum may arrive up to a poll later than the first one.
+        let with_leader = model.raft.reports.iter().filter(|report| model.raft.is_with_leader(report));
+        let first_named = with_leader.map(|report| report.changed_at).min();
+        if let Some(gap) = &mut model.raft.gap {
+            gap.ended = first_named.filter(|named| *named >= gap.noticed).or(Some(at));
+            gap.was_isolated |= model.raft.unobserved_since.is_some();
+        }
+    } else if let Leader::Known(known) = &mut model.raft.leader {
+        known.merge(leader);
+    }
+    let Some(leader) = model.raft.leader_info().cloned() else { return };
+    // Whether the same server went on leading shows in its term, which a poll reports later than its name.
+    let is_decided = |gap: &mut Gap| leader.term.is_some() || gap.was_certain || !gap.was_led_by(&leader);
+    match model.raft.gap.take_if(is_decided) {
+        Some(gap) => close_gap(model, &gap, leader),
+        None if !is_known => {
+            if let (Some(node), Some(since)) = (&leader.node, leader.since) {
+                model.raft.timeline.record_leader(node, leader.term.unwrap_or(0), since, true);
+            }
+        }
+        None => {}
+    }
+}
+
+/// Begins the period without the current leader, if there is one.
+fn open_gap(model: &mut Model, at: WallTime) {
+    let raft = &mut model.raft;
+    let Some(leader) = raft.leader_info().filter(|_| raft.has_leader()).cloned() else { return };
+    raft.gap = Some(Gap { leader: Some(leader), noticed: at, ..Gap::default() });
+}
+
+fn lost(model: &mut Model, at: WallTime, is_certain: bool, claimant: Option<LeaderInfo>) {
+    let is_new = model.raft.has_leader() || model.raft.leader == Leader::Unknown;
+    if is_new {
+        let since = model.raft.lost_at(at);
+        open_gap(model, at);
+        model.raft.gap.get_or_insert(Gap { noticed: at, ..Gap::default() }).since = since;
+    }
+    let is_isolated = !is_certain && is_isolated(model);
+    let raft = &mut model.raft;
+    let gap = raft.gap.get_or_insert_default();
+    let is_changed = std::mem::replace(&mut gap.is_certain, is_certain) != is_certain || is_new;
+    gap.was_isolated |= is_isolated;
+    gap.was_certain |= is_certain;
+    // The others may have had a leader while they were out of sight.
+    let since = gap.since.filter(|_| !(is_certain && gap.was_isolated));
+    let from = if is_new && !is_certain { since.unwrap_or(at) } else { at };
+    raft.leader = match claimant {
+        Some(claimant) => Leader::Known(claimant),
+        None if is_certain => Leader::None { since },
+        None => Leader::Unseen { since },
+    };
+    if is_changed && is_certain {
+        raft.timeline.record_leaderless(at);
+    } else if is_changed {
+        let is_seen = |peer: &&Peer| raft.report_of(peer).is_some() || raft.stopped.contains_key(&peer.id);
+        let unseen: Vec<String> = raft.peers.iter().filter(|it| !is_seen(it)).map(|it| it.node.clone()).collect();
+        unseen.iter().for_each(|node| raft.timeline.correct(node, from, Phase::Unknown));
+    }
+}
+
+/// Whether the active agent reaches no quorum of the voters, by its gossip or by its requests for votes.
+fn is_isolated(model: &Model) -> bool {
+    let here = model.agent_node();
+    let noticed = model.raft.gap.as_ref().map(Gap::start);
+    let own = model.raft.elections.newest().find(|it| it.candidate == here && Some(it.at) >= noticed);
+    let is_reached = |peer: &&Peer| {
+        let status = model.members.find(Pool::Lan, &peer.node).map(|member| member.state.status);
+        let answer = own.and_then(|election| election.votes.get(&peer.node));
+        status.is_none_or(|status| status == MemberStatus::Alive) && answer != Some(&VoteAnswer::Silent)
+    };
+    let voters = electorate(model);
+    !voters.is_empty() && voters.iter().filter(is_reached).count() <= voters.len() / 2
+}
+
+/// Ends the period without a leader, which may turn out to have been none.
+fn close_gap(model: &mut Model, gap: &Gap, mut leader: LeaderInfo) {
+    let at = gap.ended.unwrap_or(model.now);
+    let previous = gap.leader.as_ref().filter(|it| it.term.is_some() && it.is_same_term(&leader));
+    let is_polled = leader.confirmed.is_none();
+    let node = leader.node.clone().unwrap_or_default();
+    let measured = gap.since.map(|since| OutageDuration::Millis(at.micros_since(since) / 1_000));
+    let is_measured = !gap.was_isolated && (gap.was_certain || !gap.was_led_by(&leader));
+    let outage = measured.filter(|_| is_measured).unwrap_or(OutageDuration::Unknown);
+    if gap.leader.is_none() && !gap.was_certain {
+        // The console began with an agent that may have been cut off, so no change of leader was observed.
+        if let Some(since) = leader.since {
+            model.raft.timeline.record_leader(&node, leader.term.unwrap_or(0), since, true);
+        }
+    } else if let Some(previous) = previous {
+        leader.since = leader.since.into_iter().chain(previous.since).min();
+        if gap.was_certain {
+            model.raft.record_outage(at, Some(outage))
+        } else {
+            was_cut_off(model, gap.start(), &node)
+        }
+        model.raft.timeline.record_leader(&node, 0, at, false);
+    } else {
+        // An agent that was cut off sees a new leader long after its election.
+        leader.since = leader.since.or((!gap.was_isolated).then_some(at));
+        let elected = leader.since.unwrap_or(at);
+        if gap.was_isolated && !gap.was_certain && leader.since.is_some() {
+            was_cut_off(model, elected.max(gap.start()), &node);
+        }
+        model.raft.timeline.record_leader(&node, leader.term.unwrap_or(0), elected, false);
+        if !gap.was_led_by(&leader) {
+            model.raft.timeline.record_win(&node, leader.term, elected);
+        }
+        // Quorate's leaders measure the outage themselves.
+        if is_polled {
+            model.raft.record_outage(at, Some(outage));
+            let is_open = |outcome, known: Option<_>| outcome == Outcome::Won && known.is_none();
+            let election = model.raft.elections.newest_of(&node).filter(|it| is_open(it.outcome, it.outage));
+            if let Some(election) = election.filter(|it| leader.term.is_none_or(|term| term == it.term)) {
+                election.outage = Some(outage);
+            }
+        }
+    }
+    model.raft.leader = Leader::Known(leader);
+}
+
+/// Corrects the history: `leader` has led since that time, and the active agent did not see it.
+fn was_cut_off(model: &mut Model, since: WallTime, leader: &str) {
+    let here = model.agent_node().to_owned();
+    model.network.overturn(&here, since);
+    model.raft.timeline.correct(leader, since, Phase::Leader);
+    if here != leader && model.raft.peers.iter().any(|peer| peer.node == here) {
+        model.raft.timeline.correct(&here, since, Phase::CutOff);
+    }
+}

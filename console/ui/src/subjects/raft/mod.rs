@@ -1,0 +1,15 @@
+//! The servers: who leads, and how far each has replicated.
+
+pub mod actions;
+pub mod kind;
+pub mod leader_contact;
+pub(crate) mod leadership;
+pub(crate) mod raft_configuration;
+pub mod raft_metrics;
+pub mod recovery;
+pub(crate) mod server_names;
+pub(crate) mod server_stats;
+pub mod state;
+mod timeline;
+pub(crate) mod view;
+pub mod witness;

@@ -1,0 +1,34 @@
+//! Saves the `peers.json` of the recovery pane.
+
+use shared_cluster::mark::Mark;
+use shared_events::Level;
+use shared_text::t;
+use shared_time::WallTime;
+
+use super::state::{FILE, Plan};
+use crate::model::{Model, StatusMessage};
+use crate::msg::Effect;
+use crate::subjects::events::state::{Kind, NewEntry};
+
+pub(crate) fn save(model: &mut Model) -> Vec<Effect> {
+    match Plan::of(model).file() {
+        Some(text) => vec![Effect::Save { name: FILE.to_owned(), text }],
+        None => {
+            let text = t!("there is no peers.json to save: no live voter with a known ID").to_owned();
+            model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
+            Vec::new()
+        }
+    }
+}
+
+/// Reports the result of [`Effect::Save`] in the status line and the event log.
+pub(crate) fn saved(model: &mut Model, at: WallTime, result: Result<String, String>) -> bool {
+    model.now = model.now.max(at);
+    let (mark, level, text) = match result {
+        Ok(place) => (Mark::Good, Level::Info, t!("saved as {place}", place)),
+        Err(why) => (Mark::Failed, Level::Warn, t!("not saved: {why}", why)),
+    };
+    model.status_message = Some(StatusMessage { at, mark, text: text.clone() });
+    model.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text });
+    true
+}

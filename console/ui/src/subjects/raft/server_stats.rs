@@ -1,0 +1,158 @@
+//! Applies `Stats.raft` of `/v1/agent/self`: what a HashiCorp server says about its own Raft node.
+
+use std::collections::BTreeMap;
+
+use shared_cluster::election::Outcome;
+use shared_cluster::raft::{LeaderInfo, Peer};
+use shared_events::Role;
+use shared_time::WallTime;
+
+use super::witness::Witness;
+use super::{leadership, server_names};
+use crate::connection::{AgentId, AgentKind};
+use crate::model::Model;
+use crate::subjects::events::log_entries;
+
+/// Autopilot reports the last log of all servers at one moment, which makes them comparable. Newer reports of one
+/// server replace it only after this time.
+const AUTOPILOT_US: u64 = 5_000_000;
+
+type Stats = BTreeMap<String, String>;
+
+fn number(stats: &Stats, key: &str) -> Option<u64> {
+    stats.get(key)?.parse().ok()
+}
+
+fn role(stats: &Stats) -> Option<Role> {
+    match stats.get("state").map(String::as_str) {
+        Some("Leader") => Some(Role::Leader),
+        Some("Follower") => Some(Role::Follower),
+        Some("Candidate") => Some(Role::Candidate),
+        Some("Shutdown") => Some(Role::Shutdown),
+        _ => None,
+    }
+}
+
+/// Applies the state of the agent in use. Quorate's agents stream theirs: this answer may be older than the stream, and
+/// its lower term must not be taken for lost data.
+pub(crate) fn active(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
+    if model.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate)) {
+        return;
+    }
+    let node = model.agent_node().to_owned();
+    let term = number(stats, "term");
+    if term.is_some_and(|term| model.raft.has_term_regressed(&node, term)) {
+        let peers = std::mem::take(&mut model.raft.peers);
+        log_entries::other_cluster(model, at, &peers);
+        model.raft.configure(peers);
+    }
+    let local = &mut model.raft.local;
+    (local.node, local.term) = (node, term);
+    local.last_log = number(stats, "last_log_index");
+    local.commit = number(stats, "commit_index");
+    local.applied = number(stats, "applied_index");
+    local.snapshot = number(stats, "last_snapshot_index");
+    local.role = role(stats);
+    report(model, agent, at, stats);
+}
+
+/// Applies the state of a server that is not in use.
+pub(crate) fn other(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) -> bool {
+    report(model, agent, at, stats);
+    let node = model.node_of(agent).to_owned();
+    let Some(id) = model.raft.peers.iter().find(|peer| peer.node == node).map(|peer| peer.id.clone()) else {
+        return true;
+    };
+    let known = model.raft.progress.get(&id).map(|progress| progress.seen);
+    let is_current = known.is_some_and(|seen| at.micros_since(seen) < AUTOPILOT_US);
+    let progress = model.raft.progress_mut(&id, known.filter(|_| is_current).unwrap_or(at));
+    if !is_current {
+        progress.term = number(stats, "term");
+        progress.last_log = number(stats, "last_log_index");
+    }
+    progress.commit = number(stats, "commit_index");
+    progress.applied = number(stats, "applied_index");
+    true
+}
+
+/// Converts a Go duration to milliseconds. `None` for negative values and `never`.
+pub(crate) fn go_millis(text: &str) -> Option<u64> {
+    u64::try_from(shared_go::duration::parse(text).ok()?.as_millis()).ok()
+}
+
+/// Time since the server's last contact with its leader. Consul: a leader reports `0`, and the others a unit, too.
+fn silence_ms(stats: &Stats) -> Option<u64> {
+    stats.get("last_contact").filter(|text| *text != "0").and_then(|text| go_millis(text))
+}
+
+/// Takes the server's report from its state.
+fn report(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
+    let term = number(stats, "term");
+    let address = stats.get("leader_addr");
+    if let Some(address) = address {
+        let leader =
+            (!address.is_empty()).then(|| LeaderInfo { term, ..server_names::leader_at(model, address.clone()) });
+        leadership::named(model, agent, at, leader);
+    }
+    // A state that does not mention the leader is no report that there is none.
+    if let Some(Witness { report, .. }) = model.agent_mut(agent).and_then(|agent| agent.witness.as_mut()) {
+        (report.term, report.role, report.contact_ms) = (term, role(stats), silence_ms(stats));
+        report.peers = stats.get("latest_configuration").map_or_else(Vec::new, |text| configuration(text));
+    }
+    if !model.knows_node(model.node_of(agent)) && agent != model.active {
+        return;
+    }
+    term.into_iter().for_each(|term| model.raft.observe_term(term));
+    // Consul: a vote, or the end of its own leadership, also counts as contact.
+    if address.is_none_or(|address| !address.is_empty()) || model.raft.leader_contact.latest().is_none() {
+        leader_contact(model, at, stats);
+    }
+    leadership::settle(model);
+    unlogged_election(model);
+}
+
+/// Consul: `[{Suffrage:Voter ID:… Address:…} …]`
+fn configuration(text: &str) -> Vec<Peer> {
+    let peer = |entry: &str| {
+        let field = |name| entry.split(' ').find_map(|word| word.strip_prefix(name));
+        let id = field("ID:")?.to_owned();
+        let address = field("Address:")?.to_owned();
+        Some(Peer { id, node: String::new(), address, voter: Some(field("Suffrage:")? == "Voter") })
+    };
+    text.split(['{', '}']).filter_map(peer).collect()
+}
+
+/// Records when this server last heard from a leader.
+fn leader_contact(model: &mut Model, at: WallTime, stats: &Stats) {
+    let Some(silent_ms) = silence_ms(stats) else { return };
+    let silent_us = i64::try_from(silent_ms.saturating_mul(1_000)).unwrap_or(i64::MAX);
+    model.raft.leader_contact.record(WallTime::from_micros(at.micros().saturating_sub(silent_us)));
+}
+
+/// Adds the election of an observed change of leader if the winner's log is not read. It has no votes.
+fn unlogged_election(model: &mut Model) {
+    let raft = &mut model.raft;
+    let Some(LeaderInfo { term: Some(term), since: Some(since), node: Some(leader), .. }) = raft.leader_info().cloned()
+    else {
+        return;
+    };
+    if raft.elections.find(term, &leader).is_none() {
+        let outage = raft.last_outage;
+        let election = raft.elections.entry(term, &leader, since);
+        (election.outcome, election.outage) = (Outcome::Won, outage);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_configuration_in_a_servers_state_has_ids_addresses_and_votes() {
+        let text = "[{Suffrage:Voter ID:a1 Address:10.0.0.1:8300} {Suffrage:Nonvoter ID:b2 Address:[fd00::2]:8300}]";
+        let found: Vec<_> = configuration(text).into_iter().map(|it| (it.id, it.address, it.voter)).collect();
+        let peer = |id: &str, address: &str, voter| (id.to_owned(), address.to_owned(), Some(voter));
+        assert_eq!(found, [peer("a1", "10.0.0.1:8300", true), peer("b2", "[fd00::2]:8300", false)]);
+        assert_eq!(configuration("[]"), []);
+    }
+}

@@ -1,0 +1,204 @@
+//! Applies catalog data to the model: services, instances and checks. Also decides which catalog data to request.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use shared_api::health::HealthCheck;
+use shared_cluster::health::Health;
+use shared_cluster::mark::Mark;
+use shared_events::{CheckEvent, CheckState, Level, MemberStatus, Pool};
+use shared_text::t;
+use shared_time::WallTime;
+
+use crate::actions::own_agent::node_agent_address;
+use crate::connection::{AgentKind, Destination};
+use crate::model::Model;
+use crate::msg::{CatalogWatch, Effect, NodeAgent, PollError, Screen, ServerKind, Source};
+use crate::polled::InstanceEntry;
+use crate::subjects::checks::state::{Check, CheckDefinition, CheckKey};
+use crate::subjects::events::state::{Kind, NewEntry};
+use crate::subjects::instances::state::{Instance, InstanceCheck, arrange};
+
+pub(crate) fn services(model: &mut Model, mut services: BTreeMap<String, Vec<String>>) {
+    // Consul returns tags in random order.
+    services.values_mut().for_each(|tags| tags.sort_unstable());
+    model.services.replace(services);
+    // The selected service is not requested again, and its instances may have arrived before its name.
+    if model.instances.known && model.moment.is_none() {
+        model.services.set_registrations(&model.instances.service, &model.instances.shared_rows());
+    }
+}
+
+/// Stores the instances of a service, and shows those of the selected one.
+pub(crate) fn instances(model: &mut Model, service: &str, rows: Arc<Vec<Instance>>) {
+    model.services.set_registrations(service, &rows);
+    if model.instances.service == service {
+        model.instances.replace(rows);
+    }
+}
+
+pub(crate) fn instance_rows(entries: Vec<InstanceEntry>) -> Arc<Vec<Instance>> {
+    arrange(entries.into_iter().map(instance).collect())
+}
+
+fn instance(entry: InstanceEntry) -> Instance {
+    let InstanceEntry { node, service, checks } = entry;
+    let address = if service.address.is_empty() { node.address.clone() } else { service.address };
+    Instance {
+        node: node.node,
+        node_address: node.address,
+        id: service.id,
+        address,
+        port: service.port,
+        tags: service.tags.unwrap_or_default(),
+        meta: service.meta.unwrap_or_default(),
+        weights: (service.weights.passing, service.weights.warning),
+        tag_override: service.enable_tag_override,
+        checks: checks.unwrap_or_default().into_iter().map(instance_check).collect(),
+    }
+}
+
+fn instance_check(check: HealthCheck) -> InstanceCheck {
+    InstanceCheck {
+        definition: definition(&serde_json::from_str(&check.definition.0).unwrap_or_default()),
+        id: check.check_id,
+        name: check.name,
+        is_node_check: check.service_id.is_empty(),
+        kind: check.kind,
+        health: Health::parse(&check.status),
+        status: check.status,
+        output: check.output,
+        notes: check.notes,
+    }
+}
+
+/// Check definition from the catalog. Consul 1.8 stores none there.
+fn definition(definition: &Value) -> CheckDefinition {
+    let text = |name: &str| definition.get(name).and_then(Value::as_str).unwrap_or_default();
+    let ms = |name: &str| {
+        let span = shared_go::duration::parse(text(name)).ok().filter(|span| *span > Duration::ZERO)?;
+        u64::try_from(span.as_millis()).ok()
+    };
+    let target = ["HTTP", "TCP", "GRPC", "AliasService", "AliasNode"].into_iter().map(text).find(|it| !it.is_empty());
+    let script = || {
+        let words = definition.get("ScriptArgs").and_then(Value::as_array)?;
+        Some(words.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" "))
+    };
+    CheckDefinition {
+        target: target.map(str::to_owned).or_else(script).unwrap_or_default(),
+        interval_ms: ms("Interval"),
+        timeout_ms: ms("Timeout"),
+        ttl_ms: ms("TTL"),
+        deregister_ms: ms("DeregisterCriticalServiceAfter"),
+    }
+}
+
+pub(crate) fn apply_check_diff(model: &mut Model, at: WallTime, changed: Vec<Arc<Check>>, removed: &[CheckKey]) {
+    let mut outdated: HashSet<_> = removed.iter().map(|(node, id)| (node, id)).collect();
+    outdated.extend(changed.iter().map(|check| (&check.node, &check.id)));
+    let kept = model.checks.rows().iter().filter(|old| !outdated.contains(&(&old.node, &old.id)));
+    let mut rows: Vec<_> = kept.cloned().collect();
+    rows.extend(changed);
+    checks(model, at, rows);
+}
+
+pub(crate) fn checks(model: &mut Model, at: WallTime, rows: Vec<Arc<Check>>) {
+    let changed = model.checks.replace(rows, at);
+    model.services.recount();
+    // Instances can be sorted by the time of their last change.
+    model.instances.table.invalidate();
+    for (check, before) in changed {
+        let (mark, level) = match check.health {
+            Health::Critical => (Mark::Failed, Level::Warn),
+            Health::Warning => (Mark::Warning, Level::Warn),
+            Health::Passing => (Mark::Good, Level::Info),
+            Health::Other => (Mark::Unknown, Level::Info),
+        };
+        let subject = check.subject();
+        let node = &check.node;
+        let status = &check.status;
+        let output = check.words();
+        let text = t!("{subject} on {node}: {before} to {status}{output}", subject, node, before, status, output);
+        model.event_log.push(NewEntry { at, node: check.node, kind: Kind::Check, level, mark, text });
+    }
+}
+
+/// Stores the definition of a check from an event. Its status comes from the catalog.
+pub(crate) fn check_event(model: &mut Model, node: &str, event: &CheckEvent) {
+    let state = event.state();
+    let definition = (!matches!(event, CheckEvent::Deregistered(_))).then(|| reported_definition(state));
+    model.checks.set_agent_definition(node, &state.check_id, definition);
+}
+
+/// Stores all check definitions that a node's agent reports.
+pub(crate) fn agent_checks(model: &mut Model, node: &str, checks: &[CheckState]) {
+    model.checks.clear_agent_definitions(node);
+    for state in checks {
+        model.checks.set_agent_definition(node, &state.check_id, Some(reported_definition(state)));
+    }
+}
+
+fn reported_definition(state: &CheckState) -> CheckDefinition {
+    let CheckState { interval_ms, timeout_ms, ttl_ms, deregister_after_ms, .. } = *state;
+    CheckDefinition { target: String::new(), interval_ms, timeout_ms, ttl_ms, deregister_ms: deregister_after_ms }
+}
+
+/// The agent that knows the check definitions of the selected instance. Only Quorate agents report them.
+fn node_agent(model: &Model) -> Option<NodeAgent> {
+    let node = &model.instances.selected()?.node;
+    let member = model.members.find(Pool::Lan, node)?;
+    let is_ours = model.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
+    // The event stream has the definitions of the active agent.
+    if !is_ours || member.state.status != MemberStatus::Alive || node == model.agent_node() {
+        return None;
+    }
+    let (address, _) = node_agent_address(model, node);
+    Some(NodeAgent { node: node.clone(), destination: Destination { agent: model.active, address: Some(address) } })
+}
+
+/// Requests the data that the screen needs beyond the regular polling, if that has changed.
+pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
+    let servers = if model.members.has_quorate_servers { ServerKind::Quorate } else { ServerKind::HashiCorp };
+    let registrations_at = shows_registrations(model.screen).then_some(servers);
+    let is_pushed = model.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate));
+    let has_foreign_servers = is_pushed && servers == ServerKind::HashiCorp && !model.servers.is_empty();
+    let purpose = model.catalog_watch.purpose;
+    let mut watch = CatalogWatch { registrations_at, purpose, has_foreign_servers, ..CatalogWatch::default() };
+
+    let is_offered = model.poll_errors.get(&Source::Instances) != Some(&PollError::NotOffered);
+    if model.screen == Screen::Overview && is_offered {
+        watch.counted = model.services.troubled_to_count(&model.checks);
+    }
+    if model.screen == Screen::Services {
+        watch.service = Some(model.instances.service.clone()).filter(|name| !name.is_empty());
+        if is_offered {
+            watch.counted = model.services.services_to_count();
+            watch.counted.retain(|name| watch.service.as_ref() != Some(name));
+        }
+        watch.agent = node_agent(model);
+    }
+    if model.screen == Screen::Keys {
+        watch.keys = Some(model.keys.watch());
+    }
+    watch.has_sessions = model.screen == Screen::Access;
+    watch.has_tokens = watch.has_sessions && model.has_access_control();
+    if watch == model.catalog_watch {
+        return Vec::new();
+    }
+    model.catalog_watch = watch.clone();
+    vec![Effect::Watch(watch)]
+}
+
+/// Drops the list of unregistered clients when a screen begins to watch it again: they may have registered meanwhile.
+pub(crate) fn expire_registrations(model: &mut Model) {
+    let is_resumed = shows_registrations(model.screen) && model.catalog_watch.registrations_at.is_none();
+    if is_resumed && model.members.forget_unregistered() {
+        model.attention.gathered_in = None;
+    }
+}
+
+fn shows_registrations(screen: Screen) -> bool {
+    matches!(screen, Screen::Overview | Screen::Members)
+}

@@ -1,0 +1,6 @@
+//! The services of the catalog.
+
+pub(crate) mod catalog;
+pub mod kind;
+pub mod state;
+pub(crate) mod view;

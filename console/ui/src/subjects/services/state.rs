@@ -1,0 +1,371 @@
+//! Services of the datacenter and the state of the service table. The catalog lists only names, so instances are
+//! requested service by service. The checks are always current: they give the health, and the instances that have any.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use shared_cluster::health::{Health, is_maintenance};
+
+use crate::model::table_state::TableState;
+use crate::subjects::checks::state::{Check, Checks};
+use crate::subjects::instances::state::Instance;
+use crate::text_width;
+
+/// Instance keys kept for all services together. Services beyond that are counted again when they become visible.
+const INSTANCES_MAX: usize = 100_000;
+/// Registrations kept for past moments, for all services together and for one.
+const REGISTRATIONS_MAX: usize = 5_000;
+const SERVICE_REGISTRATIONS_MAX: usize = 500;
+/// Services requested at a time.
+const REQUESTS_MAX: usize = 16;
+
+/// Number of instances by health.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthCounts {
+    pub passing: usize,
+    pub warning: usize,
+    pub critical: usize,
+    pub other: usize,
+}
+
+impl HealthCounts {
+    pub fn total(&self) -> usize {
+        self.passing + self.warning + self.critical + self.other
+    }
+
+    pub fn count(&mut self, health: Health) {
+        let count = match health {
+            Health::Passing => &mut self.passing,
+            Health::Warning => &mut self.warning,
+            Health::Critical => &mut self.critical,
+            Health::Other => &mut self.other,
+        };
+        *count += 1;
+    }
+}
+
+/// Node name and service ID.
+pub type InstanceKey = (String, String);
+
+/// An instance in the last response about its service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedInstance {
+    key: InstanceKey,
+    /// It is gone when its checks are.
+    has_checks: bool,
+}
+
+impl ListedInstance {
+    pub fn new<'a>(key: InstanceKey, mut check_ids: impl Iterator<Item = &'a str>) -> Self {
+        Self { key, has_checks: check_ids.any(|id| !is_maintenance(id)) }
+    }
+
+    fn key(&self) -> (&str, &str) {
+        (&self.key.0, &self.key.1)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Service {
+    pub name: String,
+    /// Union of the tags of all instances.
+    pub tags: Vec<String>,
+    /// `None` until requested. Copies of the model share them.
+    instances: Option<Arc<[ListedInstance]>>,
+    /// The same with addresses and tags, if there is room. Their checks may be outdated.
+    pub registrations: Option<Arc<Vec<Instance>>>,
+    /// The catalog changed since the instances were requested.
+    is_stale: bool,
+    /// Derived: the checks of the instances, sorted by instance.
+    checks: Arc<[Arc<Check>]>,
+    /// Derived; `None` while no instance is known. Until they are requested, only those with checks count.
+    pub counts: Option<HealthCounts>,
+    /// Worst health of the instances.
+    pub health: Option<Health>,
+    is_counted: bool,
+    /// Grows with each count.
+    pub revision: u64,
+}
+
+impl Service {
+    /// Node and ID of each instance, with its own checks.
+    pub fn instances(&self) -> impl Iterator<Item = ((&str, &str), &[Arc<Check>])> {
+        let checked = self.checks.chunk_by(|a, b| a.instance() == b.instance()).map(|own| (own[0].instance(), own));
+        let unchecked = self.listed().filter(|it| !it.has_checks && !self.is_checked(it));
+        checked.chain(unchecked.map(|it| (it.key(), &[][..])))
+    }
+
+    /// No instance can serve requests.
+    pub fn is_down(&self) -> bool {
+        self.counts.is_some_and(|counts| counts.critical > 0 && counts.critical == counts.total())
+    }
+
+    fn listed(&self) -> impl Iterator<Item = &ListedInstance> {
+        self.instances.as_deref().unwrap_or_default().iter()
+    }
+
+    fn is_checked(&self, instance: &ListedInstance) -> bool {
+        self.checks.binary_search_by(|check| check.instance().cmp(&instance.key())).is_ok()
+    }
+
+    fn needs_request(&self) -> bool {
+        self.is_stale || self.instances.is_none()
+    }
+
+    fn registration_count(&self) -> usize {
+        self.registrations.as_ref().map_or(0, |rows| rows.len())
+    }
+
+    fn set_checks(&mut self, mut checks: Vec<Arc<Check>>) {
+        let has_fewer = checks.len() < self.checks.len();
+        checks.sort_by(|a, b| a.instance().cmp(&b.instance()));
+        self.checks = checks.into();
+        // An instance may have lost only its checks.
+        self.is_stale |= has_fewer && self.listed().any(|it| it.has_checks && !self.is_checked(it));
+        self.is_counted = false;
+    }
+
+    fn count(&mut self, checks: &Checks) {
+        let mut counts = HealthCounts::default();
+        let healths = self.instances().map(|((node, id), _)| checks.of_instance(node, id));
+        let worst = healths.inspect(|health| counts.count(*health)).min();
+        let is_known = checks.known && (self.instances.is_some() || worst.is_some());
+        self.counts = is_known.then_some(counts);
+        self.health = worst.filter(|_| is_known);
+        self.is_counted = true;
+        self.revision += 1;
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Services {
+    /// Sorted by name.
+    rows: Vec<Service>,
+    /// The catalog responded at least once.
+    pub known: bool,
+    pub table: TableState<String>,
+    /// Instances or checks changed since the last count.
+    is_count_outdated: bool,
+    /// Number of instance keys in all rows.
+    instance_count: usize,
+    registration_count: usize,
+    /// Services or checks changed since each service got its checks.
+    are_checks_outdated: bool,
+    /// Derived: the rows with a failing instance, worst first.
+    troubled: Vec<usize>,
+    /// Columns of the longest name.
+    pub name_width: usize,
+}
+
+impl Services {
+    pub fn count(&self) -> usize {
+        self.rows.len()
+    }
+
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.rows.iter().map(|row| row.name.as_str())
+    }
+
+    pub fn find(&self, name: &str) -> Option<&Service> {
+        self.position(name).map(|at| &self.rows[at])
+    }
+
+    fn position(&self, name: &str) -> Option<usize> {
+        self.rows.binary_search_by(|row| row.name.as_str().cmp(name)).ok()
+    }
+
+    pub fn rows(&self) -> &[Service] {
+        &self.rows
+    }
+
+    /// Number of rows after filtering.
+    pub fn shown(&self) -> usize {
+        self.table.len()
+    }
+
+    pub fn shown_at(&self, at: usize) -> Option<&Service> {
+        self.rows.get(self.table.row(at)?)
+    }
+
+    pub fn selected(&self) -> Option<&Service> {
+        self.rows.get(self.table.selected()?)
+    }
+
+    /// Replaces the list of services. Marks all known instances as stale.
+    pub fn replace(&mut self, named: BTreeMap<String, Vec<String>>) {
+        let before = std::mem::take(&mut self.rows);
+        let mut before: HashMap<String, Service> = before.into_iter().map(|row| (row.name.clone(), row)).collect();
+        self.rows = named
+            .into_iter()
+            .map(|(name, tags)| match before.remove(&name) {
+                Some(row) => Service { tags, is_stale: true, ..row },
+                None => Service { name, tags, is_stale: true, ..Service::default() },
+            })
+            .collect();
+        self.instance_count = self.rows.iter().filter_map(|row| row.instances.as_ref()).map(|keys| keys.len()).sum();
+        self.registration_count = self.rows.iter().map(Service::registration_count).sum();
+        self.name_width = self.names().map(text_width::of).max().unwrap_or(0);
+        self.known = true;
+        self.recount();
+    }
+
+    /// The services that are down, then the degraded ones.
+    pub fn troubled(&self) -> impl Iterator<Item = &Service> {
+        self.troubled.iter().filter_map(|at| self.rows.get(*at))
+    }
+
+    /// Whether [`Self::set_registrations`] would keep this many.
+    pub fn has_room_for(&self, name: &str, count: usize) -> bool {
+        let others = self.registration_count - self.find(name).map_or(0, Service::registration_count);
+        count <= SERVICE_REGISTRATIONS_MAX && others + count <= REGISTRATIONS_MAX
+    }
+
+    /// Sets the instances of one service, and keeps them whole if there is room.
+    pub fn set_registrations(&mut self, name: &str, rows: &Arc<Vec<Instance>>) {
+        self.set_instances(name, rows.iter().map(Instance::listed).collect());
+        if let Some(at) = self.position(name).filter(|_| self.has_room_for(name, rows.len())) {
+            self.registration_count += rows.len();
+            self.rows[at].registrations = Some(Arc::clone(rows));
+        }
+    }
+
+    /// Sets the instances of one service.
+    pub fn set_instances(&mut self, name: &str, instances: Arc<[ListedInstance]>) {
+        let Some(at) = self.position(name) else { return };
+        self.registration_count -= self.rows[at].registrations.take().map_or(0, |rows| rows.len());
+        let before = self.rows[at].instances.as_ref().map_or(0, |keys| keys.len());
+        self.instance_count = self.instance_count - before + instances.len();
+        while self.instance_count > INSTANCES_MAX {
+            // Evict any other service: it is requested again when it becomes visible.
+            let Some(other) = (0..self.rows.len()).rev().find(|row| *row != at && self.rows[*row].instances.is_some())
+            else {
+                break;
+            };
+            self.instance_count -= self.rows[other].instances.take().map_or(0, |instances| instances.len());
+        }
+        self.rows[at].instances = Some(instances);
+        self.rows[at].is_stale = false;
+        self.rows[at].is_counted = false;
+        self.is_count_outdated = true;
+        self.table.invalidate();
+    }
+
+    /// The next services whose instances should be requested: visible ones first, then any that never were.
+    pub fn services_to_count(&self) -> Vec<String> {
+        let list = &self.table.list;
+        let visible = (list.top..list.top + list.page).filter_map(|at| self.shown_at(at));
+        let visible = visible.filter(|row| row.needs_request()).map(|row| row.name.clone());
+        let mut names: Vec<String> = visible.take(REQUESTS_MAX).collect();
+        if names.is_empty() && self.instance_count < INSTANCES_MAX {
+            let others = self.rows.iter().filter(|row| row.instances.is_none()).map(|row| row.name.clone());
+            names.extend(others.take(REQUESTS_MAX));
+        }
+        names
+    }
+
+    /// The next services whose instances the Overview needs: the worst ones and, while a node fails, those without
+    /// checks, which may run on it. A healthy catalog costs no request.
+    pub fn troubled_to_count(&self, checks: &Checks) -> Vec<String> {
+        let worst = self.troubled().take(REQUESTS_MAX).filter(|row| row.needs_request());
+        let may_hide_failure = checks.has_failing_node() && self.instance_count < INSTANCES_MAX;
+        let unchecked = self.rows.iter().filter(|row| may_hide_failure && row.counts.is_none());
+        worst.chain(unchecked).take(REQUESTS_MAX).map(|row| row.name.clone()).collect()
+    }
+
+    pub fn clear(&mut self) {
+        *self = Self { table: std::mem::take(&mut self.table), ..Self::default() };
+        self.recount();
+    }
+
+    /// Schedules a new count for the next refresh.
+    pub fn recount(&mut self) {
+        self.are_checks_outdated = true;
+        self.is_count_outdated = true;
+        self.table.invalidate();
+    }
+
+    /// Counts the instances by health, if instances or checks changed.
+    pub fn count_instances(&mut self, checks: &Checks) {
+        if std::mem::take(&mut self.is_count_outdated) {
+            self.measure(checks);
+        }
+    }
+
+    fn measure(&mut self, checks: &Checks) {
+        if std::mem::take(&mut self.are_checks_outdated) {
+            let mut by_service: HashMap<&str, Vec<Arc<Check>>> = HashMap::new();
+            for check in checks.rows().iter().filter(|check| !check.service.is_empty()) {
+                by_service.entry(&check.service).or_default().push(Arc::clone(check));
+            }
+            for row in &mut self.rows {
+                row.set_checks(by_service.remove(row.name.as_str()).unwrap_or_default());
+            }
+        }
+        self.rows.iter_mut().filter(|row| !row.is_counted).for_each(|row| row.count(checks));
+        let is_troubled = |at: &usize| self.rows[*at].health.is_some_and(|health| health <= Health::Warning);
+        self.troubled = (0..self.rows.len()).filter(is_troubled).collect();
+        self.troubled.sort_by_key(|at| (!self.rows[*at].is_down(), self.rows[*at].health));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn named(names: &[&str]) -> BTreeMap<String, Vec<String>> {
+        names.iter().map(|name| ((*name).to_owned(), Vec::new())).collect()
+    }
+
+    fn instances(n: usize) -> Arc<[ListedInstance]> {
+        (0..n).map(|at| ListedInstance { key: (format!("n{at}"), "web".to_owned()), has_checks: false }).collect()
+    }
+
+    /// Shows the first rows in the order of their names.
+    fn refresh(services: &mut Services, page: usize) {
+        services.count_instances(&Checks::default());
+        services.table.set_order((0..services.count()).collect());
+        services.table.reconcile(page, |_, _| false, |_| None);
+    }
+
+    #[test]
+    fn visible_services_are_requested_before_others() {
+        let mut services = Services::default();
+        services.replace(named(&["a", "b", "c", "d"]));
+        refresh(&mut services, 2);
+        assert_eq!(services.services_to_count(), ["a", "b"]);
+        services.set_instances("a", instances(1));
+        services.set_instances("b", instances(2));
+        refresh(&mut services, 2);
+        assert_eq!(services.services_to_count(), ["c", "d"]);
+        services.set_instances("c", instances(1));
+        services.set_instances("d", instances(1));
+        assert_eq!(services.services_to_count(), [""; 0]);
+        // A changed catalog marks all services as stale, but only visible ones are requested again.
+        services.replace(named(&["a", "b", "c", "d"]));
+        refresh(&mut services, 2);
+        assert_eq!(services.services_to_count(), ["a", "b"]);
+    }
+
+    #[test]
+    fn registrations_are_bounded() {
+        let mut services = Services::default();
+        services.replace((0..20).map(|at| (at.to_string(), Vec::new())).collect());
+        let rows = Arc::new(vec![Instance::default(); SERVICE_REGISTRATIONS_MAX]);
+        for at in (0..20).chain(0..20) {
+            services.set_registrations(&at.to_string(), &rows);
+        }
+        assert_eq!(services.rows.iter().map(Service::registration_count).sum::<usize>(), REGISTRATIONS_MAX);
+    }
+
+    #[test]
+    fn instance_keys_are_bounded() {
+        let mut services = Services::default();
+        services.replace(named(&["a", "b", "c"]));
+        for name in ["a", "b", "c"] {
+            services.set_instances(name, instances(INSTANCES_MAX / 2));
+        }
+        assert!(services.instance_count <= INSTANCES_MAX, "{}", services.instance_count);
+        assert!(services.find("c").is_some_and(|row| row.instances.is_some()), "the newest is kept");
+    }
+}

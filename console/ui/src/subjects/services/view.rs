@@ -1,0 +1,175 @@
+//! The Services screen: the services of the catalog, the instances of the selected one, and all checks.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use shared_cluster::health::Health;
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
+use shared_text::t;
+
+use crate::model::panes::{self, Layout, Pane};
+use crate::msg::{PollError, Source};
+use crate::subjects::instances;
+use crate::text_width;
+use crate::theme::Part;
+use crate::view::{Scene, filter_line, list, placeholder};
+use crate::widget::panel::Panel;
+use crate::widget::{Piece, piece, row};
+
+pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let height = panes::checks_height(scene.model).min(area.height);
+    checks(scene, Rect { y: area.bottom() - height, height, ..area }, buf);
+    let area = Rect { height: area.height - height, ..area };
+    if area.height == 0 {
+        return;
+    }
+    let rest = filter_and_summary(scene, area, buf);
+    if scene.model.layout() == Layout::Wide {
+        let width = panes::services_width(area.width, scene.model.services.name_width);
+        list(scene, Rect { width, ..rest }, buf);
+        instances::view::draw(scene, Rect { x: rest.x + width, width: rest.width - width, ..rest }, buf);
+    } else {
+        let height = panes::services_height(rest.height, scene.model.services.count()).min(rest.height);
+        list(scene, Rect { height, ..rest }, buf);
+        instances::view::draw(scene, Rect { y: rest.y + height, height: rest.height - height, ..rest }, buf);
+    }
+}
+
+/// Draws one of the two panes on the whole body.
+pub(crate) fn single_pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
+    let rest = filter_and_summary(scene, area, buf);
+    match pane {
+        Pane::Instances => instances::view::draw(scene, rest, buf),
+        _ => list(scene, rest, buf),
+    }
+}
+
+/// Draws the filter line, and returns the remaining area.
+fn filter_and_summary(scene: Scene<'_>, area: Rect, buf: &mut Buffer) -> Rect {
+    let model = scene.model;
+    let pane = if model.pane() == Pane::Instances { Pane::Instances } else { Pane::Services };
+    filter_line::draw(scene, row(area, 0), buf, pane, &summary(scene, area.width));
+    Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area }
+}
+
+/// The check counts, and which data are outdated. The latter comes first in narrow terminals.
+fn summary(scene: Scene<'_>, width: u16) -> Vec<Piece<'static>> {
+    let mut pieces = outdated(scene);
+    let counts = counts(scene);
+    let columns = |pieces: &[Piece<'_>]| pieces.iter().map(|(text, _)| text_width::of(text)).sum::<usize>();
+    if pieces.is_empty() || columns(&pieces) + columns(&counts) + 5 <= usize::from(width) {
+        pieces.extend(counts);
+    }
+    pieces
+}
+
+/// `▲ instances, checks outdated: no answer`: data that the connected agent no longer provides. While it is
+/// disconnected, the banner says so for all data.
+fn outdated(scene: Scene<'_>) -> Vec<Piece<'static>> {
+    let model = scene.model;
+    let theme = scene.theme;
+    let drawn = [
+        (Source::Services, t!("services"), model.services.known),
+        (Source::Instances, t!("instances"), model.instances.known),
+        (Source::Checks, t!("checks"), model.checks.known),
+    ];
+    let refusal = |source: &Source| model.poll_errors.get(source).filter(|error| **error != PollError::NotOffered);
+    let words: Vec<&str> =
+        drawn.iter().filter(|(source, _, known)| *known && refusal(source).is_some()).map(|it| it.1).collect();
+    if words.is_empty() || !model.is_live() {
+        return Vec::new();
+    }
+    let is_forbidden = drawn.iter().any(|(source, ..)| refusal(source) == Some(&PollError::Forbidden));
+    let why = if is_forbidden { "403" } else { t!("no answer") };
+    let text = t!("{data} outdated: {why}", data = words.join(", "), why);
+    vec![piece(format!("{} {text}   ", theme.glyph(Mark::Warning)), theme.mark(Mark::Warning))]
+}
+
+/// `checks  12 passing  1 warning  2 critical`
+fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
+    let model = scene.model;
+    let theme = scene.theme;
+    if !model.checks.known {
+        return Vec::new();
+    }
+    let mut pieces = vec![piece(t!("checks"), theme.part(Part::Faint))];
+    if model.sees_no_checks() {
+        pieces.push(piece("  ?", theme.part(Part::Text)));
+        return pieces;
+    }
+    for health in [Health::Passing, Health::Warning, Health::Critical] {
+        let count = model.checks.count(health);
+        let style = if count > 0 { theme.mark(wording::health_mark(health)) } else { theme.part(Part::Faint) };
+        pieces.push(piece("  ", theme.part(Part::Text)));
+        pieces.push(piece(format!("{count} {}", health.word()), style));
+    }
+    pieces
+}
+
+fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let model = scene.model;
+    let theme = scene.theme;
+    let services = &model.services;
+    let focused = scene.focused(Pane::Services);
+    let is_hidden = model.sees_no_services();
+    let count = if is_hidden {
+        "?".to_owned()
+    } else if services.shown() == services.count() {
+        services.count().to_string()
+    } else {
+        t!("{shown} of {count}", shown = services.shown(), count = services.count())
+    };
+    let count = if services.known { format!(" {count}") } else { String::new() };
+    let mut title = vec![piece(t!("Services"), theme.part(Part::Strong)), piece(count, theme.part(Part::Text))];
+    title.extend(list::order(scene, Pane::Services));
+    let hint = if focused { t!("enter instances  / filter  s sort") } else { "" };
+    let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
+    if services.shown() == 0 {
+        let is_filtered = services.table.settings.filter.is_active();
+        let text = if is_hidden && services.known {
+            t!("the token can read none").to_owned()
+        } else {
+            placeholder::reason(scene, Source::Services, services.known, is_filtered, t!("no services"))
+        };
+        return placeholder::draw(scene, inner, &text, buf);
+    }
+    list::draw(scene, Pane::Services, inner, buf);
+}
+
+pub(crate) fn checks(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let model = scene.model;
+    let theme = scene.theme;
+    let focused = scene.focused(Pane::Checks);
+    let text = theme.part(Part::Text);
+    let faint = theme.part(Part::Faint);
+    let mut title = vec![piece(t!("Checks"), theme.part(Part::Strong))];
+    title.extend(list::order(scene, Pane::Checks));
+    let rows = model.checks.rows();
+    let is_hidden = model.sees_no_checks();
+    // A filter needs the room of the counts.
+    let is_filtered = model.checks.table.settings.filter.is_active();
+    if is_hidden {
+        title.push(piece("  ?", text));
+    } else if model.checks.known && !is_filtered {
+        for (health, word) in
+            [(Health::Passing, "passing"), (Health::Warning, "warning"), (Health::Critical, "critical")]
+        {
+            let count = model.checks.count(health);
+            let style = if count > 0 { theme.mark(wording::health_mark(health)) } else { faint };
+            title.push(piece("  ", text));
+            title.push(piece(format!("{count} {word}"), style));
+        }
+    }
+    let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
+    if rows.is_empty() {
+        let words = if is_hidden {
+            t!("the token can read none").to_owned()
+        } else if model.checks.known {
+            t!("no checks").to_owned()
+        } else {
+            placeholder::waiting(scene)
+        };
+        return placeholder::draw(scene, inner, &words, buf);
+    }
+    list::draw(scene, Pane::Checks, inner, buf);
+}
