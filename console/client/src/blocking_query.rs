@@ -28,7 +28,7 @@ const PAUSE_FACTOR: u32 = 9;
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Reads a response. Hides the type of its rows, so that the rest of a query is compiled once.
-type Decoder<'a> = Box<dyn FnOnce(Answer) -> BoxFuture<'a, Result<Rows<Polled>, Error>> + Send + 'a>;
+pub(crate) type Decoder<'a> = Box<dyn FnOnce(Answer) -> BoxFuture<'a, Result<Rows<Polled>, Error>> + Send + 'a>;
 
 #[derive(Debug)]
 pub(crate) struct BlockingQuery {
@@ -82,18 +82,10 @@ impl BlockingQuery {
         request: Request<'a>,
         to_polled: impl FnOnce(T) -> Polled + Send + 'a,
     ) -> BoxFuture<'a, Result<(), ConnectionError>> {
-        let decode = move |answer: Answer| {
-            async move {
-                let rows: Rows<T> =
-                    if answer.status() == 404 { Rows::missing(&answer) } else { Rows::read(answer).await? };
-                Ok(rows.map(to_polled))
-            }
-            .boxed()
-        };
-        self.poll_with(session, request, Box::new(decode))
+        self.poll_with(session, request, decoder(to_polled))
     }
 
-    fn poll_with<'a>(
+    pub(crate) fn poll_with<'a>(
         &'a mut self,
         session: &'a AgentSession,
         request: Request<'a>,
@@ -157,4 +149,17 @@ async fn send(
         tokio::time::sleep(NO_INDEX_PAUSE).await;
     }
     Ok(reading)
+}
+
+pub(crate) fn decoder<'a, T: DeserializeOwned + Default + Send + 'static>(
+    to_polled: impl FnOnce(T) -> Polled + Send + 'a,
+) -> Decoder<'a> {
+    Box::new(move |answer: Answer| {
+        async move {
+            let rows: Rows<T> =
+                if answer.status() == 404 { Rows::missing(&answer) } else { Rows::read(answer).await? };
+            Ok(rows.map(to_polled))
+        }
+        .boxed()
+    })
 }

@@ -7,6 +7,7 @@ use color_eyre::eyre::{OptionExt, Result, bail};
 use console_platform::clock;
 use console_platform::executor::Executor;
 use console_ui::connection::{ConnectionError, ConnectionState};
+use console_ui::kind::ObjectKind;
 use console_ui::model::discovery::Discover;
 use console_ui::model::{Agent, Model, Setup};
 use console_ui::msg::{CatalogPurpose, Msg, Screen, Source, StreamFrame};
@@ -236,16 +237,13 @@ impl Observer {
     }
 
     fn is_complete(&self) -> bool {
-        let needed: &[Source] = match self.model.screen {
-            Screen::Members => &[Source::Coordinates, Source::Registrations],
-            Screen::Services => &[Source::Services, Source::Checks],
-            Screen::Metrics => &[Source::Metrics],
-            Screen::Access if self.model.has_access_control() => &[Source::Sessions, Source::Tokens, Source::Policies],
-            Screen::Access => &[Source::Sessions],
-            _ => &[],
-        };
+        let printed = ObjectKind::on(self.model.screen).filter(|kind| kind.verb.is_some());
+        let needed = printed.flat_map(|kind| {
+            let list = kind.can_be_requested(&self.model).then_some(Source::List(kind));
+            kind.sources.iter().copied().chain(list)
+        });
         let always = [Source::Leader, Source::Members, Source::RaftConfiguration];
-        let has_seen_all = always.iter().chain(needed).all(|source| self.seen.contains(source));
+        let has_seen_all = always.into_iter().chain(needed).all(|source| self.has_seen(source));
         if !self.model.is_live() || !has_seen_all {
             return false;
         }

@@ -7,7 +7,6 @@
 //!
 //! Futures with several callers are boxed, because an `async fn` is compiled again wherever it is awaited.
 
-mod access;
 mod active_agent;
 pub mod agent_self;
 mod agent_session;
@@ -41,6 +40,7 @@ mod poll_timer;
 mod process;
 pub mod request_error;
 mod requests;
+mod resources;
 pub mod restore;
 pub mod roll_call;
 pub mod route;
@@ -66,8 +66,9 @@ use shared_events::Level;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-pub use self::agent_session::REQUEST_TIMEOUT;
 use crate::secret::Secret;
+
+pub use self::agent_session::REQUEST_TIMEOUT;
 
 /// Capacity of the queue to the main loop. When it is full, the connectors wait.
 pub const QUEUE_CAPACITY: usize = 1_024;

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use console_ui::connection::ConnectionError;
+use console_ui::kind::ObjectKind;
 use console_ui::msg::{PollError, Source};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -28,9 +29,6 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(15);
 const LASTING: Duration = Duration::from_secs(2);
 /// Endpoints that this console polls. A test compares them with the code.
 const POLLED_PATHS: &[&str] = &[
-    "/v1/acl/auth-methods",
-    "/v1/acl/policies",
-    "/v1/acl/tokens",
     "/v1/agent/events",
     "/v1/agent/members",
     "/v1/agent/metrics",
@@ -44,7 +42,6 @@ const POLLED_PATHS: &[&str] = &[
     "/v1/operator/autopilot/configuration",
     "/v1/operator/autopilot/health",
     "/v1/operator/raft/configuration",
-    "/v1/session/list",
     "/v1/status/leader",
     "/v1/status/peers",
 ];
@@ -172,7 +169,8 @@ pub(crate) fn is_own_request(line: &str) -> bool {
     let path = path.trim_start_matches('"');
     let end = path.find([' ', '?', '"']).unwrap_or(path.len());
     let path = &path[..end];
-    POLLED_PATHS.contains(&path) || POLLED_PREFIXES.iter().any(|prefix| path.starts_with(prefix))
+    let is_of_kind = ObjectKind::all().filter_map(|kind| kind.request).any(|request| request.path == path);
+    is_of_kind || POLLED_PATHS.contains(&path) || POLLED_PREFIXES.iter().any(|prefix| path.starts_with(prefix))
 }
 
 #[cfg(test)]
@@ -198,6 +196,7 @@ mod tests {
             true,
         );
         check("… [DEBUG] agent.http: Request finished: method=GET url=\"/v1/agent/self?x=a b\" from=x", true);
+        check("… [DEBUG] agent.http: Request finished: method=GET url=/v1/acl/tokens?stale= from=x", true);
         check("2019/01/01 [DEBUG] http: Request GET /v1/status/leader (12µs) from=127.0.0.1:1", true);
         check("… [ERROR] agent.http: Request error: method=GET url=/v1/agent/self from=x error=\"a b\"", true);
         check("… [ERROR] agent.http: Request error: method=GET url=/v1/kv/a from=x error=\"a b\"", false);

@@ -84,3 +84,7 @@ pub fn summary(error: &Error) -> String {
     let line: String = line.chars().filter(|c| !c.is_control()).take(60).collect();
     if line.is_empty() || line.starts_with('<') { code.to_string() } else { format!("{code} {line}") }
 }
+
+pub(crate) fn decode_error(path: &str, error: &serde_json::Error) -> Error {
+    Error::Decode { url: path.to_owned(), cause: error.to_string() }
+}

@@ -9,18 +9,33 @@ use serde::de::DeserializeOwned;
 use shared_client::Request;
 
 use crate::agent_session::AgentSession;
-use crate::blocking_query::BlockingQuery;
+use crate::blocking_query::{BlockingQuery, Decoder, decoder};
 
 /// Delay before the first request for a row. Rows that the cursor only passes are not requested.
 const SELECTION_DELAY: Duration = Duration::from_millis(80);
 
 /// `select` returns what is selected, `request` the request for it.
-pub(crate) async fn follow<'s, K: PartialEq + Sync, T: DeserializeOwned + Default + Send + 'static>(
+pub(crate) async fn follow<'s, K: Clone + PartialEq + Send + Sync, T: DeserializeOwned + Default + Send + 'static>(
     session: &'s AgentSession,
-    mut query: BlockingQuery,
+    query: BlockingQuery,
     select: impl Fn(&CatalogWatch) -> Option<K>,
     request: impl Fn(&K) -> Request<'s>,
     to_polled: impl Fn(&K, T) -> Polled + Sync,
+) -> ConnectionError {
+    let to_polled = &to_polled;
+    follow_with(session, query, select, |key| {
+        let owned = key.clone();
+        (request(key), decoder(move |data| to_polled(&owned, data)))
+    })
+    .await
+}
+
+/// The same for a request that comes with its decoder.
+pub(crate) async fn follow_with<'s, K: PartialEq + Sync>(
+    session: &'s AgentSession,
+    mut query: BlockingQuery,
+    select: impl Fn(&CatalogWatch) -> Option<K>,
+    request: impl Fn(&K) -> (Request<'s>, Decoder<'s>),
 ) -> ConnectionError {
     let mut interest = session.interest();
     let mut current: Option<K> = None;
@@ -41,7 +56,8 @@ pub(crate) async fn follow<'s, K: PartialEq + Sync, T: DeserializeOwned + Defaul
             if query.has_no_index() {
                 tokio::time::sleep(SELECTION_DELAY).await;
             }
-            query.poll(session, request(key), |data| to_polled(key, data)).await
+            let (request, decode) = request(key);
+            query.poll_with(session, request, Box::new(|answer| decode(answer))).await
         };
         tokio::select! {
             outcome = poll => if let Err(reason) = outcome {

@@ -9,9 +9,9 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
 use console_client::secret::Secret;
 use console_ui::keymap::{commands, key_name};
-use console_ui::kind::lists;
+use console_ui::kind::{ObjectKind, lists};
 use console_ui::model::mark_colors::MarkColors;
-use console_ui::model::panes::Pane;
+use console_ui::model::screens::SCREENS;
 use console_ui::model::{Model, Preferences};
 use console_ui::msg::Source;
 use serde::Deserialize;
@@ -32,23 +32,6 @@ const POLLED: [(&str, Source); 7] = [
     ("raft-configuration", Source::RaftConfiguration),
     ("metrics", Source::Metrics),
     ("coordinates", Source::Coordinates),
-];
-/// Lists, by their names in the file.
-const LISTS: [(&str, Pane); 14] = [
-    ("members", Pane::Members),
-    ("servers", Pane::Servers),
-    ("elections", Pane::Elections),
-    ("services", Pane::Services),
-    ("instances", Pane::Instances),
-    ("events", Pane::Events),
-    ("keys", Pane::Keys),
-    ("attention", Pane::Attention),
-    ("checks", Pane::Checks),
-    ("findings", Pane::Findings),
-    ("sessions", Pane::Sessions),
-    ("tokens", Pane::Tokens),
-    ("policies", Pane::Policies),
-    ("auth-methods", Pane::AuthMethods),
 ];
 /// Marks, by their names in the file.
 const MARKS: [(&str, Mark); 8] = [
@@ -225,12 +208,15 @@ impl Configuration {
             periods.insert(source, Duration::from_secs_f64(*seconds.get_ref()));
         }
         let mut columns = Vec::new();
+        let with_tab = SCREENS.iter().flat_map(|row| ObjectKind::on(row.screen));
+        let with_list = with_tab.filter(|kind| kind.list.is_some() && kind.original() == *kind);
+        let kinds: Vec<_> = with_list.map(|kind| (kind.name, kind)).collect();
         for (name, names) in &file.columns {
-            let pane = find(&LISTS, name).map_err(|why| at(names.span(), why))?;
-            lists::choose_columns(&mut Model::default(), pane, names.get_ref()).map_err(|column| {
+            let kind = find(&kinds, name).map_err(|why| at(names.span(), why))?;
+            lists::choose_columns(&mut Model::default(), kind, names.get_ref()).map_err(|column| {
                 at(names.span(), Fault::UnknownColumn { list: name.clone(), column: column.to_owned() })
             })?;
-            columns.push((pane, names.get_ref().clone()));
+            columns.push((kind, names.get_ref().clone()));
         }
         let mut colors = MarkColors::default();
         for (name, color) in &file.colors {

@@ -10,9 +10,10 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, eyre};
 use console_client::headless::{Observer, Target};
 use console_platform::clock;
-use console_ui::model::panes::Pane;
 use console_ui::model::{Model, Setup};
 use console_ui::msg::Source;
+use console_ui::subjects::checks::kind::CHECKS;
+use console_ui::subjects::members::kind::MEMBERS;
 use console_ui::subjects::overview::attention;
 use shared_cluster::diagnosis::{FINDINGS_MAX, Finding, Trouble, diagnose, is_transient, merge_effects, passed_checks};
 use shared_cluster::health::SERF_HEALTH;
@@ -157,7 +158,7 @@ fn add_gaps(model: &Model, gaps: &mut Gaps) {
     }
     if model.sees_no_members() {
         gaps.add_serious("members and catalog", lacks("node:read"), other_token);
-    } else if model.is_filtered_by_acls(Pane::Members) || model.is_filtered_by_acls(Pane::Checks) {
+    } else if model.is_filtered_by_acls(&MEMBERS) || model.is_filtered_by_acls(&CHECKS) {
         gaps.add("some members or checks", "ACLs hide them", "", other_token);
     } else if !model.checks.known {
         gaps.add("checks and catalog", "no answer", "", "run it again with a leader");

@@ -17,17 +17,18 @@ use std::time::Duration;
 use std::{fs, io};
 
 use console_platform::clock;
-use console_ui::job::{DETAILS_MAX, Details};
+use console_ui::kind::detail::{FIELDS_MAX, Field};
 use console_ui::model::Model;
 use console_ui::model::history::{Chapter, Step};
 use console_ui::msg::Seek;
-pub use reader::{OpenError, ReadError, Recording};
-pub use recorder::{Recorder, record};
-pub use redact::Redactor;
 use serde::{Deserialize, Serialize};
 use shared_client::Settings;
 use shared_text::t;
 use shared_time::WallTime;
+
+pub use reader::{OpenError, ReadError, Recording};
+pub use recorder::{Recorder, record};
+pub use redact::Redactor;
 pub use writer::{Limits, Writer};
 
 /// The format that this version writes, and the newest that it reads. New kinds of lines and new fields do not change
@@ -104,13 +105,13 @@ pub fn recorded_model(model: &Model, recordings: &[PathBuf]) -> Option<Model> {
 }
 
 /// The changes of these checks, newest first.
-pub fn check_history(recordings: &[PathBuf], node: &str, checks: &[String]) -> Details {
+pub fn check_history(recordings: &[PathBuf], node: &str, checks: &[String]) -> Vec<Field> {
     let Some(recording) = recordings.iter().find_map(|path| Recording::open(path).ok()) else { return Vec::new() };
     let head = t!("status changes since {time}", time = clock::format_local(recording.start()));
-    let changes = recording.check_changes(node, checks).into_iter().rev().take(DETAILS_MAX);
+    let changes = recording.check_changes(node, checks).into_iter().rev().take(FIELDS_MAX);
     let lines =
-        changes.map(|(at, id, status)| (String::new(), format!("{}  {status:8}  {id}", clock::format_local(at))));
-    std::iter::once((t!("recorded").to_owned(), head)).chain(lines).collect()
+        changes.map(|(at, id, status)| Field::new("", format!("{}  {status:8}  {id}", clock::format_local(at))));
+    std::iter::once(Field::new(t!("recorded"), head)).chain(lines).collect()
 }
 
 /// The files of a recording, oldest first.

@@ -1,8 +1,14 @@
 //! The lists of all panes: filters, sort order and columns work the same on each.
 
-use console_ui::kind::lists;
-use console_ui::model::panes::Pane;
+use console_ui::kind::ObjectKind;
 use console_ui::msg::Effect;
+use console_ui::subjects::checks::kind::CHECKS;
+use console_ui::subjects::elections::kind::ELECTIONS;
+use console_ui::subjects::events::kind::EVENTS;
+use console_ui::subjects::members::kind::MEMBERS;
+use console_ui::subjects::overview::kind::ATTENTION;
+use console_ui::subjects::raft::kind::{REPLICATION, SERVERS};
+use console_ui::subjects::services::kind::SERVICES;
 use serde_json::json;
 use shared_events::{Body, Level, MemberEvent, MemberStatus};
 
@@ -10,15 +16,15 @@ use crate::fixture::{self, Scenario, member};
 use crate::scenarios::{assert_hides, assert_shows};
 
 /// Keys that give each list the focus, in a wide terminal.
-const LISTS: [(&str, Pane); 8] = [
-    ("1", Pane::Servers),
-    ("1 tab", Pane::Attention),
-    ("4 tab tab", Pane::Checks),
-    ("2", Pane::Members),
-    ("3", Pane::Replication),
-    ("3 tab", Pane::Elections),
-    ("4", Pane::Services),
-    ("5", Pane::Events),
+const LISTS: [(&str, &ObjectKind); 8] = [
+    ("1", &SERVERS),
+    ("1 tab", &ATTENTION),
+    ("4 tab tab", &CHECKS),
+    ("2", &MEMBERS),
+    ("3", &REPLICATION),
+    ("3 tab", &ELECTIONS),
+    ("4", &SERVICES),
+    ("5", &EVENTS),
 ];
 
 /// Presses `/` and types a filter.
@@ -31,12 +37,12 @@ fn filter(scenario: &mut Scenario, text: &str) {
 
 #[test]
 fn every_column_is_a_filter_field() {
-    for (keys, pane) in LISTS {
+    for (keys, kind) in LISTS {
         let mut scenario = fixture::catalog();
         scenario.press(keys);
         scenario.screen(120, 36);
-        assert_eq!(scenario.model.pane(), pane);
-        let list = lists::of(pane).expect("a list");
+        assert_eq!(scenario.model.focused(), kind);
+        let list = kind.list.expect("a list");
         for (column, heading) in list.headings().into_iter().enumerate() {
             let Some(name) = heading.names.first() else { continue };
             let model = &scenario.model;
@@ -44,8 +50,8 @@ fn every_column_is_a_filter_field() {
             let expected = (0..list.len(model)).filter(has_text).count();
             filter(&mut scenario, &format!("{name}~."));
             // Voters share a name, so a vote of another voter matches too.
-            if *name != "vote" || pane != Pane::Elections {
-                assert_eq!(list.len(&scenario.model), expected, "{name} of {pane:?}");
+            if *name != "vote" || kind != &ELECTIONS {
+                assert_eq!(list.len(&scenario.model), expected, "{name} of {kind:?}");
             }
             assert_hides(&mut scenario, &["unknown field", "regex:"]);
             scenario.press("esc");

@@ -21,6 +21,7 @@ mod hashicorp_elections;
 mod history;
 mod key_history;
 mod key_values;
+mod kinds;
 mod legibility;
 mod lists;
 mod migration;

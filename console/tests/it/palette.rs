@@ -3,6 +3,7 @@
 use console_ui::actions::AnyAction;
 use console_ui::job::Lookup;
 use console_ui::keymap::{self, TABLE, commands};
+use console_ui::kind::detail::Field;
 use console_ui::model::Overlay;
 use console_ui::model::screens::SCREENS;
 use console_ui::msg::{Action, DemoAction, Effect, Msg, Screen};
@@ -221,7 +222,7 @@ fn a_key_lists_the_datacenters_and_opens_one() {
     assert_eq!(run(&mut scenario, "dc far"), [Effect::OpenDatacenter("far".to_owned())]);
     scenario.press("@");
     assert_shows(&mut scenario, &["datacenter <name>"]);
-    let details = [("dc1", "leader 10.0.0.1:8300"), ("dc2", "no leader")].map(|(a, b)| (a.to_owned(), b.to_owned()));
+    let details = [("dc1", "leader 10.0.0.1:8300"), ("dc2", "no leader")].map(|(a, b)| Field::new(a, b));
     update::update(&mut scenario.model, Msg::LookedUp { lookup: Lookup::Datacenters, details: details.into() });
     assert_shows(&mut scenario, &["datacenter dc1", "datacenter dc2", "no leader"]);
     scenario.press("2");

@@ -2,9 +2,11 @@
 
 use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
 use console_ui::model::Overlay;
-use console_ui::model::panes::Pane;
 use console_ui::msg::{Action, Effect, Msg, PollError, Screen, Source, StreamFrame};
 use console_ui::polled::Polled;
+use console_ui::subjects::instances::kind::INSTANCES;
+use console_ui::subjects::members::kind::MEMBERS;
+use console_ui::subjects::services::kind::SERVICES;
 use shared_events::*;
 
 use crate::fixture::{self, AGENT, IDS, Scenario, member, progress, raft_state, t, won};
@@ -245,13 +247,13 @@ fn left_and_right_move_between_panes_or_say_why_not() {
     for (left, right) in [("h", "l"), ("left", "right")] {
         let mut scenario = fixture::catalog();
         scenario.press(&format!("4 {right}"));
-        assert_eq!(scenario.model.pane(), Pane::Instances);
+        assert_eq!(scenario.model.focused(), &INSTANCES);
         scenario.press(&format!("{right} {right}"));
         assert_shows(&mut scenario, &["this is the last pane: h goes to the one before"]);
         scenario.press(&format!("{left} {left}"));
-        assert_eq!(scenario.model.pane(), Pane::Services);
+        assert_eq!(scenario.model.focused(), &SERVICES);
         scenario.press(&format!("enter {left}"));
-        assert_eq!(scenario.model.pane(), Pane::Services);
+        assert_eq!(scenario.model.focused(), &SERVICES);
         scenario.press(&format!("2 {left}"));
         assert_shows(&mut scenario, &["this screen has one pane: numbers open the other screens"]);
         scenario.press(&format!("enter {left}"));
@@ -504,7 +506,7 @@ fn click_selects_a_row_and_opens_a_tab() {
 fn configured_columns_replace_those_of_a_list() {
     let mut scenario = fixture::three();
     let names = ["node", "id"].map(str::to_owned);
-    console_ui::kind::lists::choose_columns(&mut scenario.model, Pane::Members, &names).expect("known columns");
+    console_ui::kind::lists::choose_columns(&mut scenario.model, &MEMBERS, &names).expect("known columns");
     scenario.press("2");
     assert_shows(&mut scenario, &["NODE", "ID"]);
     assert_hides(&mut scenario, &["ADDRESS", "STATUS"]);

@@ -4,6 +4,10 @@
 //! `INSTA_UPDATE=always` and review the difference as a user would.
 
 use console_ui::polled::Polled;
+use console_ui::subjects::access::auth_methods::AUTH_METHODS;
+use console_ui::subjects::access::policies::POLICIES;
+use console_ui::subjects::access::sessions::SESSIONS;
+use console_ui::subjects::access::tokens::TOKENS;
 use console_ui::subjects::metrics::state::Sample;
 use ratatui::buffer::Buffer;
 use ratatui::style::{Color, Modifier};
@@ -285,11 +289,11 @@ pub(crate) fn working_day() -> Scenario {
         scenario.tick(ms);
     }
     let session = json!([{"ID": fixture::IDS[0], "Name": "cron", "Node": "db-1", "TTL": "15s", "Behavior": "release"}]);
-    scenario.polled(180_000, Polled::Sessions(fixture::answer(session)));
+    scenario.polled(180_000, fixture::listed(&SESSIONS, &session));
     let token = json!([{"AccessorID": fixture::IDS[1], "Description": "deploy", "Policies": [{"Name": "app"}]}]);
-    scenario.polled(180_000, Polled::Tokens(fixture::answer(token)));
-    scenario.polled(180_000, Polled::Policies(fixture::answer(json!([{"ID": fixture::IDS[2], "Name": "app"}]))));
-    scenario.polled(180_000, Polled::AuthMethods(fixture::answer(json!([{"Name": "nomad", "Type": "jwt"}]))));
+    scenario.polled(180_000, fixture::listed(&TOKENS, &token));
+    scenario.polled(180_000, fixture::listed(&POLICIES, &json!([{"ID": fixture::IDS[2], "Name": "app"}])));
+    scenario.polled(180_000, fixture::listed(&AUTH_METHODS, &json!([{"Name": "nomad", "Type": "jwt"}])));
     scenario
 }
 

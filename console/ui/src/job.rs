@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use shared_cluster::mark::Mark;
 
+use crate::kind::ObjectKind;
 use crate::subjects::keys::restore::query::Preview;
 
 /// One step of a [task](crate::model::task). It may take many requests.
@@ -98,14 +99,8 @@ pub struct KeyChange {
 /// Data that only the open overlay shows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Lookup {
-    /// The services and the metadata of a node.
-    Node(String),
-    /// The keys that the session with this ID holds.
-    Locks(String),
-    /// The rules of the policy with this ID.
-    Rules(String),
-    /// The binding rules of the auth method with this name.
-    Bindings(String),
+    /// More fields of an object, by the request of its kind.
+    Object { kind: &'static ObjectKind, id: String },
     /// The names of all keys, for the palette.
     Keys,
     /// The name and the summary of each datacenter, for the palette.
@@ -113,9 +108,3 @@ pub enum Lookup {
     /// The status changes of these checks in the recording of this machine.
     CheckHistory { node: String, checks: Vec<String> },
 }
-
-/// Labels and values.
-pub type Details = Vec<(String, String)>;
-
-/// Lines of a lookup that a popup shows.
-pub const DETAILS_MAX: usize = 500;

@@ -13,7 +13,9 @@ use shared_time::WallTime;
 
 use crate::change_request::{AddressProbe, ProbeResult, Response};
 use crate::connection::{AgentId, ConnectionError, ConnectionState, Destination, Route};
-use crate::job::{Details, Job, Lookup, MigrationEvent, Outcome};
+use crate::job::{Job, Lookup, MigrationEvent, Outcome};
+use crate::kind::ObjectKind;
+use crate::kind::detail::Field;
 use crate::model::discovery::Discover;
 use crate::polled::Polled;
 use crate::subjects::doctor::state::Diagnosis;
@@ -85,7 +87,7 @@ pub enum Msg {
     /// Results of [`Effect::PlanMigration`].
     Migration { at: WallTime, event: MigrationEvent },
     /// Result of [`Effect::Lookup`].
-    LookedUp { lookup: Lookup, details: Details },
+    LookedUp { lookup: Lookup, details: Vec<Field> },
     /// Result of [`Effect::Query`].
     #[serde(skip)]
     Replied { at: WallTime, query: Query, reply: Reply },
@@ -120,6 +122,7 @@ impl Msg {
             Polled::CheckRows(rows) => 1 + rows.len(),
             // Stepping back sorts all checks again for each such message.
             Polled::CheckDiff { changed, removed, total } => 1 + changed.len() + removed.len() + total / 100,
+            Polled::List(response) => 1 + response.count(),
             Polled::Services(rows) => 1 + rows.len(),
             Polled::Instances { entries, .. } => 1 + entries.len(),
             Polled::InstanceRows { rows, .. } => 1 + rows.len(),
@@ -166,10 +169,8 @@ pub enum Source {
     KeyValue,
     Session,
     Registrations,
-    Sessions,
-    Tokens,
-    Policies,
-    AuthMethods,
+    /// The request of a kind.
+    List(&'static ObjectKind),
 }
 
 impl Source {
@@ -196,10 +197,7 @@ impl Source {
             Polled::MonitorLine(_) => Self::Monitor,
             Polled::AutopilotConfiguration(_) => Self::AutopilotConfiguration,
             Polled::LogSyncTimes { .. } | Polled::Metrics(_) => Self::Metrics,
-            Polled::Sessions(_) => Self::Sessions,
-            Polled::Tokens(_) => Self::Tokens,
-            Polled::Policies(_) => Self::Policies,
-            Polled::AuthMethods(_) => Self::AuthMethods,
+            Polled::List(response) => Self::List(response.kind),
             Polled::ElectionTimeout(_) | Polled::RetryJoin(_) => Self::Identity,
             Polled::View(_) | Polled::AgentChecks { .. } | Polled::FilteredByAcls { .. } | Polled::PastEvents(_) => {
                 return None;
@@ -232,9 +230,9 @@ pub enum Action {
     /// Goes to the pane after this one.
     Right,
     Move(Motion),
-    /// A click on a row: the index of its pane on the screen, and its position in the list.
+    /// A click on a row: its kind, and its position in the list.
     SelectRow {
-        pane: usize,
+        kind: &'static ObjectKind,
         at: usize,
     },
     /// Enter: opens the details of the selected row.
@@ -584,11 +582,9 @@ pub struct CatalogWatch {
     /// Agent that knows the check definitions of the selected instance.
     pub agent: Option<NodeAgent>,
     pub keys: Option<KeyWatch>,
-    /// The sessions are listed; with `has_tokens`, also the tokens and policies.
+    /// The kinds whose requests are watched.
     #[serde(default)]
-    pub has_sessions: bool,
-    #[serde(default)]
-    pub has_tokens: bool,
+    pub lists: Vec<&'static ObjectKind>,
     /// The clients that have not registered with these servers.
     #[serde(default)]
     pub registrations_at: Option<ServerKind>,

@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use shared_api::acl::PolicyStub;
 use shared_api::agent::AgentMember;
 use shared_api::coordinate::CoordinateEntry;
 use shared_api::health::HealthCheck;
 use shared_api::kv::KvPair;
 use shared_api::operator::{AutopilotConfiguration, OperatorHealth, RaftConfiguration, RaftServer};
-use shared_api::session::Session;
 use shared_events::{CheckState, Event};
 
 use crate::connection::{ConnectionError, Identity, Listing, RetryJoin};
-use crate::subjects::access::state::TokenRow;
+use crate::kind::ObjectKind;
+use crate::kind::resource::ListResponse;
+use crate::msg::Source;
 use crate::subjects::checks::state::{Check, CheckKey};
 use crate::subjects::instances::state::Instance;
 use crate::subjects::metrics::state::Sample;
@@ -73,14 +73,8 @@ pub enum Polled {
     AutopilotConfiguration(AutopilotConfiguration),
     /// `/v1/agent/metrics`, from both kinds of agent
     Metrics(Sample),
-    /// `/v1/session/list`
-    Sessions(Vec<Session>),
-    /// `/v1/acl/tokens`, without the secrets
-    Tokens(Vec<TokenRow>),
-    /// `/v1/acl/policies`
-    Policies(Vec<PolicyStub>),
-    /// `/v1/acl/auth-methods`
-    AuthMethods(Vec<shared_api::login::AuthMethod>),
+    /// The response to the request of a kind
+    List(ListResponse),
     /// The part of [`Self::Metrics`] that recordings of 0.1.0 have: the duration of Raft log syncs
     LogSyncTimes { mean_ms: f64, max_ms: f64 },
     /// The cluster as one agent sees it, to compare it with another one. Reported for any agent
@@ -119,10 +113,10 @@ impl Polled {
         })
     }
 
-    /// Key-value pairs may be secrets, past events name keys, and a session ID can release locks: they are neither kept in the history nor recorded.
+    /// Whether it is neither kept in the history nor recorded. Past events name keys.
     pub fn is_confidential(&self) -> bool {
-        matches!(self, Self::Keys { .. } | Self::KeyValue { .. } | Self::Session { .. } | Self::PastEvents(_))
-            || matches!(self, Self::Sessions(_) | Self::Tokens(_) | Self::Policies(_) | Self::AuthMethods(_))
+        let is_confidential = |source| ObjectKind::all().any(|kind| kind.is_confidential && kind.reads(source));
+        matches!(self, Self::PastEvents(_)) || Source::of(self).is_some_and(is_confidential)
     }
 }
 

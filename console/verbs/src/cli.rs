@@ -10,16 +10,17 @@ use console_config::configuration::{self, Configuration};
 use console_config::options::Options;
 use console_platform::executor::Executor;
 use console_terminal::main_loop::{self, Closed, Launch, Next};
+use console_ui::kind::ObjectKind;
+use console_ui::kind::verb::{ListVerb, PastRows};
 use shared_api::address;
 use shared_client::{Client, Settings};
 
-use crate::tables::{self, Table};
 use crate::{
     backup, backup_file, completion, datacenters, discover, doctor, help, impact, migrate, rehearsal, replay, report,
-    restart, status, wait, why,
+    restart, status, tables, wait, why,
 };
 
-/// A row of [`VERBS`].
+#[derive(Clone, Copy)]
 pub struct Verb {
     /// Empty for the screen itself.
     pub name: &'static str,
@@ -29,7 +30,13 @@ pub struct Verb {
     pub help: &'static str,
     /// The flags in its help, besides those whose own help names the verb.
     pub flags: &'static [&'static str],
-    run: fn(&Options) -> Result<ExitCode>,
+    run: Run,
+}
+
+#[derive(Clone, Copy)]
+enum Run {
+    Function(fn(&Options) -> Result<ExitCode>),
+    List(&'static ObjectKind, ListVerb),
 }
 
 impl Verb {
@@ -41,16 +48,24 @@ impl Verb {
 const SCRIPT: &[&str] = &["addr", "json"];
 const SCRIPT_WITH_HISTORY: &[&str] = &["addr", "json", "recording"];
 
-/// All verbs, in the order of the help. Help and completions use this table too.
-///
-/// To add one, add a row. Its flags are rows of `options::FLAGS`.
-pub const VERBS: &[Verb] = &[
+/// All verbs, in the order of the help. Help and completions use them too.
+pub fn verbs() -> impl Iterator<Item = Verb> {
+    let lists = ObjectKind::all().filter_map(|kind| {
+        let verb = kind.verb?;
+        let flags = if verb.past.is_some() { SCRIPT_WITH_HISTORY } else { SCRIPT };
+        Some(Verb { name: verb.name, arguments: "[flags]", help: verb.help, flags, run: Run::List(kind, verb) })
+    });
+    BEFORE_LISTS.iter().copied().chain(lists).chain(AFTER_LISTS.iter().copied())
+}
+
+/// To add a verb, add a row here or to [`AFTER_LISTS`]. Its flags are rows of `options::FLAGS`.
+const BEFORE_LISTS: &[Verb] = &[
     Verb {
         name: "",
         arguments: "[flags]",
         help: "connect to an agent and show its cluster",
         flags: &[],
-        run: run_screen,
+        run: Run::Function(run_screen),
     },
     Verb {
         name: "demo",
@@ -58,7 +73,7 @@ pub const VERBS: &[Verb] = &[
         help: "run a cluster on this machine and show it\n\
                Keys kill, pause, isolate and restart its three servers and two clients.",
         flags: &["color", "ascii", "language", "mouse"],
-        run: refuse_demo,
+        run: Run::Function(refuse_demo),
     },
     Verb {
         name: "status",
@@ -66,7 +81,7 @@ pub const VERBS: &[Verb] = &[
         help: "print quorum, leader and members\n\
                Exit code: 0 if healthy, 2 if degraded, 3 without a quorum or a leader, 1 on an error.",
         flags: SCRIPT,
-        run: |options| Ok(print_report(status::report(&target(options)?, options.json)?)),
+        run: Run::Function(|options| Ok(print_report(status::report(&target(options)?, options.json)?))),
     },
     Verb {
         name: "doctor",
@@ -74,9 +89,9 @@ pub const VERBS: &[Verb] = &[
         help: "find what is wrong, with evidence and fix; only reads\n\
                Exit code: 0 with advice at most, 2 with a warning, 3 with a critical finding, 1 on an error.",
         flags: SCRIPT_WITH_HISTORY,
-        run: |options| {
+        run: Run::Function(|options| {
             Ok(print_report(doctor::report(&target(options)?, &replay::directories(options), options.json)?))
-        },
+        }),
     },
     Verb {
         name: "wait",
@@ -85,7 +100,7 @@ pub const VERBS: &[Verb] = &[
                Only evidence that is newer than the question counts.\n\
                Exit code: 0 when all conditions hold, 2 at the timeout, 1 on an error.",
         flags: SCRIPT,
-        run: |options| Ok(print_report(wait::report(&target(options)?, options)?)),
+        run: Run::Function(|options| Ok(print_report(wait::report(&target(options)?, options)?))),
     },
     Verb {
         name: "restart",
@@ -94,7 +109,7 @@ pub const VERBS: &[Verb] = &[
                The next one goes when the last has a new process and the cluster can lose a server.\n\
                Exit code: 0 when all are done, 2 if it has stopped, 1 if it could not begin.",
         flags: &["addr", "send-token", "ssh-servers", "json"],
-        run: |options| restart::run(&target_to_change(options, "restart")?, options),
+        run: Run::Function(|options| restart::run(&target_to_change(options, "restart")?, options)),
     },
     Verb {
         name: "migrate",
@@ -103,12 +118,12 @@ pub const VERBS: &[Verb] = &[
                Exit code: 0 when done, 2 if undone or no go, 3 if unfinished, 4 if different, 1 if it could not begin.\n\
                It needs a management token. console --help has the flags for address, token and TLS.",
         flags: &["send-token", "ssh-servers", "json"],
-        run: |options| {
+        run: Run::Function(|options| {
             if options.check {
                 return Ok(print_report(rehearsal::report(&target(options)?, options)?));
             }
             migrate::run(target_to_change(options, "migrate")?, options)
-        },
+        }),
     },
     Verb {
         name: "backup",
@@ -117,7 +132,7 @@ pub const VERBS: &[Verb] = &[
                It prints the path of each, and needs a token with acl:write.\n\
                Exit code: 0, 2 if only the command of --exec has failed, 1 on an error.",
         flags: SCRIPT,
-        run: |options| backup::run(&target(options)?.agents, options),
+        run: Run::Function(|options| backup::run(&target(options)?.agents, options)),
     },
     Verb {
         name: "datacenters",
@@ -125,7 +140,9 @@ pub const VERBS: &[Verb] = &[
         help: "print the state of each datacenter, and a service in each\n\
                Exit code: 0 if all are well, 2 if not, 1 on an error.",
         flags: SCRIPT,
-        run: |options| Ok(print_report(datacenters::report(&target(options)?, &options.arguments, options.json)?)),
+        run: Run::Function(|options| {
+            Ok(print_report(datacenters::report(&target(options)?, &options.arguments, options.json)?))
+        }),
     },
     Verb {
         name: "why",
@@ -134,7 +151,9 @@ pub const VERBS: &[Verb] = &[
                WHAT is a permission such as key:write app/db, or the error that names it.\n\
                Exit code: 0 if the token has it, 2 if not, 1 on an error.",
         flags: SCRIPT,
-        run: |options| Ok(print_report(why::report(&target(options)?, &options.arguments, options.json)?)),
+        run: Run::Function(|options| {
+            Ok(print_report(why::report(&target(options)?, &options.arguments, options.json)?))
+        }),
     },
     Verb {
         name: "impact",
@@ -143,88 +162,22 @@ pub const VERBS: &[Verb] = &[
                Exit code after a crash: 0 if one more server may fail, 2 if none may,\n\
                3 if the quorum is lost; 1 on an error.",
         flags: SCRIPT,
-        run: |options| Ok(print_report(impact::report(&target(options)?, &options.arguments, options.json)?)),
+        run: Run::Function(|options| {
+            Ok(print_report(impact::report(&target(options)?, &options.arguments, options.json)?))
+        }),
     },
-    Verb {
-        name: "members",
-        arguments: "[flags]",
-        help: "list the members of the gossip pool\n\
-               Exit code: 0, 2 if one has failed or is suspected, 1 on an error.",
-        flags: SCRIPT,
-        run: |options| print_table(tables::MEMBERS, options),
-    },
-    Verb {
-        name: "raft",
-        arguments: "[flags]",
-        help: "list the servers with role, term and lag\n\
-               Exit code: 0 if healthy, 2 if degraded, 3 without a quorum or a leader, 1 on an error.",
-        flags: SCRIPT,
-        run: |options| print_table(tables::RAFT, options),
-    },
-    Verb {
-        name: "services",
-        arguments: "[flags]",
-        help: "list the services with their instances by status\n\
-               Exit code: 0, 2 if one is not passing, 1 on an error.",
-        flags: SCRIPT,
-        run: |options| print_table(tables::SERVICES, options),
-    },
-    Verb {
-        name: "elections",
-        arguments: "[flags]",
-        help: "list the elections with cause and votes\n\
-               Exit code: 0, 3 without a leader, 1 on an error.",
-        flags: SCRIPT_WITH_HISTORY,
-        run: |options| print_table(tables::ELECTIONS, options),
-    },
-    Verb {
-        name: "events",
-        arguments: "[flags]",
-        help: "list the latest events",
-        flags: SCRIPT_WITH_HISTORY,
-        run: |options| {
-            if !options.follow {
-                return print_table(tables::EVENTS, options);
-            }
-            tables::follow_events(&target(options)?, &replay::directories(options), options.json)?;
-            Ok(ExitCode::SUCCESS)
-        },
-    },
-    Verb {
-        name: "metrics",
-        arguments: "[flags]",
-        help: "list the latest figures of the servers",
-        flags: SCRIPT,
-        run: |options| print_table(tables::METRICS, options),
-    },
-    Verb {
-        name: "sessions",
-        arguments: "[flags]",
-        help: "list the sessions",
-        flags: SCRIPT,
-        run: |options| print_table(tables::SESSIONS, options),
-    },
-    Verb {
-        name: "tokens",
-        arguments: "[flags]",
-        help: "list the tokens, without their secrets",
-        flags: SCRIPT,
-        run: |options| print_table(tables::TOKENS, options),
-    },
-    Verb {
-        name: "policies",
-        arguments: "[flags]",
-        help: "list the policies",
-        flags: SCRIPT,
-        run: |options| print_table(tables::POLICIES, options),
-    },
+];
+
+const AFTER_LISTS: &[Verb] = &[
     Verb {
         name: "report",
         arguments: "[FILE]",
         help: "write timeline, elections, findings and events as HTML\n\
                An existing file is not overwritten; - is standard output.",
         flags: &["addr", "recording"],
-        run: |options| Ok(print_report(report::write(&target(options)?, &replay::directories(options), options)?)),
+        run: Run::Function(|options| {
+            Ok(print_report(report::write(&target(options)?, &replay::directories(options), options)?))
+        }),
     },
     Verb {
         name: "discover",
@@ -232,54 +185,54 @@ pub const VERBS: &[Verb] = &[
         help: "print the HTTP addresses of all servers, for --addr\n\
                Exit code: 0 if all have answered, 2 if not, 1 on an error.",
         flags: &["addr", "send-token", "ssh-servers", "json"],
-        run: |options| Ok(print_report(discover::report(&target(options)?, options.json)?)),
+        run: Run::Function(|options| Ok(print_report(discover::report(&target(options)?, options.json)?))),
     },
     Verb {
         name: "record",
         arguments: "[flags]",
         help: "record the cluster without a screen, until it is stopped",
         flags: &["addr", "recording"],
-        run: |options| replay::record(&target(options)?.agents, options),
+        run: Run::Function(|options| replay::record(&target(options)?.agents, options)),
     },
     Verb {
         name: "replay",
         arguments: "FILE",
         help: "show a recording: a directory or one of its files",
         flags: &["color", "ascii", "language", "mouse"],
-        run: replay::replay,
+        run: Run::Function(replay::replay),
     },
     Verb {
         name: "config",
         arguments: "",
         help: "print the default settings, as a console.toml with comments",
         flags: &[],
-        run: |_| {
+        run: Run::Function(|_| {
             print(configuration::DEFAULTS);
             Ok(ExitCode::SUCCESS)
-        },
+        }),
     },
     Verb {
         name: "completion",
         arguments: "SHELL",
         help: "print the completions for bash, zsh or fish",
         flags: &[],
-        run: |options| {
+        run: Run::Function(|options| {
             print(&completion::script(options.arguments.first().map_or("", String::as_str), &described_verbs())?);
             Ok(ExitCode::SUCCESS)
-        },
+        }),
     },
     Verb {
         name: "agent",
         arguments: "...",
         help: "run the built-in agent (see: console agent -help)",
         flags: &[],
-        run: refuse_demo,
+        run: Run::Function(refuse_demo),
     },
 ];
 
 /// The verbs, each with the first line of its help.
 fn described_verbs() -> Vec<completion::Verb> {
-    VERBS.iter().filter(|verb| !verb.name.is_empty()).map(|verb| (verb.name, verb.summary())).collect()
+    verbs().filter(|verb| !verb.name.is_empty()).map(|verb| (verb.name, verb.summary())).collect()
 }
 
 /// Runs a cluster of the bundled agent, and the screen on it.
@@ -307,7 +260,7 @@ fn run(arguments: Vec<String>, demo: Option<Demo>) -> Result<ExitCode> {
         _ => (String::new(), arguments),
     };
     let options = Options::parse(&arguments)?;
-    let Some(verb) = VERBS.iter().find(|verb| verb.name == name) else {
+    let Some(verb) = verbs().find(|verb| verb.name == name) else {
         bail!("unknown verb {name:?}; see console --help");
     };
     if let Some(argument) = options.arguments.first().filter(|_| matches!(verb.arguments, "" | "[flags]")) {
@@ -315,16 +268,17 @@ fn run(arguments: Vec<String>, demo: Option<Demo>) -> Result<ExitCode> {
     }
     options.check_verb(verb.name)?;
     if options.help {
-        print(&if verb.name.is_empty() { help::of_program() } else { help::of_verb(verb) });
+        print(&if verb.name.is_empty() { help::of_program() } else { help::of_verb(&verb) });
         return Ok(ExitCode::SUCCESS);
     }
     if options.version {
         print(&format!("console {}\n", env!("CARGO_PKG_VERSION")));
         return Ok(ExitCode::SUCCESS);
     }
-    match demo {
-        Some(demo) if verb.name == "demo" => run_demo(demo, &options),
-        _ => (verb.run)(&options),
+    match (demo, verb.run) {
+        (Some(demo), _) if verb.name == "demo" => run_demo(demo, &options),
+        (_, Run::Function(run)) => run(&options),
+        (_, Run::List(kind, verb)) => print_list(kind, verb, &options),
     }
 }
 
@@ -433,8 +387,14 @@ fn refuse_demo(_: &Options) -> Result<ExitCode> {
     bail!("this console was built without the agent (feature `demo`)")
 }
 
-fn print_table(table: Table, options: &Options) -> Result<ExitCode> {
-    Ok(print_report(tables::report(&target(options)?, table, &replay::directories(options), options.json)?))
+fn print_list(kind: &'static ObjectKind, verb: ListVerb, options: &Options) -> Result<ExitCode> {
+    let target = target(options)?;
+    let recordings = replay::directories(options);
+    if options.follow && verb.past == Some(PastRows::EventLog) {
+        tables::follow_events(&target, &recordings, options.json)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    Ok(print_report(tables::report(&target, kind, verb, &recordings, options.json)?))
 }
 
 fn print_report(report: status::Report) -> ExitCode {
@@ -475,11 +435,11 @@ mod tests {
     fn every_verb_and_flag_is_completed_in_every_shell() {
         for shell in ["bash", "zsh", "fish"] {
             let script = completion::script(shell, &described_verbs()).expect("a known shell");
-            let names = VERBS.iter().map(|verb| verb.name).chain(FLAGS.iter().map(|flag| flag.name));
+            let names = verbs().map(|verb| verb.name).chain(FLAGS.iter().map(|flag| flag.name));
             names.for_each(|name| assert!(script.contains(name), "{shell}: {name}"));
         }
         assert!(completion::script("tcsh", &[]).is_err());
-        let texts = VERBS.iter().map(|verb| verb.help).chain(FLAGS.iter().map(|flag| flag.help));
+        let texts = verbs().map(|verb| verb.help).chain(FLAGS.iter().map(|flag| flag.help));
         texts.for_each(|text| assert!(!text.contains(['\'', '\\']), "{text}: the scripts quote it as it is"));
     }
 

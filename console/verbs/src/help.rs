@@ -4,13 +4,13 @@ use std::fmt::Write;
 
 use console_config::options::{FLAGS, Flag};
 
-use crate::cli::{VERBS, Verb};
+use crate::cli::{Verb, verbs};
 
 pub(crate) fn of_program() -> String {
     let mut text = "console: a live view of a Consul-compatible cluster\n\n".to_owned();
-    for (at, verb) in VERBS.iter().enumerate() {
+    for (at, verb) in verbs().enumerate() {
         let head = if at == 0 { "usage:" } else { "" };
-        let _ = writeln!(text, "{head:6} {:29}  {}", usage(verb), verb.summary());
+        let _ = writeln!(text, "{head:6} {:29}  {}", usage(&verb), verb.summary());
     }
     let flags = flag_lines(&FLAGS.iter().collect::<Vec<_>>(), Some);
     format!(
@@ -44,7 +44,7 @@ fn usage(verb: &Verb) -> String {
 
 /// Splits a line of a flag's help that is about one verb: `wait: until there is a leader`.
 fn split_verb(line: &str) -> Option<(&str, &str)> {
-    line.split_once(": ").filter(|(name, _)| VERBS.iter().any(|verb| verb.name == *name))
+    line.split_once(": ").filter(|(name, _)| verbs().any(|verb| verb.name == *name))
 }
 
 fn flag_lines(flags: &[&Flag], shown: impl Fn(&'static str) -> Option<&'static str>) -> String {
@@ -67,8 +67,8 @@ mod tests {
 
     #[test]
     fn the_help_of_a_verb_fits_a_screen_and_has_only_its_own_flags() {
-        for verb in VERBS {
-            let help = of_verb(verb);
+        for verb in verbs() {
+            let help = of_verb(&verb);
             assert!(help.lines().count() < 24, "{help}");
             assert!(verb.flags.iter().all(|name| help.contains(&format!("  --{name} "))), "{help}");
             assert_eq!(help.contains("  --can-lose"), verb.name == "wait", "{help}");

@@ -6,8 +6,8 @@ use std::fmt::Write;
 
 use color_eyre::eyre::Result;
 use console_client::headless::{Observer, Target};
-use console_ui::model::panes::Pane;
 use console_ui::model::{Model, discovery};
+use console_ui::subjects::members::kind::MEMBERS;
 use serde_json::{Value, json};
 use shared_cluster::member::status_word;
 use shared_cluster::quorum::{Quorum, Verdict};
@@ -109,7 +109,7 @@ fn to_text(model: &Model) -> String {
     if model.raft.is_view_partial() {
         let _ = writeln!(text, "note    the members are those that {} sees", model.agent_node());
     }
-    if model.is_filtered_by_acls(Pane::Members) && !model.sees_no_members() {
+    if model.is_filtered_by_acls(&MEMBERS) && !model.sees_no_members() {
         text.push_str("note    the members are incomplete: ACLs hide some\n");
     }
     if model.sees_no_members() {

@@ -8,35 +8,14 @@ use shared_text::{format, t};
 
 use super::Title;
 use crate::model::Model;
-use crate::model::panes::Pane;
+use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::members::state::Member;
-
-/// Name of the pinned node, or of the member on the selected row.
-pub(crate) fn selected_member(model: &Model) -> Option<String> {
-    match model.pane() {
-        _ if model.pinned_node.is_some() => model.pinned_node.clone(),
-        Pane::Members => model.members.selected().map(|member| member.state.name.clone()),
-        Pane::Servers | Pane::Replication => {
-            model.servers.get(model.raft.table.selected()?).map(|row| row.node.clone()).filter(|node| !node.is_empty())
-        }
-        Pane::Compare => {
-            model.compare.other.map(|agent| model.node_of(agent).to_owned()).filter(|node| !node.is_empty())
-        }
-        Pane::Suspicions | Pane::RoundTrips => model.network.nodes.get(model.network.list.selected_index()?).cloned(),
-        Pane::Attention => model.attention.selected()?.member.clone(),
-        Pane::Checks => model.checks.selected().map(|check| check.node.clone()),
-        Pane::Instances => model.instances.selected().map(|row| row.node.clone()),
-        Pane::Sessions => model.access.selected_session(Pane::Sessions).map(|session| session.node.clone()),
-        Pane::Versions | Pane::Backup | Pane::Diff => None,
-        Pane::Findings | Pane::Metrics | Pane::Tokens | Pane::Policies | Pane::AuthMethods => None,
-        Pane::Elections | Pane::Events | Pane::RecentEvents | Pane::Services | Pane::Keys | Pane::Value => None,
-    }
-}
+use crate::subjects::raft::kind::{SERVERS, selected_row};
 
 /// The selected member, if it is one of the LAN pool to which the action applies.
 pub(crate) fn lan_member(model: &Model, kind: OperationKind) -> Result<String, String> {
-    let name = selected_member(model).ok_or(t!("no member is selected"))?;
-    if model.members.pool == Pool::Wan && model.pane() == Pane::Members {
+    let name = model.selected_node().ok_or(t!("no member is selected"))?;
+    if model.members.pool == Pool::Wan && model.focused() == &MEMBERS {
         return Err(t!("this works in the LAN pool only: press tab").to_owned());
     }
     unavailable_reason(model, kind, &name).map_or(Ok(name), Err)
@@ -83,13 +62,12 @@ pub(crate) fn member_status(model: &Model, node: &str) -> Title {
 
 /// The server on the selected row.
 pub(crate) fn selected_server(model: &Model) -> Option<&ServerRow> {
-    match model.pane() {
-        Pane::Servers | Pane::Replication => model.servers.get(model.raft.table.selected()?),
-        _ => {
-            let node = selected_member(model)?;
-            model.servers.iter().find(|row| row.node == node)
-        }
+    // Its row need not have the name of a node.
+    if model.focused().original() == &SERVERS {
+        return selected_row(model);
     }
+    let node = model.selected_node()?;
+    model.servers.iter().find(|row| row.node == node)
 }
 
 pub(crate) fn find_server<'m>(model: &'m Model, id: &str) -> Option<&'m ServerRow> {

@@ -11,8 +11,9 @@ use shared_text::{t, translate};
 use super::{Binding, Group, TABLE, key_name};
 use crate::actions::{self, target};
 use crate::job::Lookup;
+use crate::kind::ObjectKind;
+use crate::kind::detail::Field;
 use crate::model::Model;
-use crate::model::panes::Pane;
 use crate::model::screens::{self, SCREENS, ScreenRow};
 use crate::msg::{Action, CopyFormat, Screen, TimeStep, Zoom};
 
@@ -148,8 +149,10 @@ impl Command {
             Run::Action(Action::ShowCompare | Action::Show(Screen::Doctor)) => {
                 return Some("console doctor".to_owned());
             }
-            Run::Action(Action::Show(Screen::Metrics)) => return Some("console metrics".to_owned()),
-            Run::Action(Action::Show(Screen::Access)) => return Some("console sessions, tokens, policies".to_owned()),
+            Run::Action(Action::Show(screen @ (Screen::Metrics | Screen::Access))) => {
+                let verbs: Vec<&str> = ObjectKind::on(screen).filter_map(|kind| Some(kind.verb?.name)).collect();
+                return Some(format!("console {}", verbs.join(", ")));
+            }
             Run::Action(Action::Show(Screen::Keys)) => "kv get -keys -separator=/".to_owned(),
             _ => return None,
         };
@@ -259,7 +262,7 @@ fn without_keys(model: &Model) -> impl Iterator<Item = Command> {
 }
 
 fn show(row: &ScreenRow) -> Command {
-    let panes: Vec<&str> = row.panes.iter().map(|pane| pane_words(*pane)).collect();
+    let panes: Vec<&str> = ObjectKind::on(row.screen).map(|kind| (kind.words)()).collect();
     Command {
         name: name(Action::Show(row.screen)),
         run: Run::Action(Action::Show(row.screen)),
@@ -267,32 +270,6 @@ fn show(row: &ScreenRow) -> Command {
         argument: None,
         help: t!("screen: {panes}", panes = panes.join(t!(", "))),
         key: row.key.to_string(),
-    }
-}
-
-fn pane_words(pane: Pane) -> &'static str {
-    match pane {
-        Pane::Servers => t!("servers"),
-        Pane::Findings => t!("findings"),
-        Pane::Attention => t!("attention"),
-        Pane::Checks => t!("checks"),
-        Pane::RecentEvents => t!("recent events"),
-        Pane::Members => t!("members"),
-        Pane::Replication => t!("replication"),
-        Pane::Elections => t!("elections"),
-        Pane::Events => t!("events"),
-        Pane::Services => t!("services"),
-        Pane::Instances => t!("instances"),
-        Pane::Suspicions => t!("suspicions"),
-        Pane::RoundTrips => t!("round trips"),
-        Pane::Compare => t!("compare"),
-        Pane::Keys | Pane::Versions | Pane::Backup => t!("keys"),
-        Pane::Value | Pane::Diff => t!("value"),
-        Pane::Metrics => t!("commit time, sync time, requests, memory"),
-        Pane::Sessions => t!("sessions and locks"),
-        Pane::Tokens => t!("tokens"),
-        Pane::Policies => t!("policies"),
-        Pane::AuthMethods => t!("auth methods"),
     }
 }
 
@@ -400,9 +377,9 @@ fn with_arguments(model: &Model, command: &Command, text: &str) -> Vec<Command> 
                 Some((Lookup::Datacenters, Some(all))) if !all.is_empty() => all,
                 _ => return vec![if text.is_empty() { command.clone() } else { with(text.to_owned()) }],
             };
-            let mut found: Vec<_> = all.iter().filter(|(name, _)| name.contains(&lower)).collect();
-            found.sort_by_key(|(name, _)| *name != lower);
-            let row = |(name, summary): &(String, String)| Command { help: summary.clone(), ..with(name.clone()) };
+            let mut found: Vec<_> = all.iter().filter(|it| it.label.contains(&lower)).collect();
+            found.sort_by_key(|it| it.label != lower);
+            let row = |it: &Field| Command { help: it.value.clone(), ..with(it.label.clone()) };
             return found.into_iter().map(row).collect();
         }
         Argument::Node => Box::new(nodes(model, command.run)),
@@ -441,6 +418,6 @@ fn targets(model: &Model) -> impl Iterator<Item = String> {
     let keys =
         model.lookup.iter().filter(|(lookup, _)| *lookup == Lookup::Keys).flat_map(|(_, found)| found.iter().flatten());
     // The slash tells a key from a node or service of the same name.
-    let keys = keys.map(|(_, key)| format!("/{key}"));
+    let keys = keys.map(|key| format!("/{}", key.value));
     statuses.chain(leader).chain(nodes).chain(model.services.names().map(str::to_owned)).chain(keys)
 }

@@ -54,7 +54,7 @@ impl Binding {
 
     /// Whether the key would work on this screen.
     pub fn is_valid_on(&self, model: &Model, screen: &ScreenRow) -> bool {
-        let has = |keys| screen.keys.contains(&keys);
+        let has = |keys| screen.has(keys);
         let is_open = || model.overlay == Overlay::Recovery;
         match self.valid {
             Valid::Always => true,

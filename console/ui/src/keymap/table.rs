@@ -494,7 +494,7 @@ pub const TABLE: &[Binding] = &[
         help: "end the session",
         footer: Some("end session"),
         group: Group::Change,
-        valid: Valid::Change(OperationKind::Task(Task::EndSession), KeySet::Access),
+        valid: Valid::Change(OperationKind::Task(Task::EndSession), KeySet::Sessions),
     },
     Binding {
         keys: "W",
@@ -502,7 +502,7 @@ pub const TABLE: &[Binding] = &[
         help: "why the token is refused",
         footer: Some("why refused"),
         group: Group::Look,
-        valid: Valid::Reading(KeySet::Access),
+        valid: Valid::Reading(KeySet::Tokens),
     },
     Binding {
         keys: "M",

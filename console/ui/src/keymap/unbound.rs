@@ -78,9 +78,9 @@ pub fn reason(model: &Model, binding: &Binding) -> String {
 }
 
 fn works_on(keys: KeySet) -> String {
-    let has_tab = SCREENS.iter().any(|row| row.keys.contains(&keys));
+    let has_tab = SCREENS.iter().any(|row| row.has(keys));
     let screens = if has_tab { SCREENS } else { INNER_SCREENS };
-    let rows = screens.iter().filter(|row| row.keys.contains(&keys));
+    let rows = screens.iter().filter(|row| row.has(keys));
     let titles: Vec<&str> = rows.map(|row| translate(row.title)).collect();
     match titles.split_last() {
         Some((last, [])) => t!("works on {last}", last),

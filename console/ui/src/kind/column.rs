@@ -1,8 +1,7 @@
 //! Column descriptions. Each list has one table of them, which drives drawing, sorting, filter fields, column choice
 //! and export.
 //!
-//! To add a column, add a row to the table of its list. To add a list, write its table here and name it in
-//! `lists::of`.
+//! To add a column, add a row to the table of its list.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;

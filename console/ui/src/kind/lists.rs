@@ -7,50 +7,23 @@ use std::cell::RefCell;
 use std::cmp::Ordering;
 use std::ops::Range;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use shared_cluster::mark::Mark;
+use shared_time::WallTime;
 
+use super::ObjectKind;
 use super::column::{Column, Heading, SortKey, Value};
+use super::object::RowId;
 use crate::model::Model;
 use crate::model::list::SelectionMode;
-use crate::model::panes::Pane;
 use crate::model::search_texts::SearchTexts;
 use crate::model::table_state::{TableSettings, TableState};
 use crate::msg::Motion;
-use crate::subjects::keys::{self, backup, versions};
-use crate::subjects::{access, checks, doctor, elections, events, instances, members, raft, services};
-
-/// The list of a pane, if it has one.
-pub fn of(pane: Pane) -> Option<&'static dyn List> {
-    match pane {
-        Pane::Members => Some(&members::kind::MemberRows),
-        Pane::Services => Some(&services::kind::ServiceRows),
-        Pane::Instances => Some(&instances::kind::InstanceRows),
-        Pane::Servers | Pane::Replication => Some(&raft::kind::ServerRows),
-        Pane::Elections => Some(&elections::kind::ElectionRows),
-        Pane::Attention => Some(&checks::kind::AttentionRows),
-        Pane::Checks => Some(&checks::kind::CheckRows),
-        Pane::Events => Some(&events::kind::EventRows),
-        Pane::Findings => Some(&doctor::kind::FindingRows),
-        Pane::Keys => Some(&keys::kind::KeyRows),
-        Pane::Sessions => Some(&access::kind::SessionRows),
-        Pane::Tokens => Some(&access::kind::TokenRows),
-        Pane::Policies => Some(&access::kind::PolicyRows),
-        Pane::AuthMethods => Some(&access::kind::MethodRows),
-        Pane::Versions => Some(&versions::kind::VersionRows),
-        Pane::Backup => Some(&backup::kind::BackupRows),
-        Pane::Diff
-        | Pane::Metrics
-        | Pane::RecentEvents
-        | Pane::Value
-        | Pane::Suspicions
-        | Pane::RoundTrips
-        | Pane::Compare => None,
-    }
-}
 
 /// Shows exactly these columns of a list. Fails with the name that is none.
-pub fn choose_columns<'n>(model: &mut Model, pane: Pane, names: &'n [String]) -> Result<(), &'n str> {
-    let Some(list) = of(pane) else { return Ok(()) };
+pub fn choose_columns<'n>(model: &mut Model, kind: &'static ObjectKind, names: &'n [String]) -> Result<(), &'n str> {
+    let Some(list) = kind.list else { return Ok(()) };
     let headings = list.headings();
     if let Some(name) = names.iter().find(|name| !headings.iter().any(|it| it.names.contains(&name.as_str()))) {
         return Err(name);
@@ -62,8 +35,8 @@ pub fn choose_columns<'n>(model: &mut Model, pane: Pane, names: &'n [String]) ->
 }
 
 /// Shows a column that is hidden at first. Lists without it stay as they are.
-pub fn reveal_column(model: &mut Model, pane: Pane, name: &str) {
-    let Some(list) = of(pane) else { return };
+pub fn reveal_column(model: &mut Model, kind: &'static ObjectKind, name: &str) {
+    let Some(list) = kind.list else { return };
     let is_hidden = |heading: &&Heading| heading.optional && heading.names.contains(&name);
     if let Some(at) = list.headings().iter().position(is_hidden) {
         list.change(model).toggled.insert(at);
@@ -97,6 +70,21 @@ pub trait List: Sync {
     /// Whether the row at a position matches the filter. Rows that do not are visible during a search.
     fn matches(&self, model: &Model, at: usize) -> bool;
     fn select(&self, model: &mut Model, at: usize);
+    fn selected_id(&self, model: &Model) -> Option<RowId>;
+    /// Selects a row at the next refresh, or when the rows arrive.
+    fn select_id(&self, model: &mut Model, id: &RowId);
+    /// Takes over settings and selection from another moment.
+    fn copy_view(&self, to: &mut Model, from: &Model);
+
+    /// Whether the filter line also takes a time to go to.
+    fn is_chronological(&self) -> bool {
+        false
+    }
+
+    /// The time that the filter line names.
+    fn sought_time(&self, _: &Model) -> Option<WallTime> {
+        None
+    }
 
     /// Sorts by the next column: first the list's own order, then each column with a name.
     fn sort_next(&self, model: &mut Model) {
@@ -175,7 +163,7 @@ pub trait List: Sync {
 /// The rows of one list, with a key that finds each of them again in new data.
 pub trait Rows: Sync + 'static {
     type Row: 'static;
-    type Key: Clone + PartialEq + 'static;
+    type Key: Clone + PartialEq + Serialize + DeserializeOwned + 'static;
 
     const COLUMNS: &'static [Column<Self::Row>];
     /// Column that sorts the rows until the user chooses another one. `None` keeps the order of the data.
@@ -188,7 +176,10 @@ pub trait Rows: Sync + 'static {
     fn count(model: &Model) -> usize;
     fn row(model: &Model, at: usize) -> Option<&Self::Row>;
     fn key(row: &Self::Row) -> Self::Key;
-    fn mark(model: &Model, row: &Self::Row) -> Option<Mark>;
+
+    fn mark(_: &Model, _: &Self::Row) -> Option<Mark> {
+        None
+    }
 
     fn is(row: &Self::Row, key: &Self::Key) -> bool {
         Self::key(row) == *key
@@ -313,6 +304,18 @@ impl<R: Rows> List for R {
     fn select(&self, model: &mut Model, at: usize) {
         let key = row_at::<R>(model, at).map(R::key);
         R::table_mut(model).select(at, key);
+    }
+
+    fn selected_id(&self, model: &Model) -> Option<RowId> {
+        selected::<R>(model).map(R::key).map(RowId::new)
+    }
+
+    fn select_id(&self, model: &mut Model, id: &RowId) {
+        R::table_mut(model).list.selected = id.key();
+    }
+
+    fn copy_view(&self, to: &mut Model, from: &Model) {
+        R::table_mut(to).copy_view(R::table(from));
     }
 }
 

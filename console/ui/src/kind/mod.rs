@@ -1,4 +1,205 @@
-//! The parts of a kind of object.
+//! The definition of a kind of object, such as members, keys or tokens. [`KINDS`] is the table of all of them.
+//!
+//! Lists, details, export, palette, help, verbs and polling read a definition, and name no kind.
 
 pub mod column;
+pub mod detail;
 pub mod lists;
+pub mod object;
+pub(crate) mod pane;
+pub mod resource;
+pub mod verb;
+
+use std::cmp::Ordering;
+use std::fmt;
+use std::hash::{Hash, Hasher};
+
+use detail::{Detail, DetailRequest};
+use lists::List;
+use object::ServiceInstance;
+use pane::PaneSpec;
+use resource::ListRequest;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use shared_text::t;
+use verb::ListVerb;
+
+use crate::connection::Listing;
+use crate::job::Lookup;
+use crate::model::Model;
+use crate::model::export::Sheet;
+use crate::model::screens::KeySet;
+use crate::msg::{CatalogWatch, Effect, Screen, Source};
+use crate::subjects::KINDS;
+use crate::update::navigation;
+
+/// The subcommand and the flags of a shell command.
+type ShellCommand = (&'static str, String);
+
+/// One kind of object, with the pane that shows it. All state is in the model; "the row" is the selected one.
+pub struct ObjectKind {
+    /// Identifies it in `console.toml` and in messages, and names its exported files.
+    pub name: &'static str,
+    /// Describes it in the palette.
+    pub(crate) words: fn() -> &'static str,
+    pub screen: Screen,
+    /// The kind whose rows this one shows in another place.
+    pub(crate) mirrors: Option<&'static Self>,
+
+    /// The request for all rows, if one is enough.
+    pub request: Option<ListRequest>,
+    /// The endpoints that the client polls for it with code of their own.
+    pub sources: &'static [Source],
+    /// Asks for more data while its screen is open.
+    pub(crate) watch: fn(&Model, &mut CatalogWatch),
+    /// Its responses are neither recorded nor kept in the history.
+    pub(crate) is_confidential: bool,
+    /// Whether it is incomplete if ACLs hide rows of this response.
+    pub(crate) depends_on: fn(&Model, &Listing) -> bool,
+
+    /// Rows, their identity and their columns.
+    pub list: Option<&'static dyn List>,
+    /// The table to export, without a list.
+    pub(crate) sheet: fn(&Model) -> Option<Sheet>,
+    /// Names the part of the objects that is listed: a folder, a pool, the instances of one service.
+    pub(crate) scope: fn(&Model) -> &str,
+    /// Lists another part.
+    pub(crate) set_scope: fn(&mut Model, &str),
+
+    /// The fields of the row, with their links.
+    pub detail: fn(&Model) -> Option<Detail>,
+    /// Asks for more fields while the details are open.
+    pub(crate) lookup: fn(&Model) -> Option<Lookup>,
+    /// Answers a [`Lookup::Object`] of this kind.
+    pub detail_request: Option<DetailRequest>,
+
+    /// The keys that act on its rows.
+    pub(crate) actions: &'static [KeySet],
+    /// The node of the row, to which actions on nodes refer.
+    pub(crate) node: fn(&Model) -> Option<String>,
+    /// The service instance of the row, on that node.
+    pub(crate) instance: fn(&Model) -> Option<ServiceInstance>,
+    /// Lists each node or server once.
+    pub(crate) lists_nodes: bool,
+    /// Handles `enter`.
+    pub(crate) open: fn(&mut Model) -> Vec<Effect>,
+    /// Describes `enter` in the footer.
+    pub(crate) open_word: fn() -> &'static str,
+    /// Handles `esc`: goes to the folder or the pane above. Returns whether there is one.
+    pub(crate) up: fn(&mut Model) -> bool,
+    /// `y`: the values of the row.
+    pub(crate) row: fn(&Model) -> Option<Vec<String>>,
+    /// `Y`: a shell command that shows the same.
+    pub(crate) command: fn(&Model) -> Option<ShellCommand>,
+    /// `Y`, without such a command: a report about the row.
+    pub(crate) report: fn(&Model) -> Option<String>,
+
+    pub verb: Option<ListVerb>,
+    pub(crate) pane: PaneSpec,
+}
+
+impl ObjectKind {
+    /// Has no rows. A definition replaces the fields that it needs.
+    pub(crate) const fn new(name: &'static str, screen: Screen, words: fn() -> &'static str) -> Self {
+        Self {
+            name,
+            words,
+            screen,
+            mirrors: None,
+            request: None,
+            sources: &[],
+            watch: |_, _| {},
+            is_confidential: false,
+            depends_on: |_, _| false,
+            list: None,
+            sheet: |_| None,
+            scope: |_| "",
+            set_scope: |_, _| {},
+            detail: |_| None,
+            lookup: |_| None,
+            detail_request: None,
+            actions: &[],
+            node: |_| None,
+            instance: |_| None,
+            lists_nodes: false,
+            open: navigation::open_detail,
+            open_word: || t!("detail"),
+            up: |_| false,
+            row: |_| None,
+            command: |_| None,
+            report: |_| None,
+            verb: None,
+            pane: PaneSpec::DEFAULT,
+        }
+    }
+
+    pub fn all() -> impl Iterator<Item = &'static Self> {
+        KINDS.iter().copied()
+    }
+
+    /// The kinds of a screen, in tab order. At least one.
+    pub fn on(screen: Screen) -> impl Iterator<Item = &'static Self> {
+        Self::all().filter(move |kind| kind.screen == screen)
+    }
+
+    /// The kind that defines its rows.
+    pub fn original(&'static self) -> &'static Self {
+        self.mirrors.unwrap_or(self)
+    }
+
+    /// Whether it has a request that this cluster can answer.
+    pub fn can_be_requested(&self, model: &Model) -> bool {
+        self.request.is_some_and(|request| !request.needs_acls || model.has_access_control())
+    }
+
+    /// Whether the responses of this endpoint are its data.
+    pub(crate) fn reads(&'static self, source: Source) -> bool {
+        source == Source::List(self) || self.sources.contains(&source)
+    }
+}
+
+impl PartialEq for ObjectKind {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+}
+
+impl Eq for ObjectKind {}
+
+impl Ord for ObjectKind {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.name.cmp(other.name)
+    }
+}
+
+impl PartialOrd for ObjectKind {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for ObjectKind {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.name.hash(state);
+    }
+}
+
+impl fmt::Debug for ObjectKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+impl Serialize for ObjectKind {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name)
+    }
+}
+
+impl<'de> Deserialize<'de> for &'static ObjectKind {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let name = String::deserialize(deserializer)?;
+        let kind = ObjectKind::all().find(|kind| kind.name == name);
+        kind.ok_or_else(|| Error::custom(format!("unknown kind of object {name:?}")))
+    }
+}

@@ -6,11 +6,13 @@ use serde_json::{Map, Number, Value as Json};
 use shared_text::format;
 
 use super::Model;
-use super::export_sheet::{self, Sheet};
-use super::panes::Pane;
+use crate::kind::ObjectKind;
 use crate::kind::column::{self, Value};
-use crate::kind::lists::{self, List};
+use crate::kind::lists::List;
 use crate::text_width;
+
+/// Column names, and rows of texts. An empty text is unknown.
+pub(crate) type Sheet = (&'static [&'static str], Vec<Vec<String>>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -40,18 +42,9 @@ impl Format {
     }
 }
 
-/// Pane whose list is exported. The newest events on the Overview are a part of all events.
-fn pane(model: &Model) -> Pane {
-    if model.pane() == Pane::RecentEvents { Pane::Events } else { model.pane() }
-}
-
 /// `members-2026-12-24T01-26-00Z.csv`: a new name each second, as no file is overwritten.
 pub fn file_name(model: &Model, format: Format) -> String {
-    let pane = pane(model);
-    let name = match pane {
-        Pane::Servers | Pane::Replication => "servers".to_owned(),
-        pane => format!("{pane:?}").to_lowercase(),
-    };
+    let name = model.focused().original().name.replace('-', "");
     let time = model.now.to_string();
     let time = time.split('.').next().unwrap_or_default().replace(':', "-");
     format!("{name}-{time}Z.{}", format.extension())
@@ -59,12 +52,12 @@ pub fn file_name(model: &Model, format: Format) -> String {
 
 /// `None` if there is nothing to export.
 pub fn text(model: &Model, format: Format) -> Option<String> {
-    of_any_pane(model, pane(model), format)
+    of_kind(model, model.focused().original(), format)
 }
 
 /// The same for a pane that need not have the focus.
-pub fn of_any_pane(model: &Model, pane: Pane, format: Format) -> Option<String> {
-    of_pane(model, pane, format).or_else(|| Some(sheet(export_sheet::of(model, pane)?, format)))
+pub fn of_kind(model: &Model, kind: &'static ObjectKind, format: Format) -> Option<String> {
+    of_list(model, kind, format).or_else(|| Some(sheet((kind.sheet)(model)?, format)))
 }
 
 fn sheet((names, rows): Sheet, format: Format) -> String {
@@ -108,9 +101,8 @@ fn clean(text: &str) -> String {
     format::clean(text).into_owned()
 }
 
-/// As [`text`], for any pane.
-pub fn of_pane(model: &Model, pane: Pane, format: Format) -> Option<String> {
-    let list = lists::of(pane)?;
+fn of_list(model: &Model, kind: &'static ObjectKind, format: Format) -> Option<String> {
+    let list = kind.list?;
     let columns = columns(model, list);
     Some(match format {
         Format::Text => plain(model, list, &columns),

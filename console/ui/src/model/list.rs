@@ -61,6 +61,8 @@ impl<K> ListState<K> {
             match find(selected) {
                 Some(at) => self.at = at,
                 None if self.mode == SelectionMode::Held => self.is_lost = true,
+                // The rows may not have arrived yet.
+                None if len == 0 => {}
                 // Select the neighbour of a removed row, not the top.
                 None => {
                     self.at = self.at.min(len.saturating_sub(1));
@@ -95,6 +97,20 @@ impl<K> ListState<K> {
         // `Top` means whichever row is first, also after new rows arrive.
         self.selected = if motion == Motion::Top { None } else { key(self.at) };
         self.is_lost = false;
+    }
+}
+
+/// The first visible line of a text after a motion.
+pub(crate) fn scrolled(top: usize, motion: Motion, page: usize) -> usize {
+    match motion {
+        Motion::Stay => top,
+        Motion::Up => top.saturating_sub(1),
+        Motion::Down => top + 1,
+        Motion::HalfUp | Motion::PageUp => top.saturating_sub(page),
+        Motion::HalfDown | Motion::PageDown => top + page,
+        Motion::Top => 0,
+        // The caller limits it when the length is known.
+        Motion::End => usize::MAX / 2,
     }
 }
 

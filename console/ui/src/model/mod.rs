@@ -6,7 +6,6 @@
 pub mod dialog;
 pub mod discovery;
 pub mod export;
-mod export_sheet;
 pub mod filter;
 pub mod history;
 pub mod list;
@@ -24,7 +23,7 @@ pub mod tour;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use panes::{Layout, Pane, RowCounts};
+use panes::{Layout, RowCounts};
 use serde::{Deserialize, Serialize};
 use shared_api::address;
 use shared_cluster::impact::Impact;
@@ -36,13 +35,16 @@ use shared_events::{CertificateExpiry, Event, Pool, Protection};
 use shared_time::WallTime;
 
 use crate::connection::{AgentId, AgentKind, ConnectionState, Identity, Listing, RetryJoin, Route};
-use crate::job::{Details, Lookup};
-use crate::kind::lists;
+use crate::job::Lookup;
+use crate::kind::detail::Field;
+use crate::kind::object::Hop;
+use crate::kind::resource::Resources;
+use crate::kind::{ObjectKind, lists};
 use crate::msg::{Action, CatalogWatch, DemoFault, PollError, Screen, Seek, Source};
 use crate::subjects::overview::attention;
 use crate::subjects::raft::{self, witness};
 use crate::subjects::services::state::{HealthCounts, Service};
-use crate::subjects::{access, checks, compare, doctor, events, instances, keys, members, metrics, network, services};
+use crate::subjects::{checks, compare, doctor, events, instances, keys, members, metrics, network, services};
 
 /// Start options; constant while the console runs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -85,7 +87,7 @@ pub struct Preferences {
     /// Names of keys with their actions; `None` turns a key off.
     pub keys: Vec<(String, Option<Action>)>,
     /// The columns to show in each list.
-    pub columns: Vec<(Pane, Vec<String>)>,
+    pub columns: Vec<(&'static ObjectKind, Vec<String>)>,
     /// Names of the configured clusters, and the one in use.
     pub contexts: Vec<String>,
     pub context: Option<String>,
@@ -243,15 +245,14 @@ pub struct Model {
     /// Left out of recordings and of the history, because values may be secrets.
     #[serde(skip)]
     pub keys: keys::state::KeyValues,
-    /// Left out like `keys`.
     #[serde(skip)]
-    pub access: access::state::Access,
+    pub resources: Resources,
     #[serde(skip)]
     pub doctor: doctor::state::Doctor,
     pub metrics: metrics::state::Metrics,
     /// The lookup for the open overlay, and its result once that has arrived. Left out like `keys`.
     #[serde(skip)]
-    pub lookup: Option<(Lookup, Option<Details>)>,
+    pub lookup: Option<(Lookup, Option<Vec<Field>>)>,
     /// Last value sent with [`crate::msg::Effect::Watch`].
     pub catalog_watch: CatalogWatch,
     pub event_log: events::state::EventLog,
@@ -280,11 +281,10 @@ pub struct Model {
     /// even if its row has moved or disappeared.
     #[serde(default)]
     pub pinned_node: Option<String>,
-    /// The screen with the row that opened this one. `esc` returns to it.
-    #[serde(default)]
-    pub opened_from: Option<Screen>,
-    /// Index of the focused pane of each screen.
-    pub focus: BTreeMap<Screen, usize>,
+    /// The links that were followed, oldest first. `esc` undoes the last one.
+    pub trail: Vec<Hop>,
+    /// The focused pane of each screen; the first one by default.
+    pub focus: BTreeMap<Screen, &'static ObjectKind>,
     pub overlay: Overlay,
     #[serde(default)]
     pub palette: palette::Palette,
@@ -338,9 +338,9 @@ impl Model {
             setup.addresses.iter().map(|address| Agent { address: address.clone(), ..Agent::default() }).collect();
         let mut model = Self { setup, agents, dirty: true, ..Self::default() };
         model.event_log.utc_offset_s = model.setup.utc_offset_s;
-        for (pane, names) in model.setup.preferences.columns.clone() {
+        for (kind, names) in model.setup.preferences.columns.clone() {
             // The names were checked when the file was read.
-            let _ = lists::choose_columns(&mut model, pane, &names);
+            let _ = lists::choose_columns(&mut model, kind, &names);
         }
         model
     }
@@ -446,15 +446,8 @@ impl Model {
     }
 
     /// Whether the agent in use says that ACLs hide rows of this pane, or instances that it counts.
-    pub fn is_filtered_by_acls(&self, pane: Pane) -> bool {
-        let is_shown = |list: &Listing| match (list, pane) {
-            (Listing::Members, Pane::Members) => self.members.pool == Pool::Lan,
-            (Listing::WanMembers, Pane::Members) => self.members.pool == Pool::Wan,
-            (Listing::Instances(service), Pane::Instances) => *service == self.instances.service,
-            (Listing::Instances(service), Pane::Services) => self.services.find(service).is_some(),
-            (Listing::Checks, Pane::Checks) | (Listing::Services, Pane::Services) | (Listing::Keys, Pane::Keys) => true,
-            _ => false,
-        };
+    pub fn is_filtered_by_acls(&self, kind: &'static ObjectKind) -> bool {
+        let is_shown = |listing| (kind.depends_on)(self, listing);
         self.agent().is_some_and(|agent| agent.filtered.iter().any(is_shown))
     }
 
@@ -512,21 +505,25 @@ impl Model {
         panes::layout(self.width, self.height)
     }
 
-    /// The focused pane.
-    pub fn pane(&self) -> Pane {
-        let panes = screens::row(self.screen).panes;
-        let at = self.focus.get(&self.screen).copied().unwrap_or(0);
-        panes[at.min(panes.len() - 1)]
+    /// The kind of the focused pane.
+    pub fn focused(&self) -> &'static ObjectKind {
+        let chosen = self.focus.get(&self.screen).copied();
+        chosen.or_else(|| ObjectKind::on(self.screen).next()).expect("every screen has a kind")
+    }
+
+    /// Name of the pinned node, or of the node of the selected row.
+    pub fn selected_node(&self) -> Option<String> {
+        self.pinned_node.clone().or_else(|| (self.focused().node)(self))
     }
 
     /// Filter of the focused pane, if it has one.
     pub fn filter(&self) -> Option<&filter::Filter> {
-        Some(&lists::of(self.pane())?.settings(self).filter)
+        Some(&self.focused().list?.settings(self).filter)
     }
 
     /// Access for changes of the filter.
     pub fn filter_mut(&mut self) -> Option<&mut filter::Filter> {
-        Some(&mut lists::of(self.pane())?.change(self).filter)
+        Some(&mut self.focused().list?.change(self).filter)
     }
 
     /// Keys enter text, because a dialog, the palette or a filter is open.

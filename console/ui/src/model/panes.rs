@@ -1,45 +1,6 @@
 //! Panes and their sizes. `update` computes the number of visible rows from them and `view` draws the same sizes.
 
-use serde::{Deserialize, Serialize};
-
 use super::Model;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Pane {
-    Servers,
-    Attention,
-    Checks,
-    RecentEvents,
-    Members,
-    Replication,
-    Elections,
-    Events,
-    Services,
-    Instances,
-    Suspicions,
-    RoundTrips,
-    Compare,
-    Findings,
-    Keys,
-    /// The value of the selected key.
-    Value,
-    Metrics,
-    Sessions,
-    Tokens,
-    Policies,
-    AuthMethods,
-    Versions,
-    Backup,
-    /// The selected row of the two above.
-    Diff,
-}
-
-impl Pane {
-    /// Lists each node or server once.
-    pub fn lists_nodes(self) -> bool {
-        matches!(self, Self::Servers | Self::Members | Self::Replication)
-    }
-}
 
 /// Lines above the body (header, tabs, verdict) and below it (status, footer).
 pub const ABOVE: u16 = 3;
@@ -51,9 +12,8 @@ const WHOLE: (u16, u16) = (80, 20);
 /// From this width on, panes are placed side by side.
 const WIDE: u16 = 100;
 const RECENT_EVENTS_HEIGHT: u16 = 8;
-/// Columns beside the name of a service: on the Overview, and in the pane of the Services screen.
+/// Columns beside the name of a service on the Overview.
 const SERVICE_FIGURES_WIDTH: usize = 8;
-const SERVICE_COLUMNS_WIDTH: usize = 24;
 
 /// Layout by terminal size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,97 +103,8 @@ pub fn raft_lines(layout: Layout) -> u16 {
     if layout == Layout::Wide { 2 } else { 0 }
 }
 
-/// Heights of the panes of the Network screen. A pane of height 0 is not drawn; the focused one always is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Network {
-    pub compare: u16,
-    pub suspicions: u16,
-    pub round_trips: u16,
-}
-
-pub fn network(model: &Model) -> Network {
-    let body = model.body_height();
-    let focus = model.pane();
-    // While the agents agree, their comparison is one line.
-    let compare = match () {
-        () if focus == Pane::Compare => {
-            if body < 30 {
-                body
-            } else {
-                body * 3 / 5
-            }
-        }
-        () if model.compare.has_difference(model.active) => (body / 2).clamp(6, 16),
-        () => 3,
-    };
-    let rest = body.saturating_sub(compare);
-    let suspicions = match () {
-        () if rest >= 12 => bounded(model.network.nodes.len() + 4, 5, rest / 2),
-        () if focus == Pane::RoundTrips => 0,
-        () => rest,
-    };
-    Network { compare: compare.min(body), suspicions, round_trips: rest - suspicions }
-}
-
-/// Height of the checks below services and instances. Only tall terminals show them without the focus.
-pub fn checks_height(model: &Model) -> u16 {
-    match model.body_height() {
-        body @ 36.. => body / 3,
-        body @ 24.. if model.pane() == Pane::Checks => body / 2,
-        body if model.pane() == Pane::Checks => body,
-        _ => 0,
-    }
-}
-
-/// Height of services and instances together, with their filter line.
-pub fn services_body(model: &Model) -> u16 {
-    model.body_height() - checks_height(model)
-}
-
-/// Height of a pane of the Access screen. Without ACLs, tokens and policies need one line each.
-pub fn access(model: &Model, pane: Pane) -> u16 {
-    let body = model.body_height();
-    let (tokens, policies) = if model.has_access_control() { (body * 3 / 8, body * 3 / 10) } else { (3, 3) };
-    match pane {
-        Pane::Tokens => tokens,
-        Pane::Policies | Pane::AuthMethods => policies,
-        _ => body.saturating_sub(tokens + policies),
-    }
-}
-
-/// Width of the service table beside the instance table. Long names get up to half of the screen.
-pub fn services_width(width: u16, name_width: usize) -> u16 {
-    bounded(name_width + SERVICE_COLUMNS_WIDTH, (width * 7 / 20).clamp(46, 64), width / 2)
-}
-
-/// Height of the service table above the instance table.
-pub fn services_height(body: u16, services: usize) -> u16 {
-    bounded(services + 3, 5, (body / 2).max(5))
-}
-
-/// Detail lines about the selected instance, if there is room for them.
-pub fn instance_lines(height: u16) -> u16 {
-    if height >= 9 { 4 } else { 0 }
-}
-
-fn bounded(rows: usize, least: u16, most: u16) -> u16 {
+pub(crate) fn bounded(rows: usize, least: u16, most: u16) -> u16 {
     u16::try_from(rows).unwrap_or(u16::MAX).clamp(least, most.max(least))
-}
-
-/// Width of the list of keys beside the value.
-pub fn keys_width(width: u16) -> u16 {
-    (width * 2 / 5).clamp(40, 64)
-}
-
-/// Height of the list of keys above the value.
-pub fn keys_height(body: u16) -> u16 {
-    (body / 2).max(5)
-}
-
-/// Columns for the text of the value.
-pub fn value_width(width: u16, is_whole_width: bool) -> u16 {
-    let pane = if is_whole_width { width } else { width.saturating_sub(keys_width(width)) };
-    pane.saturating_sub(4)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! The table of screens: one row per screen, with its key, its title, its panes and the keys that work on it.
+//! The table of screens: one row per screen, with its key, its title and the keys that work on it.
 
-use super::panes::Pane;
+use crate::kind::ObjectKind;
 use crate::msg::Screen;
 use crate::subjects::events::state::Kind;
 
@@ -13,12 +13,16 @@ pub struct ScreenRow {
     pub title: &'static str,
     /// Title on narrow terminals.
     pub short_title: &'static str,
-    /// Panes that can have the focus, in tab order. At least one.
-    pub panes: &'static [Pane],
-    /// Optional keys that work here.
+    /// Optional keys that work here, beside the actions of its kinds.
     pub keys: &'static [KeySet],
     /// Events at which `[` and `]` stop; `None` for all.
     pub history: Option<Kind>,
+}
+
+impl ScreenRow {
+    pub fn has(&self, keys: KeySet) -> bool {
+        self.keys.contains(&keys) || ObjectKind::on(self.screen).any(|kind| kind.actions.contains(&keys))
+    }
 }
 
 /// Groups of keys that work on some screens only; `keymap` has the keys.
@@ -40,8 +44,8 @@ pub enum KeySet {
     KeyValues,
     /// Marking and deregistering service instances.
     Instances,
-    /// Sessions and tokens.
-    Access,
+    Sessions,
+    Tokens,
     /// Opening the history of a folder.
     FolderHistory,
     /// The rows of the history of keys.
@@ -51,24 +55,13 @@ pub enum KeySet {
 }
 
 /// All screens, in the order of the tabs.
-///
-/// To add a screen:
-/// 1. Add a variant to [`Screen`] and a row here.
-/// 2. Write its draw function in `view/NAME.rs` and call it in `view::screen`. It is not in the row, because
-///    `model` must not know the terminal.
-/// 3. If no existing pane fits, add one to [`Pane`]: its data in `model/NAME.rs`, its key handling in
-///    `update/panes/NAME.rs`, its drawing in `view::pane`.
-///
-/// The compiler reports each `match` that lacks the new screen or pane. Tabs, help, footer, number keys and
-/// stepping through time use the row.
 pub const SCREENS: &[ScreenRow] = &[
     ScreenRow {
         screen: Screen::Overview,
         key: '1',
         title: "Overview",
         short_title: "Over",
-        panes: &[Pane::Servers, Pane::Attention, Pane::RecentEvents],
-        keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Zoom, KeySet::Nodes, KeySet::Maintenance],
+        keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Zoom],
         history: None,
     },
     ScreenRow {
@@ -76,8 +69,7 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '2',
         title: "Members",
         short_title: "Memb",
-        panes: &[Pane::Members],
-        keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Nodes, KeySet::Maintenance],
+        keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab],
         history: Some(Kind::Gossip),
     },
     ScreenRow {
@@ -85,8 +77,7 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '3',
         title: "Raft",
         short_title: "Raft",
-        panes: &[Pane::Replication, Pane::Elections],
-        keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Zoom, KeySet::Nodes, KeySet::Timeline],
+        keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Zoom, KeySet::Timeline],
         history: Some(Kind::Raft),
     },
     ScreenRow {
@@ -94,8 +85,7 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '4',
         title: "Services",
         short_title: "Svc",
-        panes: &[Pane::Services, Pane::Instances, Pane::Checks],
-        keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Zoom, KeySet::Maintenance, KeySet::Instances],
+        keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Zoom],
         history: Some(Kind::Check),
     },
     ScreenRow {
@@ -103,8 +93,7 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '5',
         title: "Events",
         short_title: "Events",
-        panes: &[Pane::Events],
-        keys: &[KeySet::Filter, KeySet::Sort, KeySet::EventLog],
+        keys: &[KeySet::Filter, KeySet::Sort],
         history: None,
     },
     ScreenRow {
@@ -112,8 +101,7 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '6',
         title: "Network",
         short_title: "Net",
-        panes: &[Pane::Suspicions, Pane::RoundTrips, Pane::Compare],
-        keys: &[KeySet::Tab, KeySet::Zoom, KeySet::Nodes],
+        keys: &[KeySet::Tab, KeySet::Zoom],
         history: Some(Kind::Gossip),
     },
     ScreenRow {
@@ -121,7 +109,6 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '7',
         title: "Doctor",
         short_title: "Doctor",
-        panes: &[Pane::Findings],
         keys: &[KeySet::Filter, KeySet::Sort, KeySet::Zoom],
         history: None,
     },
@@ -130,8 +117,7 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '8',
         title: "Keys",
         short_title: "Keys",
-        panes: &[Pane::Keys, Pane::Value],
-        keys: &[KeySet::Filter, KeySet::Tab, KeySet::Zoom, KeySet::KeyValues, KeySet::FolderHistory],
+        keys: &[KeySet::Filter, KeySet::Tab, KeySet::Zoom],
         history: None,
     },
     ScreenRow {
@@ -139,7 +125,6 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '9',
         title: "Metrics",
         short_title: "Metr",
-        panes: &[Pane::Metrics],
         keys: &[],
         history: Some(Kind::Raft),
     },
@@ -148,8 +133,7 @@ pub const SCREENS: &[ScreenRow] = &[
         key: '0',
         title: "Access",
         short_title: "Acc",
-        panes: &[Pane::Sessions, Pane::Tokens, Pane::Policies, Pane::AuthMethods],
-        keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Zoom, KeySet::Access],
+        keys: &[KeySet::Filter, KeySet::Sort, KeySet::Tab, KeySet::Zoom],
         history: None,
     },
 ];
@@ -161,8 +145,7 @@ pub const INNER_SCREENS: &[ScreenRow] = &[
         key: '8',
         title: "Key history",
         short_title: "Key history",
-        panes: &[Pane::Versions, Pane::Diff],
-        keys: &[KeySet::Filter, KeySet::Tab, KeySet::Zoom, KeySet::FolderHistory, KeySet::Versions, KeySet::Restore],
+        keys: &[KeySet::Filter, KeySet::Tab, KeySet::Zoom],
         history: None,
     },
     ScreenRow {
@@ -170,8 +153,7 @@ pub const INNER_SCREENS: &[ScreenRow] = &[
         key: 'b',
         title: "Backup",
         short_title: "Backup",
-        panes: &[Pane::Backup, Pane::Diff],
-        keys: &[KeySet::Filter, KeySet::Tab, KeySet::Zoom, KeySet::Restore],
+        keys: &[KeySet::Filter, KeySet::Tab, KeySet::Zoom],
         history: None,
     },
 ];

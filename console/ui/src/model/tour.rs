@@ -9,7 +9,6 @@ use shared_text::t;
 use shared_time::WallTime;
 
 use super::Model;
-use crate::actions::target;
 use crate::msg::{DemoFault, FaultKind};
 
 /// How long the last line stays.
@@ -92,7 +91,7 @@ impl Tour {
         };
         Some(match order {
             None => t!("Try {number} of 3: {remark}", number, remark),
-            Some((node, order)) if target::selected_member(model).as_ref() == Some(&node) => {
+            Some((node, order)) if model.selected_node().as_ref() == Some(&node) => {
                 t!("Try {number} of 3: {remark}; {order}", number, remark, order)
             }
             Some((node, order)) => t!("Try {number} of 3: type :goto {node}, then {order}", number, node, order),

@@ -1,4 +1,6 @@
-//! One folder for each subject.
+//! One folder for each subject, and the table of all kinds of objects.
+//!
+//! In a folder, `kind` has the definitions, `state` the data, `update` their changes and `view` the drawing.
 
 pub mod access;
 pub mod checks;
@@ -14,3 +16,34 @@ pub mod network;
 pub mod overview;
 pub mod raft;
 pub mod services;
+
+use crate::kind::ObjectKind;
+
+/// All kinds of objects. Those of one screen are in tab order.
+pub(crate) static KINDS: &[&ObjectKind] = &[
+    &raft::kind::SERVERS,
+    &overview::kind::ATTENTION,
+    &overview::kind::RECENT_EVENTS,
+    &members::kind::MEMBERS,
+    &raft::kind::REPLICATION,
+    &elections::kind::ELECTIONS,
+    &services::kind::SERVICES,
+    &instances::kind::INSTANCES,
+    &checks::kind::CHECKS,
+    &events::kind::EVENTS,
+    &network::kind::SUSPICIONS,
+    &network::kind::ROUND_TRIPS,
+    &compare::kind::COMPARE,
+    &doctor::kind::FINDINGS,
+    &keys::kind::KEYS,
+    &keys::kind::VALUE,
+    &keys::versions::kind::VERSIONS,
+    &keys::restore::kind::DIFF,
+    &keys::backup::kind::BACKUP,
+    &keys::restore::kind::BACKUP_DIFF,
+    &metrics::kind::METRICS,
+    &access::sessions::SESSIONS,
+    &access::tokens::TOKENS,
+    &access::policies::POLICIES,
+    &access::auth_methods::AUTH_METHODS,
+];

@@ -1,19 +1,20 @@
 //! Applies key actions to the model.
 
 use shared_cluster::mark::Mark;
-use shared_events::Level;
 use shared_text::t;
 
-use super::{clipboard, dialog, discovery, palette, panes};
+use super::{clipboard, dialog, discovery, navigation, palette, selection};
 use crate::connection::AgentId;
-use crate::kind::lists::{self, List};
+use crate::kind::ObjectKind;
+use crate::kind::lists::List;
 use crate::model::export::{self, Format};
-use crate::model::panes::{Layout, Pane};
-use crate::model::{Model, Overlay, StatusMessage, screens};
+use crate::model::list::scrolled;
+use crate::model::panes::Layout;
+use crate::model::{Model, Overlay, StatusMessage};
 use crate::msg::{Action, CopyFormat, Effect, Motion, Screen, Zoom};
 use crate::subjects::keys::restore;
 use crate::subjects::raft::recovery;
-use crate::subjects::{compare, doctor};
+use crate::subjects::{compare, events, instances};
 use crate::text_field::Edit;
 
 pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
@@ -21,18 +22,18 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     model.status_message = None;
     model.attention.gathered_in.take_if(|_| !only_browses(action));
     match action {
-        Action::Show(screen) => show_screen(model, screen),
+        Action::Show(screen) => navigation::show_screen(model, screen),
         Action::ShowCompare => {
-            show_screen(model, Screen::Network);
+            navigation::show_screen(model, Screen::Network);
             compare::update::show(model);
         }
         Action::NextPane => move_focus(model, 1),
         Action::PreviousPane => move_focus(model, -1),
         Action::Move(motion) => go(model, motion),
-        Action::SelectRow { pane, at } => select_row(model, pane, at),
+        Action::SelectRow { kind, at } => select_row(model, kind, at),
         Action::Open if model.overlay == Overlay::Columns => return change_list(model, action),
         Action::Save if model.overlay == Overlay::Export => return save_list(model),
-        Action::Open => return open(model),
+        Action::Open => return (model.focused().open)(model),
         Action::Left | Action::Right => move_sideways(model, action),
         Action::FilterOpen
         | Action::FilterChar(_)
@@ -48,7 +49,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::Copy(format) => return copy(model, format),
         Action::Freeze if model.event_log.follow => model.event_log.freeze(),
         Action::Freeze | Action::Follow => model.event_log.follow(),
-        Action::NextLevel => return next_level(model),
+        Action::NextLevel => return events::kind::next_level(model),
         Action::NextKind => {
             model.event_log.kinds = model.event_log.kinds.next();
             model.event_log.apply_filters();
@@ -72,7 +73,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
             return vec![Effect::AskToken];
         }
         Action::OpenDialog(kind) => return dialog::open(model, kind),
-        Action::Mark => mark(model),
+        Action::Mark => instances::kind::toggle_mark(model),
         Action::Dialog(key) => return dialog::key(model, key),
         // Handled by `update`, which knows both present and past.
         Action::TimeTravel(_) | Action::Play(_) | Action::Back | Action::Quit => {}
@@ -98,51 +99,6 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
 /// The keys that are pressed in quick succession; they change nothing but the view of a list.
 fn only_browses(action: Action) -> bool {
     matches!(action, Action::Move(_) | Action::FilterChar(_) | Action::FilterEdit(_) | Action::NextSort)
-}
-
-/// Marks the selected instance, or removes its mark, and goes to the next one.
-fn mark(model: &mut Model) {
-    let Some(key) = model.instances.selected().filter(|_| model.pane() == Pane::Instances).map(|row| row.key()) else {
-        dialog::reject(model, t!("no instance is selected: press tab for the instances").to_owned());
-        return;
-    };
-    if !model.instances.marked.remove(&key) {
-        model.instances.marked.insert(key);
-    }
-    panes::select(model, Motion::Down);
-}
-
-fn open(model: &mut Model) -> Vec<Effect> {
-    if model.pane() == Pane::Findings {
-        return doctor::update::open_subject(model);
-    }
-    if (panes::handler(model.pane()).open)(model) {
-        show(model, Overlay::Detail);
-    }
-    Vec::new()
-}
-
-fn show_screen(model: &mut Model, screen: Screen) {
-    if screen == Screen::Doctor {
-        doctor::update::opened(model);
-    }
-    model.screen = screen;
-    // The comparison has a key of its own.
-    if model.pane() == Pane::Compare {
-        model.focus.remove(&screen);
-    }
-    model.dialog = None;
-    model.overlay = Overlay::None;
-    model.zoomed = false;
-    model.opened_from = None;
-    unpin_elsewhere(model);
-}
-
-/// Forgets the node of the last operation in a pane where it is not selected: keys must not refer to it there.
-fn unpin_elsewhere(model: &mut Model) {
-    if !model.pane().lists_nodes() {
-        model.pinned_node = None;
-    }
 }
 
 /// Filters, sorts and searches the list of the focused pane, and chooses its columns.
@@ -191,33 +147,33 @@ fn move_focus(model: &mut Model, by: isize) {
     if model.screen == Screen::Members {
         return model.members.switch_pool();
     }
-    let panes = screens::row(model.screen).panes.len();
-    let at = model.focus.get(&model.screen).copied().unwrap_or(0).min(panes - 1);
-    let at = at.saturating_add_signed(by + isize::try_from(panes).unwrap_or(1)) % panes;
-    model.focus.insert(model.screen, at);
+    let kinds: Vec<_> = ObjectKind::on(model.screen).collect();
+    let at = (focus_position(model) + kinds.len()).saturating_add_signed(by) % kinds.len();
+    navigation::focus(model, kinds[at]);
 }
 
-fn select_row(model: &mut Model, pane: usize, at: usize) {
-    model.focus.insert(model.screen, pane);
+fn focus_position(model: &Model) -> usize {
+    ObjectKind::on(model.screen).position(|kind| kind == model.focused()).unwrap_or(0)
+}
+
+fn select_row(model: &mut Model, kind: &'static ObjectKind, at: usize) {
+    navigation::focus(model, kind);
     model.pinned_node = None;
-    if model.pane() == Pane::Events && model.event_log.follow {
-        model.event_log.freeze();
-    }
-    if let Some(list) = lists::of(model.pane()) {
+    if let Some(list) = model.focused().list {
         list.select(model, at);
     }
 }
 
 /// Moves the focus without starting again at the other end.
 fn move_sideways(model: &mut Model, action: Action) {
-    let panes = screens::row(model.screen).panes;
-    let at = panes.iter().position(|pane| *pane == model.pane()).unwrap_or(0);
+    let count = ObjectKind::on(model.screen).count();
+    let at = focus_position(model);
     let text = match action {
         Action::Left if model.overlay != Overlay::None => return show(model, Overlay::None),
         _ if model.overlay != Overlay::None => t!("j and k scroll, esc closes this"),
         Action::Left if at > 0 => return move_focus(model, -1),
-        Action::Right if at + 1 < panes.len() => return move_focus(model, 1),
-        _ if panes.len() == 1 => t!("this screen has one pane: numbers open the other screens"),
+        Action::Right if at + 1 < count => return move_focus(model, 1),
+        _ if count == 1 => t!("this screen has one pane: numbers open the other screens"),
         Action::Left => t!("this is the first pane: l goes to the next one"),
         _ => t!("this is the last pane: h goes to the one before"),
     };
@@ -227,31 +183,23 @@ fn move_sideways(model: &mut Model, action: Action) {
 /// Scrolls the open overlay, or moves the selection of the focused pane.
 fn go(model: &mut Model, motion: Motion) {
     if model.overlay == Overlay::None {
-        return panes::select(model, motion);
+        return selection::select(model, motion);
     }
     let page = usize::from(model.body_height().max(2)) / 2;
     let choices = match model.overlay {
-        Overlay::Columns => lists::of(model.pane()).map(|list| list.choices(model).len()),
+        Overlay::Columns => model.focused().list.map(|list| list.choices(model).len()),
         Overlay::Export => Some(Format::ALL.len()),
         _ => None,
     };
     let at = if choices.is_some() { model.choice } else { model.overlay_top };
-    let to = match motion {
-        Motion::Stay => at,
-        Motion::Up => at.saturating_sub(1),
-        Motion::Down => at + 1,
-        Motion::PageUp | Motion::HalfUp => at.saturating_sub(page),
-        Motion::PageDown | Motion::HalfDown => at + page,
-        Motion::Top => 0,
-        Motion::End => usize::MAX / 2,
-    };
+    let to = scrolled(at, motion, page);
     match choices {
         Some(choices) => model.choice = to.min(choices.saturating_sub(1)),
         None => model.overlay_top = to,
     }
 }
 
-/// Undoes one level: the dialog or overlay, the filter, the zoom, the inner pane, the screen that a row opened. Returns
+/// Undoes one level: the dialog or overlay, the filter, the zoom, the inner pane, the link that was followed. Returns
 /// whether there was one.
 pub(super) fn back(model: &mut Model) -> bool {
     if model.dialog.is_some() {
@@ -263,39 +211,22 @@ pub(super) fn back(model: &mut Model) -> bool {
         filter.wipe();
     } else if model.zoomed && model.layout() != Layout::Single {
         model.zoomed = false;
-    } else if matches!(model.pane(), Pane::Instances | Pane::Checks | Pane::Value | Pane::Diff) {
-        model.focus.insert(model.screen, 0);
-        unpin_elsewhere(model);
-    } else if go_up(model) {
-        return true;
-    } else if let Some(screen) = model.opened_from.take() {
-        model.screen = screen;
-        unpin_elsewhere(model);
     } else {
-        return false;
+        return navigation::back(model);
     }
     true
 }
 
-/// Opens the folder from which the list was opened. Returns whether there is one.
-fn go_up(model: &mut Model) -> bool {
-    match model.pane() {
-        Pane::Keys => model.keys.up(),
-        Pane::Versions => model.keys.history.close_key(),
-        Pane::Backup => model.keys.browser.up(),
-        _ => false,
-    }
-}
-
 fn filter(model: &mut Model, action: Action) {
-    // The newest events are a part of the Events screen, which can be filtered.
-    if model.pane() == Pane::RecentEvents {
-        model.screen = Screen::Events;
+    // An excerpt has no filter, but the whole list has one.
+    let original = model.focused().original();
+    if model.filter().is_none() && original.list.is_some() {
+        navigation::focus(model, original);
     }
     // The operator looks for another row.
     model.pinned_node = None;
     // A time is gone to, not filtered by.
-    let is_time = model.pane() == Pane::Events && crate::subjects::events::kind::time(model).is_some();
+    let is_time = model.focused().list.is_some_and(|list| list.sought_time(model).is_some());
     let Some(filter) = model.filter_mut() else { return };
     match action {
         Action::FilterOpen => {
@@ -342,7 +273,7 @@ fn find(model: &mut Model, is_forward: bool) -> Vec<Effect> {
 
 /// The list of the focused pane. Reports if there is none.
 fn focused_list(model: &mut Model) -> Option<&'static dyn List> {
-    let list = lists::of(model.pane());
+    let list = model.focused().list;
     if list.is_none() {
         let text = t!("this pane has no list with columns: tab goes to the next one").to_owned();
         model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
@@ -386,20 +317,6 @@ fn copy(model: &mut Model, format: CopyFormat) -> Vec<Effect> {
     };
     model.status_message = Some(StatusMessage { at: model.now, mark, text: message });
     text.map(Effect::Copy).into_iter().collect()
-}
-
-/// Cycles from info to more detailed levels, then to less detailed ones.
-fn next_level(model: &mut Model) -> Vec<Effect> {
-    let level = match model.event_log.level {
-        Level::Info => Level::Debug,
-        Level::Debug => Level::Trace,
-        Level::Trace => Level::Error,
-        Level::Error => Level::Warn,
-        Level::Warn => Level::Info,
-    };
-    model.event_log.level = level;
-    model.event_log.apply_filters();
-    vec![Effect::LogLevel(level)]
 }
 
 fn next_agent(model: &mut Model) -> Vec<Effect> {

@@ -9,20 +9,17 @@ use shared_cluster::timeline::Phase;
 use shared_events::MemberStatus;
 use shared_text::t;
 
-use super::{dialog, discovery, lookup, operation, panes, task, tour};
+use super::{dialog, discovery, lookup, operation, selection, task, tour};
+use crate::kind::ObjectKind;
 use crate::model::list::SelectionMode;
-use crate::model::panes::{Layout, Pane};
-use crate::model::{Model, Overlay, screens};
-use crate::msg::{Effect, Screen};
+use crate::model::panes::Layout;
+use crate::model::{Model, Overlay};
+use crate::msg::Effect;
 use crate::subjects::events::log_entries;
 use crate::subjects::keys::restore;
 use crate::subjects::overview::attention;
 use crate::subjects::services::catalog;
 use crate::subjects::{compare, doctor};
-
-/// Panes that are refreshed even while hidden, since other screens show their counts or rows. All others are sorted
-/// only while they are visible.
-const ALWAYS: [Pane; 6] = [Pane::Servers, Pane::Attention, Pane::Checks, Pane::Members, Pane::Elections, Pane::Events];
 
 /// Rebuilds derived state. Returns the effects for data that is needed now.
 pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
@@ -47,12 +44,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
         model.members.find_late(model.now);
         model.attention.rows = attention::gather(model);
     }
-    let on_screen = screens::row(model.screen).panes;
-    for pane in ALWAYS.iter().chain(on_screen.iter().filter(|pane| !ALWAYS.contains(pane))) {
-        let page = page(model, *pane);
-        let mode = selection_mode(model, *pane);
-        panes::refresh(model, *pane, page, mode);
-    }
+    refresh_panes(model);
     // Operations and dialogs always refer to the present.
     if model.moment.is_none() {
         if model.setup.demo
@@ -82,29 +74,31 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     Vec::new()
 }
 
-/// Protects the selection of a row that is shown elsewhere or about to be changed.
-fn selection_mode(model: &Model, pane: Pane) -> SelectionMode {
-    let focus = model.pane();
-    let is_same = focus == pane || (focus, pane) == (Pane::Replication, Pane::Servers);
-    match pane {
-        _ if model.pinned_node.is_some() && pane.lists_nodes() => SelectionMode::Held,
-        _ if is_same && model.overlay == Overlay::Detail => SelectionMode::Held,
-        Pane::Services if focus == Pane::Instances => SelectionMode::Held,
-        Pane::Instances if is_same => SelectionMode::Pinned,
-        _ => SelectionMode::Free,
+fn refresh_panes(model: &mut Model) {
+    let screen = model.screen;
+    // Two panes with one list must not both scroll it.
+    let is_mirrored = |kind| ObjectKind::on(screen).any(|it| it.mirrors == Some(kind) && it.list.is_some());
+    let always = ObjectKind::all().filter(|kind| kind.pane.is_refreshed_while_hidden && !is_mirrored(kind));
+    let visible = ObjectKind::on(screen).filter(|kind| !kind.pane.is_refreshed_while_hidden);
+    for kind in always.chain(visible) {
+        selection::refresh(model, kind, page(model, kind), selection_mode(model, kind));
     }
 }
 
+/// Protects the selection of a row that is shown elsewhere or about to be changed.
+fn selection_mode(model: &Model, kind: &'static ObjectKind) -> SelectionMode {
+    let is_pinned = model.pinned_node.is_some() && kind.lists_nodes;
+    let shows_detail = model.focused() == kind && model.overlay == Overlay::Detail;
+    if is_pinned || shows_detail { SelectionMode::Held } else { (kind.pane.selection_mode)(model) }
+}
+
 /// Number of visible rows of a pane.
-fn page(model: &Model, pane: Pane) -> usize {
+pub(super) fn page(model: &Model, kind: &'static ObjectKind) -> usize {
     if model.layout() == Layout::Tiny {
         return 1;
     }
-    // Servers and Replication share one list, so use the pane on screen.
-    let pane = if pane == Pane::Servers && model.screen == Screen::Raft { Pane::Replication } else { pane };
-    let handler = panes::handler(pane);
-    let height = if model.is_single() { model.body_height() } else { (handler.height)(model) };
-    usize::from(height.saturating_sub((handler.overhead)(model, height)))
+    let height = if model.is_single() { model.body_height() } else { (kind.pane.height)(model) };
+    usize::from(height.saturating_sub((kind.pane.overhead)(model, height)))
 }
 
 /// Records the current role of each server on the timeline. More precise records from events are kept.

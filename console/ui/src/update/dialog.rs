@@ -6,8 +6,7 @@ use shared_events::Level;
 use shared_text::t;
 use shared_time::WallTime;
 
-use super::{operation, panes, task};
-use crate::actions::target::selected_member;
+use super::{operation, selection, task};
 use crate::actions::{self, AnyAction, Opening, Plan};
 use crate::change_request::{AddressProbe, ProbeResult};
 use crate::model::dialog::{Dialog, Field, Form, InsertResult};
@@ -44,9 +43,9 @@ pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
 
 pub(crate) fn show(model: &mut Model, action: AnyAction) {
     if !action.get().subject().is_empty()
-        && let Some(node) = selected_member(model)
+        && let Some(node) = model.selected_node()
     {
-        panes::pin(model, &node);
+        selection::pin(model, &node);
     }
     let form = Form::new(model, action);
     set(model, Some(Dialog::Asking(Box::new(form))));
@@ -253,10 +252,10 @@ pub(super) fn refresh(model: &mut Model) {
 
 /// Injects a fault into the selected demo node, without confirmation.
 pub(super) fn demo(model: &mut Model, action: DemoAction) -> Vec<Effect> {
-    match selected_member(model) {
+    match model.selected_node() {
         Some(node) => {
             // Keep the row selected: the next key may remove the fault after the rows have moved.
-            panes::pin(model, &node);
+            selection::pin(model, &node);
             vec![Effect::Demo { node, action }]
         }
         None => reject(model, t!("no demo node is selected: press tab for the servers").to_owned()),

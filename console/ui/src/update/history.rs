@@ -12,6 +12,7 @@ use shared_events::Level;
 use shared_text::t;
 use shared_time::WallTime;
 
+use crate::kind::ObjectKind;
 use crate::model::history::{Chapter, History, Moment, Retention, Step, StepFilter};
 use crate::model::{Model, Overlay, Recording, StatusMessage};
 use crate::msg::{Effect, Msg, PlaySpeed, Seek, SeekTo, TimeStep};
@@ -35,9 +36,12 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
         let past = model.past.take();
         let chapter = model.chapter.take();
         let keys = std::mem::take(&mut model.keys);
-        let private = (std::mem::take(&mut model.access), model.lookup.take(), model.task.take(), model.dialog.take());
-        history.store_model(model.clone());
-        (model.access, model.lookup, model.task, model.dialog) = private;
+        let private = (model.lookup.take(), model.task.take(), model.dialog.take());
+        let mut copy = model.clone();
+        copy.resources.forget_confidential();
+        copy.trail.clear();
+        history.store_model(copy);
+        (model.lookup, model.task, model.dialog) = private;
         (model.past, model.chapter, model.keys) = (past, chapter, keys);
     }
     let seq = match &msg {
@@ -375,22 +379,20 @@ fn copy_view(to: &mut Model, from: &Model) {
     (to.width, to.height) = (from.width, from.height);
     to.setup = from.setup.clone();
     to.pinned_node = from.pinned_node.clone();
-    (to.screen, to.opened_from) = (from.screen, from.opened_from);
+    to.screen = from.screen;
+    to.trail = from.trail.clone();
     to.focus = from.focus.clone();
     to.overlay = if from.overlay == Overlay::Dialog { Overlay::None } else { from.overlay };
     to.overlay_top = from.overlay_top;
     to.palette = from.palette.clone();
     to.zoomed = from.zoomed;
     to.span = from.span;
-    to.members.copy_view(&from.members);
-    to.network.copy_view(&from.network);
-    to.raft.table.copy_view(&from.raft.table);
-    to.raft.elections.table.copy_view(&from.raft.elections.table);
-    to.attention.table.copy_view(&from.attention.table);
-    to.checks.table.copy_view(&from.checks.table);
-    to.services.table.copy_view(&from.services.table);
+    to.members.pool = from.members.pool;
     to.instances.select_service(&from.instances.service);
-    to.instances.table.copy_view(&from.instances.table);
+    to.network.copy_view(&from.network);
+    for list in ObjectKind::all().filter(|kind| !kind.is_confidential).filter_map(|kind| kind.list) {
+        list.copy_view(to, from);
+    }
     (to.dialog, to.status_message) = (None, None);
     to.dirty = true;
 }

@@ -13,12 +13,13 @@ mod discovery;
 mod event;
 mod history;
 mod lookup;
+pub mod navigation;
 mod operation;
 pub(crate) mod palette;
-mod panes;
 mod paste;
 pub mod permissions;
 mod polled;
+pub(crate) mod selection;
 pub mod task;
 mod tour;
 

@@ -5,12 +5,16 @@ use shared_cluster::operation::OperationKind;
 use shared_events::Pool;
 use shared_text::t;
 
-use super::{dialog, refresh_derived, update};
+use super::{dialog, navigation, update};
 use crate::actions::target;
 use crate::keymap::commands::{self, Command, Run, STATUSES};
 use crate::keymap::{self, TABLE};
 use crate::model::{Model, Overlay};
 use crate::msg::{Action, Effect, Msg, PaletteKey, Screen};
+use crate::subjects::keys::kind::key_ref;
+use crate::subjects::members::kind::MEMBERS;
+use crate::subjects::raft::kind::REPLICATION;
+use crate::subjects::services::kind::SERVICES;
 use crate::text_field::Edit;
 
 pub(super) fn open(model: &mut Model, text: &str) {
@@ -131,11 +135,15 @@ fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effec
         }
         // Operations and demo faults refer to the selected row.
         _ => {
-            let screen = match action {
-                Action::OpenDialog(OperationKind::Transfer | OperationKind::RemovePeer) => Screen::Raft,
-                _ => Screen::Members,
+            let shown = model.shown_mut();
+            let target = match action {
+                Action::OpenDialog(OperationKind::Transfer | OperationKind::RemovePeer) => {
+                    let server = shown.servers.iter().find(|row| row.node == argument);
+                    server.map_or(REPLICATION.whole_list(), |server| REPLICATION.object(&server.id))
+                }
+                _ => MEMBERS.object(argument),
             };
-            let mut effects = select_node(model.shown_mut(), screen, argument);
+            let mut effects = navigation::jump(shown, &target);
             effects.extend(update(model, Msg::Action(action)));
             effects
         }
@@ -145,7 +153,7 @@ fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effec
 /// Shows a node, a service, or the first member with a status.
 fn goto(model: &mut Model, target: &str) -> Vec<Effect> {
     if let Some(key) = target.strip_prefix('/').filter(|_| model.services.find(target).is_none()) {
-        return select_key(model, key);
+        return navigation::jump(model, &key_ref(key));
     }
     let status = STATUSES.into_iter().find(|status| status_word(*status) == target);
     let with_status = status.and_then(|status| model.members.lan().find(|member| member.state.status == status));
@@ -154,50 +162,6 @@ fn goto(model: &mut Model, target: &str) -> Vec<Effect> {
         None if target == "leader" => model.raft.leader_name().map(str::to_owned),
         None => model.members.find(Pool::Lan, target).map(|member| member.state.name.clone()),
     };
-    match node {
-        Some(node) => select_node(model, Screen::Members, &node),
-        None => select_service(model, target),
-    }
-}
-
-fn show(model: &mut Model, screen: Screen) {
-    update(model, Msg::Action(Action::Show(screen)));
-    model.focus.insert(screen, 0);
-}
-
-pub(crate) fn select_node(model: &mut Model, screen: Screen, node: &str) -> Vec<Effect> {
-    show(model, screen);
-    model.pinned_node = None;
-    if screen == Screen::Raft {
-        model.raft.table.list.selected = model.servers.iter().find(|row| row.node == node).map(|row| row.id.clone());
-        return refresh_derived(model);
-    }
-    if model.members.pool == Pool::Wan {
-        model.members.switch_pool();
-    }
-    model.members.table.list.selected = Some(node.to_owned());
-    let effects = refresh_derived(model);
-    if model.members.selected().is_some_and(|member| member.state.name == node) {
-        return effects;
-    }
-    // The filter hides the node.
-    model.members.table.settings.filter.wipe();
-    model.members.table.invalidate();
-    model.members.table.list.selected = Some(node.to_owned());
-    refresh_derived(model)
-}
-
-pub(crate) fn select_service(model: &mut Model, service: &str) -> Vec<Effect> {
-    show(model, Screen::Services);
-    model.services.table.settings.filter.wipe();
-    model.services.table.invalidate();
-    model.services.table.list.selected = Some(service.to_owned());
-    refresh_derived(model)
-}
-
-pub(crate) fn select_key(model: &mut Model, key: &str) -> Vec<Effect> {
-    show(model, Screen::Keys);
-    let folder = key.trim_end_matches('/').rfind('/').map_or("", |at| &key[..=at]);
-    model.keys.open(folder, Some(key.to_owned()));
-    refresh_derived(model)
+    let object = node.map_or_else(|| SERVICES.object(target), |node| MEMBERS.object(node));
+    navigation::jump(model, &object)
 }

@@ -81,10 +81,7 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
             model.raft.sync_times = times.or(model.raft.sync_times);
             metrics(model, agent, at, sample);
         }
-        Polled::Sessions(rows) => model.access.sessions.set(rows),
-        Polled::Tokens(rows) => model.access.tokens.set(rows),
-        Polled::Policies(rows) => model.access.policies.set(rows),
-        Polled::AuthMethods(rows) => model.access.methods.set(rows),
+        Polled::List(response) => model.resources.set(response),
         Polled::View(view) => return compare::update::reported(model, agent, at, *view),
         Polled::AgentChecks { node, checks } => catalog::agent_checks(model, &node, &checks),
         Polled::Keys { folder, names } => model.keys.set_names(&folder, names),
@@ -153,7 +150,7 @@ pub(super) fn identity(model: &mut Model, agent: AgentId, identity: Identity) {
         model.checks.clear();
         model.services.clear();
         model.instances.select_service("");
-        (model.metrics, model.access) = Default::default();
+        (model.metrics, model.resources) = Default::default();
         model.raft = Default::default();
         model.last_seqs.clear();
         model.discovery = Default::default();

@@ -1,8 +1,7 @@
 //! Selects the node that the guided demo names.
 
-use super::panes;
+use super::{derived, selection};
 use crate::model::list::SelectionMode;
-use crate::model::panes::Pane;
 use crate::model::{Model, Overlay};
 
 /// Selects the node once for each step, so that the operator can still move to another one. Waits while the operator
@@ -14,14 +13,14 @@ pub(super) fn select_target(model: &mut Model) {
         return;
     };
     let is_filtering = model.filter().is_some_and(|filter| filter.open || filter.is_active());
-    let is_busy = model.overlay != Overlay::None || is_filtering || !model.pane().lists_nodes();
+    let is_busy = model.overlay != Overlay::None || is_filtering || !model.focused().lists_nodes;
     if is_busy || model.tour_selection.as_ref() == Some(&node) {
         return;
     }
-    panes::pin(model, &node);
+    selection::pin(model, &node);
     // This frame already shows the selection.
-    let pane = model.pane();
-    let page = if pane == Pane::Members { model.members.table.list.page } else { model.raft.table.list.page };
-    panes::refresh(model, pane, page, SelectionMode::Held);
+    let kind = model.focused();
+    let page = derived::page(model, kind);
+    selection::refresh(model, kind, page, SelectionMode::Held);
     model.tour_selection = Some(node);
 }

@@ -6,7 +6,6 @@ use shared_text::t;
 
 use super::Scene;
 use super::popup::Popup;
-use crate::kind::lists;
 use crate::model::export::{Format, file_name};
 use crate::text_width;
 use crate::theme::Part;
@@ -17,7 +16,7 @@ const WIDTH: u16 = 52;
 pub(super) fn columns(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let Some(list) = lists::of(model.pane()) else { return };
+    let Some(list) = model.focused().list else { return };
     let line = |column: usize| {
         let mark = if list.is_visible(model, column) { "[x]" } else { "[ ]" };
         vec![piece(format!("{mark} {}", list.name(model, column)), theme.part(Part::Text))]

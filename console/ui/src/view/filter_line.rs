@@ -6,21 +6,16 @@ use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 
 use super::Scene;
-use crate::kind::lists::{self, List};
-use crate::model::panes::Pane;
+use crate::kind::ObjectKind;
+use crate::kind::lists::List;
 use crate::theme::Part;
 use crate::widget::{Piece, line, line_right, piece, text_field};
 
-/// Whether the pane has a line for its filter. All others use the status line while the user types.
-pub(super) fn has_line(pane: Pane) -> bool {
-    matches!(pane, Pane::Members | Pane::Services | Pane::Instances | Pane::Events | Pane::Keys | Pane::Value)
-}
-
 /// Draws `/ text▏` and `summary`.
-pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer, pane: Pane, summary: &[Piece<'_>]) {
+pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer, kind: &'static ObjectKind, summary: &[Piece<'_>]) {
     let model = scene.model;
     let theme = scene.theme;
-    let Some(list) = lists::of(pane) else { return };
+    let Some(list) = kind.list else { return };
     let filter = &list.settings(model).filter;
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
     let mut pieces = Vec::new();
@@ -29,14 +24,12 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer, pane: Pane, s
         let room = usize::from(area.width).saturating_sub(2);
         pieces.extend(text_field::pieces(theme, Part::Text, &filter.text, filter.open.then_some(filter.cursor), room));
         if filter.text.is_empty() {
-            let time = if pane == Pane::Events { t!("; 02:25 or 5m goes to that time") } else { "" };
+            let time = if list.is_chronological() { t!("; 02:25 or 5m goes to that time") } else { "" };
             let fields = fields(list);
             let text = t!("text, !text, field=value, field~regex, or{time}; fields: {fields}", time, fields);
             pieces.push(piece(format!("  {text}"), theme.part(Part::Faint)));
         }
-        if pane == Pane::Events
-            && let Some(time) = crate::subjects::events::kind::time(model)
-        {
+        if let Some(time) = list.sought_time(model) {
             let text = t!("goes to {time}", time = format::clock(time, model.setup.utc_offset_s));
             pieces.push(piece(format!("   {text}"), theme.part(Part::Faint)));
         }

@@ -10,7 +10,6 @@ use shared_time::WallTime;
 use super::{Scene, filter_line};
 use crate::connection::AgentKind;
 use crate::keymap::{Binding, Group, TABLE, commands};
-use crate::model::panes::Pane;
 use crate::model::{Model, Overlay, Recording, discovery};
 use crate::msg::{Action, DemoFault, FaultKind, Screen};
 use crate::subjects::keys::restore;
@@ -30,9 +29,9 @@ const FLAPPING_US: u64 = 600_000_000;
 pub(super) fn status(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let pane = model.pane();
-    if model.overlay == Overlay::None && !filter_line::has_line(pane) && model.filter().is_some_and(|it| it.open) {
-        return filter_line::draw(scene, area, buf, pane, &[]);
+    let kind = model.focused();
+    if model.overlay == Overlay::None && !kind.pane.has_filter_line && model.filter().is_some_and(|it| it.open) {
+        return filter_line::draw(scene, area, buf, kind, &[]);
     }
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
     let pieces = match last_action(scene) {
@@ -189,11 +188,10 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
                 Group::Demo => 1,
                 Group::Change | Group::Anywhere => 2,
             });
-            let word = |word| match (word, model.pane()) {
-                ("detail", Pane::Services) => t!("instances"),
-                ("detail", Pane::RecentEvents) => t!("events"),
-                ("live", _) if model.setup.recording == Recording::Replay => t!("end"),
-                (word, _) => translate(word),
+            let word = |word| match word {
+                "detail" => (model.focused().open_word)(),
+                "live" if model.setup.recording == Recording::Replay => t!("end"),
+                word => translate(word),
             };
             offered.iter().filter_map(|it| it.footer.map(|footer| (first_key(it.keys), word(footer)))).collect()
         }

@@ -9,7 +9,6 @@ use shared_text::t;
 
 use super::Scene;
 use super::popup::Popup;
-use crate::actions::target::selected_member;
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, piece};
@@ -30,7 +29,7 @@ fn lines(scene: Scene<'_>) -> Vec<Vec<Piece<'static>>> {
     if model.impacts.is_empty() {
         return vec![vec![piece(t!("the voters are unknown"), faint)]];
     }
-    let selected = selected_member(model);
+    let selected = model.selected_node();
     let widths = model.impacts.iter().map(|impact| text_width::of(&wording::lost(&impact.lost)));
     let name_width = widths.max().unwrap_or(0).clamp(8, 24);
     let mut lines = vec![vec![piece(format!("  {:name_width$}   LEFT  NEED  THEN", "CRASH OF"), faint)]];

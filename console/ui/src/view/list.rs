@@ -11,10 +11,9 @@ use shared_cluster::wording;
 use shared_text::{format, t};
 
 use super::{Scene, labels, placeholder};
+use crate::kind::ObjectKind;
 use crate::kind::column::{Emphasis, Heading, Value};
-use crate::kind::lists::{self, List};
-use crate::model::panes::Pane;
-use crate::model::screens;
+use crate::kind::lists::List;
 use crate::msg::Action;
 use crate::text_width;
 use crate::theme::Part;
@@ -29,11 +28,11 @@ const GROWTH_STEP: u16 = 16;
 const WRAPPED_MAX: usize = 12;
 
 /// Draws the visible rows. Lists on the Overview have no header.
-pub(crate) fn draw(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
-    let Some(list) = lists::of(pane) else { return };
+pub(crate) fn draw(scene: Scene<'_>, kind: &'static ObjectKind, area: Rect, buf: &mut Buffer) {
+    let Some(list) = kind.list else { return };
     let model = scene.model;
     let theme = scene.theme;
-    let has_header = has_header(pane);
+    let has_header = kind.pane.has_header;
     let (top, selected) = list.position(model);
     let rows = usize::from(area.height.saturating_sub(u16::from(has_header)));
     let visible = top..list.len(model).min(top + rows);
@@ -41,28 +40,26 @@ pub(crate) fn draw(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
         return placeholder::draw(scene, area, t!("no row matches the filter"), buf);
     }
     let is_marked = visible.clone().any(|at| list.row_mark(model, at).is_some());
-    let mut columns = columns(scene, pane, &visible, true);
+    let mut columns = columns(scene, kind, &visible, true);
     let table = |columns: &[Shown<'_>]| -> Vec<Column> { columns.iter().map(|it| it.column.clone()).collect() };
     let fits = |columns: &[Column]| Table { theme, columns, marked: is_marked, focused: false }.fits(area.width);
     // In narrow terminals the ports are dropped before whole columns.
     if !fits(&table(&columns)) {
-        columns = self::columns(scene, pane, &visible, false);
+        columns = self::columns(scene, kind, &visible, false);
     }
     let widths = table(&columns);
-    let focused = scene.focused(pane);
+    let focused = scene.focused(kind);
     let table = Table { theme, columns: &widths, marked: is_marked, focused };
     let fit = table.fit(area.width);
     if has_header {
         table.header(&fit, row(area, 0), buf);
     }
-    let selected = selected.filter(|_| focused || keeps_selection(pane));
+    let selected = selected.filter(|_| focused || kind.pane.keeps_selection);
     let growing = fit.columns.iter().find(|(column, _)| widths[*column].grows).filter(|_| list.settings(model).wraps);
     let body = Rect { y: area.y + u16::from(has_header), height: u16::try_from(rows).unwrap_or(0), ..area };
     let mut line = 0;
     let lines = |at: usize| growing.map(|(column, width)| columns[*column].wrapped(at - visible.start, *width));
-    let panes = screens::row(model.screen).panes;
-    let pane_index = panes.iter().position(|it| *it == pane).unwrap_or(0);
-    let select = |at: usize| Action::SelectRow { pane: pane_index, at };
+    let select = |at: usize| Action::SelectRow { kind, at };
     let start = if growing.is_some() {
         first_row(&visible, selected, rows, |at| lines(at).map_or(1, |it| it.len()))
     } else {
@@ -108,25 +105,6 @@ fn first_row(visible: &Range<usize>, selected: Option<usize>, lines: usize, heig
     above.last().unwrap_or(last)
 }
 
-/// Whether the selection is drawn without the focus too: other panes depend on it.
-fn keeps_selection(pane: Pane) -> bool {
-    !matches!(
-        pane,
-        Pane::Servers
-            | Pane::Replication
-            | Pane::Attention
-            | Pane::Checks
-            | Pane::Sessions
-            | Pane::Tokens
-            | Pane::Policies
-            | Pane::AuthMethods
-    )
-}
-
-fn has_header(pane: Pane) -> bool {
-    !matches!(pane, Pane::Attention | Pane::Checks)
-}
-
 /// A text, and its parts that have a style of their own.
 type Styled<'a> = (Cow<'a, str>, Vec<(Range<usize>, Style)>);
 
@@ -138,10 +116,15 @@ struct Shown<'a> {
     texts: Vec<Styled<'a>>,
 }
 
-fn columns<'a>(scene: Scene<'a>, pane: Pane, visible: &Range<usize>, with_ports: bool) -> Vec<Shown<'a>> {
-    let Some(list) = lists::of(pane) else { return Vec::new() };
+fn columns<'a>(
+    scene: Scene<'a>,
+    kind: &'static ObjectKind,
+    visible: &Range<usize>,
+    with_ports: bool,
+) -> Vec<Shown<'a>> {
+    let Some(list) = kind.list else { return Vec::new() };
     let model = scene.model;
-    let has_header = has_header(pane);
+    let has_header = kind.pane.has_header;
     let shown = |(index, heading): (usize, &'static Heading)| {
         if !list.is_visible(model, index) {
             return None;
@@ -234,14 +217,14 @@ impl<'a> Shown<'a> {
 
 /// `   by status ▲`, if the rows are sorted by a column. A remark on rows that ACLs hide comes first, and the filter
 /// follows in panes without a line for it.
-pub(crate) fn order(scene: Scene<'_>, pane: Pane) -> Vec<Piece<'static>> {
+pub(crate) fn order(scene: Scene<'_>, kind: &'static ObjectKind) -> Vec<Piece<'static>> {
     let model = scene.model;
     let theme = scene.theme;
-    let Some(list) = lists::of(pane) else { return Vec::new() };
+    let Some(list) = kind.list else { return Vec::new() };
     let settings = list.settings(model);
     let arrow = if settings.reversed { theme.lines().down } else { theme.lines().up };
     let mut pieces = Vec::new();
-    if model.is_filtered_by_acls(pane) {
+    if model.is_filtered_by_acls(kind) {
         let text = format!("   {} {}", theme.glyph(Mark::Warning), t!("ACLs hide rows"));
         pieces.push(piece(text, theme.mark(Mark::Warning)));
     }
@@ -255,7 +238,7 @@ pub(crate) fn order(scene: Scene<'_>, pane: Pane) -> Vec<Piece<'static>> {
         }
         None => {}
     }
-    if !super::filter_line::has_line(pane) && !settings.filter.text.is_empty() {
+    if !kind.pane.has_filter_line && !settings.filter.text.is_empty() {
         let counts = t!("{shown} of {count}", shown = list.len(model), count = list.total(model));
         pieces.push(piece(format!("   {counts}  "), theme.part(Part::Text)));
         pieces.push(piece(format!("/{}", settings.filter.text), theme.part(Part::Key)));

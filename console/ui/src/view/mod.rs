@@ -24,6 +24,7 @@ mod no_agent;
 mod palette;
 pub(crate) mod placeholder;
 pub(crate) mod popup;
+pub(crate) mod resource_pane;
 mod tiny;
 mod verdict;
 
@@ -34,12 +35,13 @@ use ratatui::Frame;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
-use crate::model::panes::{ABOVE, Layout, Pane};
+use crate::kind::ObjectKind;
+use crate::model::panes::{ABOVE, Layout};
 use crate::model::{Model, Overlay};
 use crate::msg::{Action, Screen};
 use crate::subjects::keys::{self, restore};
 use crate::subjects::raft::{self, recovery};
-use crate::subjects::{access, compare, doctor, events, members, metrics, network, overview, services};
+use crate::subjects::{access, doctor, events, members, metrics, network, overview, services};
 use crate::theme::Theme;
 use crate::widget::row;
 
@@ -76,8 +78,8 @@ pub(crate) struct Scene<'a> {
 }
 
 impl Scene<'_> {
-    pub(crate) fn focused(&self, pane: Pane) -> bool {
-        self.model.pane() == pane && self.model.overlay == Overlay::None
+    pub(crate) fn focused(&self, kind: &'static ObjectKind) -> bool {
+        self.model.focused() == kind && self.model.overlay == Overlay::None
     }
 
     /// Registers what a click on an area does.
@@ -130,7 +132,7 @@ fn paint(model: &Model, hidden_lines: &Cell<usize>, places: Option<&Places>, are
 
 fn screen(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if scene.model.is_single() {
-        return pane(scene, scene.model.pane(), area, buf);
+        return (scene.model.focused().pane.draw)(scene, area, buf);
     }
     match scene.model.screen {
         Screen::Overview => overview::view::draw(scene, area, buf),
@@ -144,32 +146,5 @@ fn screen(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         Screen::Access => access::view::draw(scene, area, buf),
         Screen::KeyHistory | Screen::Backup => restore::view::draw(scene, area, buf),
         Screen::Keys => keys::view::draw(scene, area, buf),
-    }
-}
-
-/// Draws a single pane on the whole body.
-fn pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
-    match pane {
-        Pane::Servers => overview::view::servers(scene, area, buf),
-        Pane::Attention => overview::view::attention(scene, area, buf),
-        Pane::Checks => services::view::checks(scene, area, buf),
-        Pane::RecentEvents => events::view::recent(scene, area, buf),
-        Pane::Members => members::view::draw(scene, area, buf),
-        Pane::Replication => raft::view::replication(scene, area, buf),
-        Pane::Elections => raft::view::elections(scene, area, buf),
-        Pane::Events => events::view::draw(scene, area, buf),
-        Pane::Suspicions => network::view::suspicions(scene, area, buf),
-        Pane::RoundTrips => network::view::round_trips(scene, area, buf),
-        Pane::Services | Pane::Instances => services::view::single_pane(scene, pane, area, buf),
-        Pane::Findings => doctor::view::findings(scene, area, buf),
-        Pane::Metrics => metrics::view::draw(scene, area, buf),
-        Pane::Sessions | Pane::Tokens | Pane::Policies | Pane::AuthMethods => {
-            access::view::single_pane(scene, pane, area, buf)
-        }
-        Pane::Versions => restore::view::versions(scene, area, buf),
-        Pane::Backup => restore::view::backup(scene, area, buf),
-        Pane::Diff => restore::view::diff(scene, area, buf),
-        Pane::Compare => compare::view::draw(scene, area, buf),
-        Pane::Keys | Pane::Value => keys::view::single_pane(scene, pane, area, buf),
     }
 }

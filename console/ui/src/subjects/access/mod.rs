@@ -1,6 +1,20 @@
 //! Sessions and the objects of access control.
 
 pub mod actions;
-pub mod kind;
-pub mod state;
+pub mod auth_methods;
+mod grants;
+pub mod policies;
+pub mod sessions;
+pub mod tokens;
 pub(crate) mod view;
+
+use crate::kind::ObjectKind;
+use crate::kind::resource::Resource;
+use crate::msg::Screen;
+
+/// The definition of a list on the Access screen.
+const fn definition<R: Resource>(name: &'static str, words: fn() -> &'static str) -> ObjectKind {
+    let mut kind = ObjectKind::of_resource::<R>(name, Screen::Access, words);
+    kind.pane.height = |model| view::height(model, R::kind());
+    kind
+}

@@ -1,106 +1,57 @@
-//! The Access screen: sessions with their locks, tokens, policies and auth methods.
-
-use std::time::Duration;
+//! The Access screen: its first two lists have the whole width, and the others share the last row.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared_text::t;
 
-use crate::job::Details;
-use crate::kind::lists;
-use crate::model::panes::{self, Pane};
-use crate::msg::Source;
+use crate::kind::ObjectKind;
+use crate::model::Model;
+use crate::msg::Screen;
 use crate::theme::Part;
-use crate::view::{Scene, list, placeholder};
-use crate::widget::panel::Panel;
-use crate::widget::piece;
+use crate::view::Scene;
+use crate::widget::{line_right, piece, row};
 
-pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let mut y = area.y;
-    for pane in [Pane::Sessions, Pane::Tokens, Pane::Policies] {
-        let height = panes::access(scene.model, pane).min(area.bottom() - y);
-        let mut row = Rect { y, height, ..area };
-        if pane == Pane::Policies {
-            row.width = area.width * 3 / 5;
-            single_pane(scene, Pane::AuthMethods, Rect { x: row.right(), width: area.width - row.width, ..row }, buf);
-        }
-        single_pane(scene, pane, row, buf);
-        y += height;
+const WIDE_LISTS: usize = 2;
+/// The last row shows one list for so many columns, and scrolls to the focused one.
+const COLUMNS_PER_LIST: u16 = 40;
+
+/// Without ACLs, the lists below the sessions need one line each.
+pub(super) fn height(model: &Model, kind: &ObjectKind) -> u16 {
+    let body = model.body_height();
+    let (middle, last) = if model.has_access_control() { (body * 3 / 8, body * 3 / 10) } else { (3, 3) };
+    match ObjectKind::on(Screen::Access).position(|it| it == kind) {
+        Some(0) => body.saturating_sub(middle + last),
+        Some(1) => middle,
+        _ => last,
     }
 }
 
-pub(crate) fn single_pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
-    let model = scene.model;
-    let theme = scene.theme;
-    let access = &scene.model.access;
-    let (name, source, is_known, hint) = match pane {
-        Pane::Sessions => (t!("Sessions"), Source::Sessions, access.sessions.known, t!("enter shows its locks")),
-        Pane::Tokens => (t!("Tokens"), Source::Tokens, access.tokens.known, t!("W why is it refused")),
-        Pane::AuthMethods => {
-            (t!("Auth methods"), Source::AuthMethods, access.methods.known, t!("enter shows its rules"))
-        }
-        _ => (t!("Policies"), Source::Policies, access.policies.known, t!("enter shows its rules")),
-    };
-    let count = lists::of(pane).map_or(0, |list| list.total(model));
-    let focused = scene.focused(pane);
-    let mut title = vec![piece(name, theme.part(Part::Strong))];
-    if count > 0 {
-        title.push(piece(format!(" {count}"), theme.part(Part::Text)));
-        title.extend(list::order(scene, pane));
+pub(crate) fn draw(scene: Scene<'_>, mut area: Rect, buf: &mut Buffer) {
+    let kinds: Vec<_> = ObjectKind::on(Screen::Access).collect();
+    let (wide, others) = kinds.split_at(WIDE_LISTS);
+    for kind in wide {
+        let height = height(scene.model, kind).min(area.height);
+        (kind.pane.draw)(scene, Rect { height, ..area }, buf);
+        area = Rect { y: area.y + height, height: area.height - height, ..area };
     }
-    let inner = Panel { title, note: Vec::new(), hint: if focused && count > 0 { hint } else { "" }, focused }
-        .draw(theme, area, buf);
-    let text = match () {
-        () if count > 0 => return list::draw(scene, pane, inner, buf),
-        () if model.moment.is_some() => t!("not in the history: \\ returns to the present").to_owned(),
-        () if pane != Pane::Sessions && model.has_data() && !model.has_access_control() => {
-            t!("ACLs are off").to_owned()
-        }
-        () => placeholder::reason(scene, source, is_known, false, t!("none")),
-    };
-    placeholder::draw(scene, inner, &text, buf);
+    side_by_side(scene, others, area, buf);
 }
 
-/// The details of the selected row. A lookup adds locks and rules.
-pub(crate) fn details(scene: Scene<'_>) -> Option<(String, Details)> {
-    let access = &scene.model.access;
-    let pane = scene.model.pane();
-    let (title, rows) = if let Some(session) = access.selected_session(pane) {
-        let delay = shared_go::duration::format(Duration::from_nanos(session.lock_delay.try_into().unwrap_or(0)));
-        let checks = session.node_checks.as_ref().unwrap_or(&session.checks).join(" ");
-        let rows = [
-            ("ID", &session.id),
-            (t!("node"), &session.node),
-            ("TTL", &session.ttl),
-            ("behavior", &session.behavior),
-            ("lock delay", &delay),
-            (t!("checks"), &checks),
-        ];
-        (&session.name, rows.map(|(label, value)| (label, value.clone())).to_vec())
-    } else if let Some(token) = access.selected_token(pane) {
-        let expiry = token.expiration_time.iter().map(|time| (t!("expires"), time.clone()));
-        let origin = std::iter::once((t!("login by"), token.auth_method.clone()));
-        let grants = token.grants().into_iter().map(|grant| (t!("grants"), grant));
-        (
-            &token.description,
-            std::iter::once(("accessor", token.accessor.clone())).chain(origin).chain(expiry).chain(grants).collect(),
-        )
-    } else if let Some(method) = access.selected_method().filter(|_| pane == Pane::AuthMethods) {
-        let ttl = Some(method.max_token_ttl)
-            .filter(|ttl| *ttl > 0)
-            .map(|ttl| shared_go::duration::format(shared_go::duration::from_nanos(ttl)));
-        (
-            &method.name,
-            vec![
-                ("type", method.kind.clone()),
-                (t!("description"), method.description.clone()),
-                ("TTL", ttl.unwrap_or_default()),
-            ],
-        )
-    } else {
-        let policy = access.selected_policy().filter(|_| pane == Pane::Policies)?;
-        (&policy.name, vec![("ID", policy.id.clone()), (t!("description"), policy.description.clone())])
-    };
-    let rows = rows.into_iter().filter(|(_, value)| !value.is_empty());
-    Some((title.clone(), rows.map(|(label, value)| (label.to_owned(), value)).collect()))
+fn side_by_side(scene: Scene<'_>, kinds: &[&ObjectKind], area: Rect, buf: &mut Buffer) {
+    let count = usize::from(area.width / COLUMNS_PER_LIST).clamp(1, kinds.len());
+    let focused = kinds.iter().position(|kind| *kind == scene.model.focused()).unwrap_or(0);
+    // The list after the focused one is visible too.
+    let first = (focused + 2).min(kinds.len()).saturating_sub(count).min(focused);
+    // The first list gets three shares of the width, each other one two.
+    let edge = |at: usize| (usize::from(area.width) * (2 * at + 3) / (2 * count + 1)) as u16;
+    let mut left = 0;
+    for (at, kind) in kinds[first..first + count].iter().enumerate() {
+        (kind.pane.draw)(scene, Rect { x: area.x + left, width: edge(at) - left, ..area }, buf);
+        left = edge(at);
+    }
+    if let Some(hidden) = kinds.get(first + count) {
+        let hint = piece(format!(" tab {} ", (hidden.words)()), scene.theme.part(Part::Faint));
+        let border =
+            Rect { x: area.x + 2, width: area.width.saturating_sub(4), ..row(area, area.height.saturating_sub(1)) };
+        line_right(buf, border, &[hint]);
+    }
 }

@@ -1,16 +1,56 @@
-//! Columns of the health checks, and of the problems that need attention.
+//! The definition of health checks.
 
-use shared_cluster::attention::Concern;
+use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
+use shared_text::t;
 
 use super::state::{Check, CheckKey};
+use crate::connection::Listing;
+use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
+use crate::kind::detail::{Detail, Field, age_text};
 use crate::kind::lists::Rows;
+use crate::kind::object::ServiceInstance;
+use crate::kind::pane::PaneSpec;
 use crate::model::Model;
+use crate::model::screens::KeySet;
 use crate::model::table_state::TableState;
+use crate::msg::{Screen, Source};
+use crate::subjects::instances::kind::instance_ref;
+use crate::subjects::members::kind::MEMBERS;
+use crate::subjects::services::{self, layout};
+use crate::update::navigation;
 
-pub struct CheckRows;
+pub static CHECKS: ObjectKind = ObjectKind {
+    sources: &[Source::Checks],
+    depends_on: |_, listing| *listing == Listing::Checks,
+    list: Some(&CheckRows),
+    detail,
+    actions: &[KeySet::Maintenance],
+    node: |model| Some(model.checks.selected()?.node.clone()),
+    instance: |model| {
+        let check = model.checks.selected().filter(|check| !check.service_id.is_empty())?;
+        Some(ServiceInstance { id: check.service_id.clone(), name: check.service.clone() })
+    },
+    up: navigation::focus_first,
+    row: |model| {
+        let check = model.checks.selected()?;
+        Some(vec![check.node.clone(), check.id.clone(), check.status.clone(), check.output.clone()])
+    },
+    command: |model| Some(("catalog services", format!(" -node={}", quoted(&model.checks.selected()?.node)))),
+    pane: PaneSpec {
+        draw: services::view::checks,
+        height: layout::checks_height,
+        has_header: false,
+        keeps_selection: false,
+        is_refreshed_while_hidden: true,
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("checks", Screen::Services, || t!("checks"))
+};
+
+struct CheckRows;
 
 impl Rows for CheckRows {
     type Row = Check;
@@ -70,48 +110,22 @@ impl Rows for CheckRows {
     }
 }
 
-pub struct AttentionRows;
-
-impl Rows for AttentionRows {
-    type Row = Concern;
-    type Key = (String, String);
-
-    const COLUMNS: &'static [Column<Concern>] = &[
-        Column::<Concern>::new("KIND", &["kind"], (8, 8), |_, row| row.what.as_str().into())
-            .mark(|_, row| Some(row.mark))
-            .searched(),
-        Column::<Concern>::new("SUBJECT", &["subject"], (6, 36), |_, row| row.subject.as_str().into())
-            .strong()
-            .searched(),
-        Column::<Concern>::new("PROBLEM", &["problem"], (10, 10), |_, row| row.text.as_str().into()).searched().grows(),
-        Column::<Concern>::new("SINCE", &["since"], (0, 6), |_, row| row.since.map_or(Value::Empty, Value::Age))
-            .right()
-            .faint(),
+fn detail(model: &Model) -> Option<Detail> {
+    let check = model.checks.selected()?;
+    let fields = vec![
+        Field::new(t!("node"), &check.node).linked(MEMBERS.object(&check.node)),
+        Field::new(t!("check ID"), check.id.clone()),
+        Field::new(t!("name"), check.name.clone()),
     ];
-    const SORT: Option<usize> = None;
-    const CHANGES_OFTEN: bool = true;
-
-    fn table(model: &Model) -> &TableState<(String, String)> {
-        &model.attention.table
+    let mut detail = Detail::new(t!("Check {name}", name = check.subject()), fields);
+    if !check.service.is_empty() {
+        let instance = instance_ref(&check.service, &check.node, &check.service_id);
+        detail.push(Field::new(t!("service"), &check.service).linked(instance));
     }
-
-    fn table_mut(model: &mut Model) -> &mut TableState<(String, String)> {
-        &mut model.attention.table
-    }
-
-    fn count(model: &Model) -> usize {
-        model.attention.rows.len()
-    }
-
-    fn row(model: &Model, at: usize) -> Option<&Concern> {
-        model.attention.rows.get(at)
-    }
-
-    fn key(row: &Concern) -> (String, String) {
-        (row.what.clone(), row.subject.clone())
-    }
-
-    fn mark(_: &Model, row: &Concern) -> Option<Mark> {
-        Some(row.mark)
-    }
+    detail.extend([
+        Field::new(t!("status"), check.status.clone()),
+        Field::new(t!("for"), age_text(model, check.since)),
+        Field::new(t!("output"), check.output.clone()),
+    ]);
+    Some(detail)
 }

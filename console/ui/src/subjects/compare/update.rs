@@ -8,22 +8,21 @@ use shared_cluster::server::ServerRole;
 use shared_text::t;
 use shared_time::WallTime;
 
+use super::kind::COMPARE;
 use super::state::{Reported, View};
-use crate::actions::target;
 use crate::connection::{AgentId, ConnectionError};
-use crate::model::panes::Pane;
-use crate::model::{Model, StatusMessage, screens};
+use crate::model::{Model, StatusMessage};
 use crate::msg::{Effect, ListedServer, Screen};
 use crate::polled::AgentView;
 use crate::subjects::members::member::serf_status;
 
 /// `v`: compares the agent of the selected node, or the next agent if the comparison has the focus.
 pub(crate) fn choose(model: &mut Model) -> Vec<Effect> {
-    if model.pane() == Pane::Compare {
+    if model.focused() == &COMPARE {
         model.compare.other = next(model);
         return Vec::new();
     }
-    let node = target::selected_member(model).filter(|node| *node != model.agent_node());
+    let node = model.selected_node().filter(|node| *node != model.agent_node());
     show(model);
     let Some(node) = node else { return Vec::new() };
     if let Some(agent) = agent_of(model, &node) {
@@ -41,9 +40,9 @@ pub(crate) fn choose(model: &mut Model) -> Vec<Effect> {
 
 /// Opens the Network screen with the focus on the comparison.
 pub(crate) fn show(model: &mut Model) {
-    let panes = screens::row(Screen::Network).panes;
-    model.focus.insert(Screen::Network, panes.iter().position(|pane| *pane == Pane::Compare).unwrap_or(0));
-    (model.screen, model.zoomed) = (Screen::Network, false);
+    model.focus.insert(Screen::Network, &COMPARE);
+    model.screen = Screen::Network;
+    model.zoomed = false;
 }
 
 /// The agent on the other side of a split: a server that is cut off, or the leader if the one in use is.
@@ -73,7 +72,7 @@ pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
     if let Some(agent) = model.compare.awaited.as_deref().and_then(|node| agent_of(model, node)) {
         (model.compare.other, model.compare.awaited) = (Some(agent), None);
     }
-    if model.pane() != Pane::Compare {
+    if model.focused() != &COMPARE {
         model.compare.other = across_the_split(model).or(model.compare.other);
     }
     // The agent in use may have changed to the compared one.

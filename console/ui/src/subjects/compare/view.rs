@@ -8,8 +8,8 @@ use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 
+use super::kind::COMPARE;
 use super::state::{Finding, View};
-use crate::model::panes::Pane;
 use crate::theme::Part;
 use crate::view::{Scene, placeholder};
 use crate::widget::panel::Panel;
@@ -26,7 +26,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
     let title = vec![piece(t!("Compare"), theme.part(Part::Strong)), piece(t!("  two agents"), theme.part(Part::Text))];
-    let focused = scene.focused(Pane::Compare);
+    let focused = scene.focused(&COMPARE);
     let hint = if focused { t!("v next agent") } else { t!("| opens") };
     let panel = Panel { title, note: Vec::new(), hint, focused };
     let inner = panel.draw(theme, area, buf);

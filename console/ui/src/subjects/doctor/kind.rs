@@ -1,18 +1,52 @@
-//! The list of the doctor's findings.
+//! The definition of the doctor's findings.
 
 use shared_cluster::diagnosis::Finding;
 use shared_cluster::mark::Mark;
+use shared_events::Pool;
+use shared_text::t;
 
+use super::{update, view};
+use crate::kind::ObjectKind;
 use crate::kind::column::Column;
+use crate::kind::detail::{Detail, Field};
 use crate::kind::lists::Rows;
+use crate::kind::object::ObjectRef;
+use crate::kind::pane::PaneSpec;
 use crate::model::Model;
 use crate::model::table_state::TableState;
+use crate::msg::Screen;
+use crate::subjects::keys::kind::key_ref;
+use crate::subjects::members::kind::MEMBERS;
+use crate::subjects::services::kind::SERVICES;
+use crate::update::navigation;
 
-pub struct FindingRows;
+pub static FINDINGS: ObjectKind = ObjectKind {
+    list: Some(&FindingRows),
+    detail,
+    open: |model| match detail(model).and_then(|detail| detail.links().next().cloned()) {
+        Some(subject) => navigation::follow(model, &subject),
+        None => navigation::open_detail(model),
+    },
+    row: |model| {
+        let row = model.doctor.selected()?;
+        Some(vec![row.id.to_owned(), row.subject.clone(), row.evidence.clone(), row.fix.clone()])
+    },
+    pane: PaneSpec {
+        draw: view::findings,
+        height: |model| model.doctor.list_height(model.body_height()),
+        // Borders and header.
+        overhead: |_, _| 3,
+        opened: update::opened,
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("findings", Screen::Doctor, || t!("findings"))
+};
+
+struct FindingRows;
 
 impl Rows for FindingRows {
     type Row = Finding;
-    type Key = (&'static str, String);
+    type Key = (String, String);
 
     const COLUMNS: &'static [Column<Finding>] = &[
         Column::<Finding>::new("SEVERITY", &["severity"], (8, 8), |_, row| row.severity.word().into())
@@ -47,10 +81,29 @@ impl Rows for FindingRows {
 
     fn key(row: &Finding) -> Self::Key {
         // One rule can have several findings about a subject.
-        (row.id, format!("{} {}", row.subject, row.evidence))
+        (row.id.to_owned(), format!("{} {}", row.subject, row.evidence))
     }
 
     fn mark(_: &Model, row: &Finding) -> Option<Mark> {
         Some(row.severity.mark())
+    }
+}
+
+fn detail(model: &Model) -> Option<Detail> {
+    let finding = model.doctor.selected()?;
+    let evidence = Field::new(t!("evidence"), &finding.evidence).linked(subject(model, finding));
+    let fix = Field::new(t!("fix"), &finding.fix);
+    Some(Detail::new(format!("{}: {}", finding.id, finding.subject), vec![evidence, fix]))
+}
+
+/// The node, service or key that a finding is about.
+fn subject(model: &Model, finding: &Finding) -> Option<ObjectRef> {
+    let subject = &finding.subject;
+    let is_member = |name: &&str| model.members.find(Pool::Lan, name).is_some();
+    let node = finding.member.as_deref().into_iter().chain(subject.split([',', '/', ' '])).find(is_member);
+    match node {
+        _ if finding.id == "large-value" => Some(key_ref(subject)),
+        _ if node != Some(subject) && model.services.find(subject).is_some() => Some(SERVICES.object(subject)),
+        node => node.map(|node| MEMBERS.object(node)),
     }
 }

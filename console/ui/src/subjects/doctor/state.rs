@@ -23,7 +23,7 @@ pub struct Doctor {
     /// The screen was opened, or refreshed.
     pub is_wanted: bool,
     pub is_running: bool,
-    pub table: TableState<(&'static str, String)>,
+    pub table: TableState<(String, String)>,
 }
 
 impl Doctor {

@@ -1,12 +1,10 @@
-//! Starts the doctor for its screen, takes the findings, and leads from one to its subject.
+//! Starts the doctor for its screen, and takes the findings.
 
-use shared_events::Pool;
 use shared_time::WallTime;
 
 use super::state::Diagnosis;
-use crate::model::{Model, Overlay};
+use crate::model::Model;
 use crate::msg::{Effect, Screen};
-use crate::update::palette;
 
 /// Opening the screen repeats an examination of this age. None runs unasked, since it queries all members.
 const OUTDATED_US: u64 = 30_000_000;
@@ -29,24 +27,4 @@ pub(crate) fn examined(model: &mut Model, at: WallTime, diagnosis: Diagnosis) ->
     model.doctor.is_running = false;
     model.doctor.table.invalidate();
     true
-}
-
-/// Selects the node, service or key of the selected finding on its screen. A finding without one is shown whole.
-pub(crate) fn open_subject(model: &mut Model) -> Vec<Effect> {
-    let Some(finding) = model.doctor.selected().cloned() else { return Vec::new() };
-    let subject = &finding.subject;
-    let is_member = |name: &&str| model.members.find(Pool::Lan, name).is_some();
-    let node = finding.member.as_deref().into_iter().chain(subject.split([',', '/', ' '])).find(is_member);
-    let effects = match node {
-        _ if finding.id == "large-value" => palette::select_key(model, subject),
-        _ if node != Some(subject) && model.services.find(subject).is_some() => palette::select_service(model, subject),
-        Some(node) => palette::select_node(model, Screen::Members, node),
-        None => {
-            model.overlay = Overlay::Detail;
-            model.overlay_top = 0;
-            return Vec::new();
-        }
-    };
-    model.opened_from = Some(Screen::Doctor);
-    effects
 }

@@ -5,9 +5,9 @@ use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 
+use super::kind::FINDINGS;
 use super::state::Diagnosis;
-use crate::job::Details;
-use crate::model::panes::Pane;
+use crate::kind::detail::Field;
 use crate::text_width;
 use crate::theme::Part;
 use crate::view::{Scene, list, placeholder};
@@ -20,15 +20,15 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let height = scene.model.doctor.list_height(area.height).min(area.height);
     findings(scene, Rect { height, ..area }, buf);
     let mut rest = Rect { y: area.y + height, height: area.height - height, ..area };
-    if let Some((title, details)) = details(scene) {
-        let labelled = |(label, text): &(String, String)| {
+    if let Some(detail) = (FINDINGS.detail)(scene.model) {
+        let labelled = |Field { label, value: text, .. }: &Field| {
             let gap = " ".repeat(LABEL_WIDTH.saturating_sub(text_width::of(label)));
             hanging(scene, piece(format!(" {label}{gap}"), scene.theme.part(Part::Faint)), text, area.width)
         };
-        let lines: Vec<_> = details.iter().flat_map(labelled).collect();
+        let lines: Vec<_> = detail.fields().flat_map(labelled).collect();
         let wanted = u16::try_from(lines.len() + 2).unwrap_or(u16::MAX);
         let height = if wanted.saturating_add(3) > rest.height { rest.height } else { wanted };
-        text_panel(scene, &title, &lines, Rect { height, ..rest }, buf);
+        text_panel(scene, &detail.title, &lines, Rect { height, ..rest }, buf);
         rest = Rect { y: rest.y + height, height: rest.height - height, ..rest };
     }
     if rest.height > 0 {
@@ -45,7 +45,7 @@ pub(crate) fn findings(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let mut title = vec![piece(t!("Findings"), theme.part(Part::Strong))];
     if count > 0 {
         title.push(piece(format!(" {count}"), theme.part(Part::Text)));
-        title.extend(list::order(scene, Pane::Findings));
+        title.extend(list::order(scene, &FINDINGS));
     }
     let state = match &model.doctor.last {
         None => None,
@@ -54,23 +54,15 @@ pub(crate) fn findings(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     };
     let note = state.into_iter().map(|state| piece(state, theme.part(Part::Faint))).collect();
     let hint = if count > 0 { t!("enter goes to its subject") } else { "" };
-    let inner = Panel { title, note, hint, focused: scene.focused(Pane::Findings) }.draw(theme, area, buf);
+    let inner = Panel { title, note, hint, focused: scene.focused(&FINDINGS) }.draw(theme, area, buf);
     let text = match &model.doctor.last {
-        _ if count > 0 => return list::draw(scene, Pane::Findings, inner, buf),
+        _ if count > 0 => return list::draw(scene, &FINDINGS, inner, buf),
         Some((_, Diagnosis::Failed(why))) => why.as_str(),
         Some(_) => t!("none"),
         None if model.moment.is_some() => t!("the doctor examines only the present"),
         None => t!("examining ..."),
     };
     placeholder::draw(scene, inner, text, buf);
-}
-
-/// The title and the texts of the selected finding.
-pub(crate) fn details(scene: Scene<'_>) -> Option<(String, Details)> {
-    let finding = scene.model.doctor.selected()?;
-    let rows = [(t!("evidence"), &finding.evidence), (t!("fix"), &finding.fix)];
-    let rows = rows.into_iter().map(|(label, text)| (label.to_owned(), text.clone())).collect();
-    Some((format!("{}: {}", finding.id, finding.subject), rows))
 }
 
 /// Wraps a text after its lead, for a panel of this width.

@@ -1,21 +1,55 @@
-//! Columns of the elections: one for each voter among them.
+//! The definition of elections, with a column for each voter.
 
 use std::borrow::Cow;
 
 use shared_cluster::election::{Election, ElectionKey, OutageDuration};
-use shared_cluster::mark::Mark;
-use shared_cluster::wording;
+use shared_cluster::wording::{self, election_text};
+use shared_text::{format, t};
 
+use super::post_mortem;
+use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
+use crate::kind::detail::{Detail, Field};
 use crate::kind::lists::Rows;
+use crate::kind::pane::PaneSpec;
+use crate::kind::verb::{ListVerb, PastRows};
 use crate::model::Model;
 use crate::model::panes::Layout;
 use crate::model::table_state::TableState;
+use crate::msg::Screen;
+use crate::subjects::members::kind::MEMBERS;
+use crate::subjects::raft;
 
 /// Voters with a column of their own.
 const VOTER_COLUMNS_MAX: usize = 7;
 
-pub struct ElectionRows;
+pub static ELECTIONS: ObjectKind = ObjectKind {
+    list: Some(&ElectionRows),
+    detail: |model| Some(election_detail(model, model.raft.elections.selected()?)),
+    report: |model| Some(post_mortem::markdown(model, model.raft.elections.selected()?)),
+    verb: Some(ListVerb {
+        // Their log says nothing about spare voters.
+        exit_code: |_, status| if status == 3 { 3 } else { 0 },
+        missing_permission: |model| (model.is_refused() && model.raft.elections.is_empty()).then_some("agent:read"),
+        past: Some(PastRows::Recording),
+        ..ListVerb::new(
+            "elections",
+            "list the elections with cause and votes\n\
+             Exit code: 0, 3 without a leader, 1 on an error.",
+        )
+    }),
+    pane: PaneSpec {
+        draw: raft::view::elections,
+        height: |model| raft::kind::heights(model).elections,
+        overhead: |_, _| 3,
+        is_refreshed_while_hidden: true,
+        refreshed: |model, _, _| model.raft.elections.preselect(model.raft.observed.has_leader()),
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("elections", Screen::Raft, || t!("elections"))
+};
+
+pub(super) struct ElectionRows;
 
 impl Rows for ElectionRows {
     type Row = Election;
@@ -86,10 +120,6 @@ impl Rows for ElectionRows {
         row.key() == *key
     }
 
-    fn mark(_: &Model, _: &Election) -> Option<Mark> {
-        None
-    }
-
     fn prepare(model: &mut Model) {
         model.raft.elections.voters = voters(model);
     }
@@ -122,4 +152,28 @@ fn voters(model: &Model) -> Vec<String> {
     names.sort();
     names.truncate(VOTER_COLUMNS_MAX);
     names
+}
+
+pub(crate) fn election_detail(model: &Model, election: &Election) -> Detail {
+    let cause = if election.cause.is_empty() { "?" } else { election.cause.as_str() };
+    let fields = vec![
+        Field::new(t!("candidate"), &election.candidate).linked(MEMBERS.object(&election.candidate)),
+        Field::new(t!("at"), format::when(election.at, model.now, model.setup.utc_offset_s)),
+        Field::new(t!("cause"), cause),
+        Field::new(t!("tally"), election_text::tally(election.granted_votes(), election.need)),
+        Field::new(t!("result"), wording::outcome_word(election.outcome).0),
+        Field::new(t!("no leader"), wording::gap(election.outage)),
+    ];
+    let mut detail = Detail::new(t!("Election of term {term}", term = election.term), fields);
+    for (voter, answer) in &election.votes {
+        detail.push(Field::new(t!("vote"), format!("{voter} {}", wording::vote_answer_word(Some(*answer)))));
+    }
+    if !election.steps.is_empty() {
+        detail.begin_section();
+    }
+    for step in &election.steps {
+        let at = format::clock_millis(step.at, model.setup.utc_offset_s);
+        detail.push(Field::new(&at, format!("{}  {}", step.node, step.text)));
+    }
+    detail
 }

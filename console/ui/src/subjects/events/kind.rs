@@ -1,21 +1,64 @@
-//! Columns of the event log. The log filters its entries as they arrive, so it implements [`List`] itself.
+//! The definition of events. The log filters its entries as they arrive, so it implements [`List`] itself.
 
 use std::borrow::Cow;
 
+use shared_cluster::election::{Election, Outcome};
 use shared_cluster::mark::Mark;
 use shared_events::Level;
+use shared_text::t;
 use shared_time::WallTime;
 
 use super::state::{Entry, Kind, level_word};
+use super::view;
+use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Heading, SortKey, Value};
+use crate::kind::detail::{Detail, Field};
 use crate::kind::lists::List;
+use crate::kind::object::RowId;
+use crate::kind::pane::PaneSpec;
+use crate::kind::verb::{ListVerb, PastRows};
 use crate::model::Model;
 use crate::model::list::SelectionMode;
+use crate::model::screens::KeySet;
 use crate::model::table_state::TableSettings;
-use crate::msg::Motion;
+use crate::msg::{Effect, Motion, Screen};
+use crate::subjects::elections::kind::election_detail;
+use crate::update::navigation;
 
+/// The row of an election is logged at most this long before or after it, by the clock of another server.
+const ELECTION_ROW_US: u64 = 2_000_000;
 const SECOND: i64 = 1_000_000;
 const DAY: i64 = 86_400 * SECOND;
+
+pub static EVENTS: ObjectKind = ObjectKind {
+    list: Some(&EventRows),
+    detail,
+    actions: &[KeySet::EventLog],
+    open: |model| {
+        if model.event_log.follow && model.event_log.selected().is_some() {
+            model.event_log.freeze();
+        }
+        navigation::open_detail(model)
+    },
+    row: |model| {
+        let row = model.event_log.selected()?;
+        Some(vec![row.at.to_string(), row.node.to_string(), row.kind.word().to_owned(), row.text.to_string()])
+    },
+    verb: Some(ListVerb {
+        missing_permission: |model| (model.is_refused() && model.event_log.is_empty()).then_some("agent:read"),
+        past: Some(PastRows::EventLog),
+        ..ListVerb::new("events", "list the latest events")
+    }),
+    pane: PaneSpec {
+        draw: view::draw,
+        // Filter line, borders and header.
+        overhead: |_, _| 4,
+        has_filter_line: true,
+        is_refreshed_while_hidden: true,
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("events", Screen::Events, || t!("events"))
+};
 
 pub struct EventRows;
 
@@ -122,6 +165,28 @@ impl List for EventRows {
     fn select(&self, model: &mut Model, at: usize) {
         model.event_log.select(at);
     }
+
+    fn selected_id(&self, model: &Model) -> Option<RowId> {
+        model.event_log.list.selected.map(RowId::new)
+    }
+
+    fn select_id(&self, model: &mut Model, id: &RowId) {
+        if model.event_log.follow {
+            model.event_log.freeze();
+        }
+        model.event_log.list.selected = id.key();
+    }
+
+    /// Each moment shows the end of its own log.
+    fn copy_view(&self, _: &mut Model, _: &Model) {}
+
+    fn is_chronological(&self) -> bool {
+        true
+    }
+
+    fn sought_time(&self, model: &Model) -> Option<WallTime> {
+        time(model)
+    }
 }
 
 /// Positions of the entries in the chosen order, if that is not the order of time.
@@ -139,7 +204,7 @@ fn sorted(model: &Model) -> Option<Vec<u64>> {
 }
 
 /// The time that the text of the filter names: `02:25`, `02:25:10`, or `5m` for five minutes ago.
-pub fn time(model: &Model) -> Option<WallTime> {
+fn time(model: &Model) -> Option<WallTime> {
     parse_time(&model.event_log.settings.filter.text, model.now, model.setup.utc_offset_s)
 }
 
@@ -159,6 +224,46 @@ fn parse_time(text: &str, now: WallTime, utc_offset_s: i32) -> Option<WallTime> 
     let at = midnight + seconds * SECOND;
     // A later time of the day was yesterday.
     Some(WallTime::from_micros(if at > now { at - DAY } else { at }))
+}
+
+fn detail(model: &Model) -> Option<Detail> {
+    let entry = model.event_log.selected()?;
+    let is_row_of = |election: &&Election| {
+        let mark = if election.outcome == Outcome::Won { Mark::Leader } else { Mark::Candidate };
+        let distance_us = election.at.micros_since(entry.at).max(entry.at.micros_since(election.until));
+        (entry.kind, entry.mark) == (Kind::Raft, mark) && entry.level >= Level::Info && distance_us < ELECTION_ROW_US
+    };
+    let elections = model.raft.elections.newest().filter(is_row_of);
+    if let Some(found) = elections.min_by_key(|election| election.at.micros().abs_diff(entry.at.micros())) {
+        return Some(election_detail(model, found));
+    }
+    let fields = vec![
+        Field::new(t!("time"), entry.at.to_string()),
+        Field::new(t!("from"), &*entry.node),
+        Field::new(t!("kind"), entry.kind.word()),
+        Field::new(t!("level"), format!("{:?}", entry.level).to_lowercase()),
+    ];
+    let mut detail = Detail::new(t!("Event"), fields);
+    if entry.times > 1 {
+        detail.push(Field::new(t!("repeated"), t!("{times} times", times = entry.times)));
+    }
+    detail.begin_section();
+    detail.push(Field::new(t!("text"), &*entry.text));
+    Some(detail)
+}
+
+/// Cycles from info to more detailed levels, then to less detailed ones.
+pub(crate) fn next_level(model: &mut Model) -> Vec<Effect> {
+    let level = match model.event_log.level {
+        Level::Info => Level::Debug,
+        Level::Debug => Level::Trace,
+        Level::Trace => Level::Error,
+        Level::Error => Level::Warn,
+        Level::Warn => Level::Info,
+    };
+    model.event_log.level = level;
+    model.event_log.apply_filters();
+    vec![Effect::LogLevel(level)]
 }
 
 #[cfg(test)]

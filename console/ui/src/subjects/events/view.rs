@@ -6,10 +6,11 @@ use shared_cluster::mark::Mark;
 use shared_events::Level;
 use shared_text::{format, t};
 
-use super::kind::kind_word;
+use super::kind::{EVENTS, kind_word};
 use super::state::{ENTRIES_MAX, Entry, Kind, Kinds, level_word};
 use crate::connection::AgentKind;
-use crate::model::panes::{Layout, Pane};
+use crate::model::panes::Layout;
+use crate::subjects::overview::kind::RECENT_EVENTS;
 use crate::theme::Part;
 use crate::view::{Scene, filter_line, labels, list, placeholder};
 use crate::widget::panel::Panel;
@@ -20,9 +21,9 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
     let event_log = &model.event_log;
-    filter_line::draw(scene, row(area, 0), buf, Pane::Events, &follow_state(scene));
+    filter_line::draw(scene, row(area, 0), buf, &EVENTS, &follow_state(scene));
     let area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
-    let focused = scene.focused(Pane::Events);
+    let focused = scene.focused(&EVENTS);
     let text = theme.part(Part::Text);
     let counts = t!("{count} kept of {most}", count = count(event_log.len()), most = count(ENTRIES_MAX));
     let mut title = vec![
@@ -31,7 +32,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         piece(format!("   {}", t!("level {level}+", level = level_word(event_log.level))), text),
         piece(kinds_words(event_log.kinds), text),
     ];
-    title.extend(list::order(scene, Pane::Events));
+    title.extend(list::order(scene, &EVENTS));
     let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
     if event_log.shown() == 0 {
         let is_unfiltered =
@@ -44,7 +45,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         };
         return placeholder::draw(scene, inner, &words, buf);
     }
-    list::draw(scene, Pane::Events, inner, buf);
+    list::draw(scene, &EVENTS, inner, buf);
 }
 
 fn cell<'a>(scene: Scene<'a>, entry: &'a Entry, column: usize, wide: bool) -> Cell<'a> {
@@ -120,7 +121,7 @@ fn follow_state(scene: Scene<'_>) -> Vec<Piece<'static>> {
 pub(crate) fn recent(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let focused = scene.focused(Pane::RecentEvents);
+    let focused = scene.focused(&RECENT_EVENTS);
     let order = format!("   {}", t!("newest last"));
     let title = vec![piece(t!("Events"), theme.part(Part::Strong)), piece(order, theme.part(Part::Text))];
     let hint = if area.height > 3 { t!("5 shows all") } else { "" };

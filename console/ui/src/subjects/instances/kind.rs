@@ -1,20 +1,89 @@
-//! Columns of the instances of a service.
+//! The definition of the instances of a service.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
+use shared_events::{MemberStatus, Pool};
+use shared_text::t;
 
+use super::detail;
 use super::state::Instance;
+use crate::actions::own_agent::node_agent_address;
+use crate::connection::{AgentKind, Destination, Listing};
+use crate::job::Lookup;
+use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
-use crate::kind::lists::Rows;
-use crate::model::Model;
+use crate::kind::lists::{self, Rows};
+use crate::kind::object::{ObjectRef, ServiceInstance};
+use crate::kind::pane::PaneSpec;
+use crate::model::list::SelectionMode;
+use crate::model::panes::Layout;
+use crate::model::screens::KeySet;
 use crate::model::table_state::TableState;
+use crate::model::{Model, Recording};
+use crate::msg::{Motion, NodeAgent, Screen, Source};
 use crate::subjects::checks::check_history::{CELLS, cells};
 use crate::subjects::services::state::InstanceKey;
+use crate::subjects::services::{self, layout};
+use crate::update::{dialog, navigation, selection};
 
-pub struct InstanceRows;
+pub static INSTANCES: ObjectKind = ObjectKind {
+    sources: &[Source::Instances],
+    watch: |model, watch| {
+        watch.service = Some(model.instances.service.clone()).filter(|name| !name.is_empty());
+        watch.agent = node_agent(model);
+    },
+    depends_on: |model, listing| match listing {
+        Listing::Instances(service) => *service == model.instances.service,
+        _ => false,
+    },
+    list: Some(&InstanceRows),
+    scope: |model| &model.instances.service,
+    set_scope: |model, service| {
+        model.services.table.settings.filter.wipe();
+        model.services.table.list.selected = Some(service.to_owned());
+        model.instances.select_service(service);
+    },
+    detail: detail::of_selected,
+    lookup: |model| {
+        let instance = model.instances.selected().filter(|_| model.setup.recording != Recording::None)?;
+        let checks = instance.checks.iter().map(|check| check.id.clone()).collect();
+        Some(Lookup::CheckHistory { node: instance.node.clone(), checks })
+    },
+    actions: &[KeySet::Maintenance, KeySet::Instances],
+    node: |model| Some(model.instances.selected()?.node.clone()),
+    instance: |model| {
+        Some(ServiceInstance { id: model.instances.selected()?.id.clone(), name: model.instances.service.clone() })
+    },
+    up: navigation::focus_first,
+    row: |model| {
+        let row = model.instances.selected()?;
+        let first_line = |text: &str| text.lines().next().unwrap_or_default().to_owned();
+        let check = row.deciding_check().map(|check| format!("{}: {}", check.name, first_line(&check.output)));
+        let status = row.status().to_owned();
+        let check = check.unwrap_or_default();
+        Some(vec![model.instances.service.clone(), row.id.clone(), row.node.clone(), row.host_port(), status, check])
+    },
+    command: |model| Some(("catalog services", format!(" -node={}", quoted(&model.instances.selected()?.node)))),
+    pane: PaneSpec {
+        draw: services::view::instances_alone,
+        height: |model| match model.layout() {
+            Layout::Wide => layout::services_body(model),
+            _ => layout::services_body(model).saturating_sub(layout::stacked_height(model)),
+        },
+        // Filter line, borders, header and the details of the selected instance.
+        overhead: |_, height| 4 + layout::instance_lines(height.saturating_sub(1)),
+        has_filter_line: true,
+        selection_mode: |model| if model.focused() == &INSTANCES { SelectionMode::Pinned } else { SelectionMode::Free },
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("instances", Screen::Services, || t!("instances"))
+};
+
+struct InstanceRows;
 
 impl Rows for InstanceRows {
     type Row = Instance;
@@ -71,7 +140,7 @@ impl Rows for InstanceRows {
 
     fn prepare(model: &mut Model) {
         if model.instances.texts.len() != model.instances.count() {
-            model.instances.texts = Arc::new(crate::kind::lists::search_texts::<Self>(model));
+            model.instances.texts = Arc::new(lists::search_texts::<Self>(model));
         }
     }
 
@@ -115,4 +184,33 @@ impl Rows for InstanceRows {
 pub fn mark(instance: &Instance) -> Mark {
     // Maintenance is no failure.
     if instance.is_in_maintenance() { Mark::Suspect } else { wording::health_mark(instance.health()) }
+}
+
+pub(crate) fn instance_ref(service: &str, node: &str, id: &str) -> ObjectRef {
+    ObjectRef { scope: service.to_owned(), ..INSTANCES.object((node, id)) }
+}
+
+/// Marks the selected instance, or removes its mark, and goes to the next one.
+pub(crate) fn toggle_mark(model: &mut Model) {
+    let Some(key) = model.instances.selected().filter(|_| model.focused() == &INSTANCES).map(|row| row.key()) else {
+        dialog::reject(model, t!("no instance is selected: press tab for the instances").to_owned());
+        return;
+    };
+    if !model.instances.marked.remove(&key) {
+        model.instances.marked.insert(key);
+    }
+    selection::select(model, Motion::Down);
+}
+
+/// The agent that knows the check definitions of the selected instance. Only Quorate agents report them.
+fn node_agent(model: &Model) -> Option<NodeAgent> {
+    let node = &model.instances.selected()?.node;
+    let member = model.members.find(Pool::Lan, node)?;
+    let is_ours = model.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
+    // The event stream has the definitions of the active agent.
+    if !is_ours || member.state.status != MemberStatus::Alive || node == model.agent_node() {
+        return None;
+    }
+    let (address, _) = node_agent_address(model, node);
+    Some(NodeAgent { node: node.clone(), destination: Destination { agent: model.active, address: Some(address) } })
 }

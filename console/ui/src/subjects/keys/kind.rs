@@ -1,13 +1,95 @@
-//! Columns of a folder of the key-value store.
+//! The definitions of the keys of a folder, and of the selected value.
 
-use shared_cluster::mark::Mark;
+use shared_cluster::change_request::quoted;
+use shared_text::t;
 
+use super::{layout, view};
+use crate::connection::Listing;
+use crate::kind::ObjectKind;
 use crate::kind::column::Column;
 use crate::kind::lists::Rows;
+use crate::kind::object::ObjectRef;
+use crate::kind::pane::PaneSpec;
 use crate::model::Model;
+use crate::model::export::Sheet;
+use crate::model::list::scrolled;
+use crate::model::panes::Layout;
+use crate::model::screens::KeySet;
 use crate::model::table_state::TableState;
+use crate::msg::{Screen, Source};
+use crate::update::navigation;
 
-pub struct KeyRows;
+pub static KEYS: ObjectKind = ObjectKind {
+    sources: &[Source::Keys],
+    watch: |model, watch| watch.keys = Some(model.keys.watch()),
+    is_confidential: true,
+    depends_on: |_, listing| *listing == Listing::Keys,
+    list: Some(&KeyRows),
+    scope: |model| &model.keys.folder,
+    set_scope: |model, folder| model.keys.open(folder, None),
+    actions: &[KeySet::KeyValues, KeySet::FolderHistory],
+    open: |model| {
+        if let Some(folder) = model.keys.selected_folder().map(str::to_owned) {
+            model.keys.open(&folder, None);
+        } else if model.keys.selected_key().is_some() {
+            navigation::focus(model, &VALUE);
+        }
+        Vec::new()
+    },
+    up: |model| model.keys.up(),
+    row: |model| Some(vec![model.keys.selected()?.to_owned()]),
+    command,
+    pane: PaneSpec {
+        draw: view::list_alone,
+        height: |model| {
+            if model.layout() == Layout::Wide {
+                model.body_height()
+            } else {
+                layout::keys_height(model.body_height()) + 1
+            }
+        },
+        // Filter line, borders and header.
+        overhead: |_, _| 4,
+        has_filter_line: true,
+        refreshed: |model, _, _| model.keys.follow_selection(),
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("keys", Screen::Keys, || t!("keys"))
+};
+
+pub static VALUE: ObjectKind = ObjectKind {
+    sources: &[Source::KeyValue, Source::Session],
+    is_confidential: true,
+    sheet: |model| model.keys.value.as_ref().map(|it| value_sheet(&it.key, &it.value)),
+    actions: &[KeySet::KeyValues, KeySet::FolderHistory],
+    up: navigation::focus_first,
+    row: |model| Some(vec![String::from_utf8_lossy(&model.keys.value.as_ref()?.value).into_owned()]),
+    command,
+    pane: PaneSpec {
+        draw: view::value_alone,
+        height: |model| match model.layout() {
+            Layout::Wide => model.body_height(),
+            _ => model.body_height().saturating_sub(layout::keys_height(model.body_height())),
+        },
+        // Filter line, borders, the line with the index, and that of the lock.
+        overhead: |model, _| {
+            let lock = u16::from(model.keys.lock(model.now, 0).is_some());
+            lock + if model.layout() == Layout::Wide || model.is_single() { 4 } else { 3 }
+        },
+        has_filter_line: true,
+        select: |model, motion| {
+            model.keys.value_top = scrolled(model.keys.value_top, motion, usize::from(model.height / 2))
+        },
+        refreshed: |model, page, _| {
+            let columns = layout::value_width(model.width, model.is_single() || model.layout() != Layout::Wide);
+            model.keys.wrap_value(columns, page);
+        },
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("value", Screen::Keys, || t!("value"))
+};
+
+struct KeyRows;
 
 impl Rows for KeyRows {
     type Row = String;
@@ -42,8 +124,22 @@ impl Rows for KeyRows {
     fn is(row: &String, key: &String) -> bool {
         row == key
     }
+}
 
-    fn mark(_: &Model, _: &String) -> Option<Mark> {
-        None
-    }
+/// A key or folder, in the folder above it.
+pub(crate) fn key_ref(key: &str) -> ObjectRef {
+    let folder = key.trim_end_matches('/').rfind('/').map_or("", |at| &key[..=at]);
+    ObjectRef { scope: folder.to_owned(), ..KEYS.object(key) }
+}
+
+pub(super) fn value_sheet(key: &str, value: &[u8]) -> Sheet {
+    (&["key", "value"], vec![vec![key.to_owned(), String::from_utf8_lossy(value).into_owned()]])
+}
+
+fn command(model: &Model) -> Option<(&'static str, String)> {
+    Some(match (model.keys.selected_key(), model.keys.selected_folder()) {
+        (Some(key), _) => ("kv get", format!(" {}", quoted(key))),
+        (_, Some(folder)) => ("kv get", format!(" -keys -separator=/ {}", quoted(folder))),
+        _ => return None,
+    })
 }

@@ -5,6 +5,7 @@ pub mod backup;
 pub mod diff;
 pub(crate) mod editor;
 pub mod kind;
+pub mod layout;
 pub mod restore;
 pub mod state;
 pub mod value_text;

@@ -4,8 +4,10 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_text::{format, t};
 
+use super::kind::{KEYS, VALUE};
+use super::layout;
 use super::state::NAMES_MAX;
-use crate::model::panes::{self, Layout, Pane};
+use crate::model::panes::Layout;
 use crate::msg::Source;
 use crate::theme::Part;
 use crate::view::{Scene, filter_line, list, placeholder};
@@ -15,25 +17,19 @@ use crate::widget::{line, piece, row};
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let rest = filter(scene, area, buf);
     if scene.model.layout() == Layout::Wide {
-        let width = panes::keys_width(area.width);
+        let width = layout::keys_width(area.width);
         list(scene, Rect { width, ..rest }, buf);
         value(scene, Rect { x: rest.x + width, width: rest.width - width, ..rest }, buf);
     } else {
-        let height = panes::keys_height(area.height).min(rest.height);
+        let height = layout::keys_height(area.height).min(rest.height);
         list(scene, Rect { height, ..rest }, buf);
         value(scene, Rect { y: rest.y + height, height: rest.height - height, ..rest }, buf);
     }
 }
 
-/// Draws one of the two panes on the whole body.
-pub(crate) fn single_pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
-    let rest = filter(scene, area, buf);
-    if pane == Pane::Value { value(scene, rest, buf) } else { list(scene, rest, buf) }
-}
-
 /// Draws the filter line, and returns the remaining area.
 fn filter(scene: Scene<'_>, area: Rect, buf: &mut Buffer) -> Rect {
-    filter_line::draw(scene, row(area, 0), buf, Pane::Keys, &[]);
+    filter_line::draw(scene, row(area, 0), buf, &KEYS, &[]);
     Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area }
 }
 
@@ -41,7 +37,7 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
     let keys = &scene.model.keys;
-    let focused = scene.focused(Pane::Keys);
+    let focused = scene.focused(&KEYS);
     let count = match (keys.known, keys.table.len() == keys.total) {
         (false, _) => String::new(),
         // The token may read none of them.
@@ -55,7 +51,7 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     };
     let mut title =
         vec![piece(format!("/{}", keys.folder), theme.part(Part::Strong)), piece(count, theme.part(Part::Text))];
-    title.extend(list::order(scene, Pane::Keys));
+    title.extend(list::order(scene, &KEYS));
     let hint = match (focused, keys.total > NAMES_MAX) {
         (_, true) => t!("only the first names are listed"),
         (true, _) => t!("enter opens  esc up  H v history"),
@@ -75,14 +71,14 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         let text = placeholder::reason(scene, Source::Keys, keys.known, keys.table.settings.filter.is_active(), none);
         return placeholder::draw(scene, inner, &text, buf);
     }
-    list::draw(scene, Pane::Keys, inner, buf);
+    list::draw(scene, &KEYS, inner, buf);
 }
 
 fn value(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
     let keys = &scene.model.keys;
-    let focused = scene.focused(Pane::Value);
+    let focused = scene.focused(&VALUE);
     let mut title = vec![piece(t!("Value"), theme.part(Part::Strong))];
     if let Some(value) = &keys.value {
         let format = keys.format.resolve(&value.value).word();
@@ -136,4 +132,16 @@ fn value(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             "",
         );
     }
+}
+
+/// Draws the keys on the whole body.
+pub(super) fn list_alone(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let rest = filter(scene, area, buf);
+    list(scene, rest, buf);
+}
+
+/// Draws the value on the whole body.
+pub(super) fn value_alone(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let rest = filter(scene, area, buf);
+    value(scene, rest, buf);
 }

@@ -1,4 +1,4 @@
-//! Columns of the Members screen.
+//! The definition of members.
 
 use std::cmp::Ordering;
 use std::convert::identity;
@@ -9,16 +9,70 @@ use shared_cluster::registration::is_expected;
 use shared_cluster::server::ServerRow;
 use shared_cluster::wording;
 use shared_events::{MemberStatus, Pool};
-use shared_text::fill;
+use shared_text::{fill, t};
 
+use super::detail::{CATALOG_NODE, member_detail, node_lookup};
 use super::state::{Member, Suspicion};
+use super::view;
+use crate::connection::Listing;
+use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
+use crate::kind::detail::Detail;
 use crate::kind::lists::Rows;
+use crate::kind::pane::PaneSpec;
+use crate::kind::verb::ListVerb;
 use crate::model::Model;
 use crate::model::panes::Layout;
+use crate::model::screens::KeySet;
 use crate::model::table_state::TableState;
+use crate::msg::{Screen, Source};
 
-pub struct MemberRows;
+pub static MEMBERS: ObjectKind = ObjectKind {
+    sources: &[Source::Members, Source::Coordinates, Source::Registrations],
+    depends_on: |model, listing| match model.members.pool {
+        Pool::Lan => *listing == Listing::Members,
+        Pool::Wan => *listing == Listing::WanMembers,
+    },
+    list: Some(&MemberRows),
+    scope: |model| if model.members.pool == Pool::Wan { "wan" } else { "" },
+    set_scope: |model, _| model.members.switch_pool(),
+    detail: |model| {
+        // The services come before the tags, which are many.
+        Some(Detail { lookup_at: Some(1), ..member_detail(model, model.members.selected()?) })
+    },
+    lookup: node_lookup,
+    detail_request: Some(CATALOG_NODE),
+    actions: &[KeySet::Nodes, KeySet::Maintenance],
+    node: |model| Some(model.members.selected()?.state.name.clone()),
+    lists_nodes: true,
+    row: |model| {
+        let row = model.members.selected()?;
+        let status = status_word(row.state.status).to_owned();
+        Some(vec![row.state.name.clone(), row.state.address.clone(), status, row.kind().to_owned()])
+    },
+    command: |_| Some(("members", " -detailed".to_owned())),
+    verb: Some(ListVerb {
+        exit_code: |model, _| 2 * u8::from(model.members.counts.failed + model.members.counts.suspect > 0),
+        missing_permission: |model| model.sees_no_members().then_some("node:read"),
+        extra_columns: &["build", "protocol"],
+        ..ListVerb::new(
+            "members",
+            "list the members of the gossip pool\n\
+             Exit code: 0, 2 if one has failed or is suspected, 1 on an error.",
+        )
+    }),
+    pane: PaneSpec {
+        draw: view::draw,
+        // Filter line, borders and header.
+        overhead: |_, _| 4,
+        has_filter_line: true,
+        is_refreshed_while_hidden: true,
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("members", Screen::Members, || t!("members"))
+};
+
+struct MemberRows;
 
 impl Rows for MemberRows {
     type Row = Member;

@@ -140,12 +140,6 @@ impl Members {
         self.table.invalidate();
     }
 
-    /// Takes over pool, filter, sort order and selection from another moment.
-    pub fn copy_view(&mut self, other: &Self) {
-        self.pool = other.pool;
-        self.table.copy_view(&other.table);
-    }
-
     pub fn set_rtts(&mut self, rtts_us: HashMap<String, u64>) {
         self.rtts_us = rtts_us;
         self.table.invalidate();

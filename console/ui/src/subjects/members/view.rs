@@ -6,7 +6,7 @@ use shared_cluster::member::status_word;
 use shared_events::{MemberStatus, Pool};
 use shared_text::t;
 
-use crate::model::panes::Pane;
+use super::kind::MEMBERS;
 use crate::theme::Part;
 use crate::view::{Scene, filter_line, list, placeholder};
 use crate::widget::panel::Panel;
@@ -16,13 +16,13 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
     let members = &model.members;
-    filter_line::draw(scene, row(area, 0), buf, Pane::Members, &counts(scene));
+    filter_line::draw(scene, row(area, 0), buf, &MEMBERS, &counts(scene));
     let area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
     let mut title = vec![piece(t!("Members"), theme.part(Part::Strong))];
     title.extend(pools(scene));
-    title.extend(list::order(scene, Pane::Members));
+    title.extend(list::order(scene, &MEMBERS));
     let hint = if members.count(Pool::Wan) > 0 { t!("tab other pool") } else { "" };
-    let inner = Panel { title, note: Vec::new(), hint, focused: scene.focused(Pane::Members) }.draw(theme, area, buf);
+    let inner = Panel { title, note: Vec::new(), hint, focused: scene.focused(&MEMBERS) }.draw(theme, area, buf);
     if members.shown() == 0 {
         let text = match (members.known, members.table.settings.filter.is_active()) {
             (_, true) => t!("no member matches the filter").to_owned(),
@@ -31,7 +31,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         };
         return placeholder::draw(scene, inner, &text, buf);
     }
-    list::draw(scene, Pane::Members, inner, buf);
+    list::draw(scene, &MEMBERS, inner, buf);
 }
 
 /// `LAN 9   WAN 3`, with the current pool in brackets. Empty if there is no WAN pool.

@@ -8,8 +8,9 @@ use shared_cluster::diagnosis::Culprit;
 use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 
+use super::kind::{ROUND_TRIPS, SUSPICIONS};
+use super::layout;
 use super::state::Network;
-use crate::model::panes::{self, Pane};
 use crate::msg::Source;
 use crate::subjects::compare;
 use crate::text_width;
@@ -27,7 +28,7 @@ const FAR_MIN_US: u64 = 2_000;
 const SAMPLE_MAX: usize = 200;
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let panes::Network { compare, suspicions: upper, round_trips: lower } = panes::network(scene.model);
+    let layout::Network { compare, suspicions: upper, round_trips: lower } = layout::network(scene.model);
     compare::view::draw(scene, Rect { height: compare, ..area }, buf);
     suspicions(scene, Rect { y: area.y + compare, height: upper, ..area }, buf);
     round_trips(scene, Rect { y: area.y + compare + upper, height: lower, ..area }, buf);
@@ -93,7 +94,7 @@ impl<'a> Matrix<'a> {
 pub(crate) fn suspicions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let network = &scene.model.network;
     let theme = scene.theme;
-    let focused = scene.focused(Pane::Suspicions);
+    let focused = scene.focused(&SUSPICIONS);
     let title = vec![piece(t!("Who suspects whom"), theme.part(Part::Strong))];
     let hint = if network.has_suspicions() { t!("refuted/all suspicions   ? undecided") } else { "" };
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
@@ -158,7 +159,7 @@ fn finding(scene: Scene<'_>) -> Vec<Piece<'static>> {
 pub(crate) fn round_trips(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let network = &scene.model.network;
     let theme = scene.theme;
-    let focused = scene.focused(Pane::RoundTrips);
+    let focused = scene.focused(&ROUND_TRIPS);
     let title =
         vec![piece(t!("Round trips"), theme.part(Part::Strong)), piece(t!("  estimated"), theme.part(Part::Text))];
     let matrix = Matrix::new(scene, area.width.saturating_sub(2));

@@ -118,7 +118,7 @@ fn denials(model: &Model, concerns: &mut Vec<Concern>) {
             Source::Leader => ("leader", t!("the leader is unknown")),
             Source::Peers => ("peers", t!("no data")),
             // Their panes say it.
-            Source::Sessions | Source::Tokens | Source::Policies | Source::AuthMethods => continue,
+            Source::List(_) => continue,
             // The panes concerned show the missing values.
             Source::AutopilotConfiguration
             | Source::Metrics

@@ -7,8 +7,10 @@ use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_text::t;
 
-use crate::model::panes::{self, Layout, Pane};
+use super::kind::ATTENTION;
+use crate::model::panes::{self, Layout};
 use crate::msg::Source;
+use crate::subjects::raft::kind::SERVERS;
 use crate::subjects::{events, raft};
 use crate::text_width;
 use crate::theme::Part;
@@ -47,14 +49,14 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 pub(crate) fn servers(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let focused = scene.focused(Pane::Servers);
+    let focused = scene.focused(&SERVERS);
     let mut title = vec![piece(t!("Servers"), theme.part(Part::Strong))];
-    title.extend(list::order(scene, Pane::Servers));
+    title.extend(list::order(scene, &SERVERS));
     let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
     if model.servers.is_empty() {
         return placeholder::draw(scene, inner, &placeholder::waiting(scene), buf);
     }
-    list::draw(scene, Pane::Servers, inner, buf);
+    list::draw(scene, &SERVERS, inner, buf);
 }
 
 /// `✖ payments-api 0/2`: the services that are down or degraded, as many as fit.
@@ -155,17 +157,17 @@ fn impact(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 pub(crate) fn attention(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let focused = scene.focused(Pane::Attention);
+    let focused = scene.focused(&ATTENTION);
     let rows = &model.attention.rows;
     let mut title = vec![piece(t!("Needs attention"), theme.part(Part::Strong))];
     if !rows.is_empty() {
         title.push(piece(format!(" {}", rows.len()), theme.part(Part::Text)));
-        title.extend(list::order(scene, Pane::Attention));
+        title.extend(list::order(scene, &ATTENTION));
     }
     let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
     if rows.is_empty() {
         let text = if model.has_data() { t!("nothing") } else { t!("no data yet") };
         return placeholder::draw(scene, inner, text, buf);
     }
-    list::draw(scene, Pane::Attention, inner, buf);
+    list::draw(scene, &ATTENTION, inner, buf);
 }

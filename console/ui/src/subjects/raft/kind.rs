@@ -1,4 +1,4 @@
-//! Columns of the servers, which the Overview and the Raft screen show with different titles.
+//! Servers, which the Overview and the Raft screen show with different columns.
 
 use std::borrow::Cow;
 
@@ -7,19 +7,78 @@ use shared_cluster::mark::Mark;
 use shared_cluster::raft::ServerProgress;
 use shared_cluster::server::{ServerRole, ServerRow};
 use shared_cluster::wording;
+use shared_text::t;
 
+use super::view;
+use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
-use crate::kind::lists::Rows;
+use crate::kind::detail::{Detail, Field, age_text};
+use crate::kind::lists::{self, Rows};
+use crate::kind::pane::PaneSpec;
+use crate::kind::verb::ListVerb;
 use crate::model::Model;
-use crate::model::panes::Layout;
+use crate::model::panes::{self, Layout};
+use crate::model::screens::KeySet;
 use crate::model::table_state::TableState;
 use crate::msg::Screen;
+use crate::subjects::members::detail::{member_detail, node_lookup};
+use crate::subjects::overview;
 
 /// Entries that a follower may lag behind before autopilot calls it unhealthy. Used while autopilot's configuration
 /// is unknown.
 const TRAILING_LOGS_MAX: u64 = 250;
 
-pub struct ServerRows;
+pub static SERVERS: ObjectKind = ObjectKind {
+    list: Some(&ServerRows),
+    detail,
+    lookup: node_lookup,
+    actions: &[KeySet::Nodes, KeySet::Maintenance],
+    node: |model| selected_row(model).map(|row| row.node.clone()).filter(|node| !node.is_empty()),
+    lists_nodes: true,
+    row: |model| selected_row(model).map(|row| vec![row.name().to_owned(), row.address.clone(), row.id.clone()]),
+    command: |_| Some(("operator raft list-peers", String::new())),
+    pane: PaneSpec {
+        draw: overview::view::servers,
+        height: |model| overview::kind::heights(model).servers,
+        // Borders and header.
+        overhead: |_, _| 3,
+        keeps_selection: false,
+        is_refreshed_while_hidden: true,
+        refreshed: |model, _, _| {
+            if model.screen == Screen::Overview {
+                model.services.count_instances(&model.checks);
+            }
+        },
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("servers", Screen::Overview, || t!("servers"))
+};
+
+pub static REPLICATION: ObjectKind = ObjectKind {
+    name: "replication",
+    words: || t!("replication"),
+    screen: Screen::Raft,
+    mirrors: Some(&SERVERS),
+    actions: &[KeySet::Nodes],
+    verb: Some(ListVerb {
+        exit_code: |_, status| status,
+        ..ListVerb::new(
+            "raft",
+            "list the servers with role, term and lag\n\
+             Exit code: 0 if healthy, 2 if degraded, 3 without a quorum or a leader, 1 on an error.",
+        )
+    }),
+    pane: PaneSpec {
+        draw: view::replication,
+        height: |model| heights(model).replication,
+        overhead: |model, _| 3 + panes::raft_lines(model.layout()),
+        is_refreshed_while_hidden: false,
+        ..SERVERS.pane
+    },
+    ..SERVERS
+};
+
+struct ServerRows;
 
 impl Rows for ServerRows {
     type Row = ServerRow;
@@ -201,4 +260,36 @@ fn short_consequence(impact: &Impact) -> (Mark, String) {
         CrashResult::AlreadyDown => (Mark::Quiet, "is out".into()),
         CrashResult::Unknown => (Mark::Unknown, "?".into()),
     }
+}
+
+fn detail(model: &Model) -> Option<Detail> {
+    let row = selected_row(model)?;
+    let progress = &row.progress;
+    let fields = vec![
+        Field::new("Raft ID", row.id.clone()),
+        Field::new(t!("address"), row.address.clone()),
+        Field::new(t!("role"), wording::role_word(row)),
+        Field::new(t!("known from"), wording::evidence(row, model.agent_node(), model.now)),
+        Field::new(t!("vote"), wording::vote_word(row.vote)),
+        Field::new(t!("term"), wording::number(progress.term)),
+        Field::new(t!("last log"), wording::number(progress.last_log)),
+        Field::new(t!("match index"), wording::number(progress.matched)),
+        Field::new(t!("commit"), wording::number(progress.commit)),
+        Field::new(t!("applied"), wording::number(progress.applied)),
+        Field::new(t!("behind"), wording::number(row.behind)),
+        Field::new(t!("contact"), wording::contact(row)),
+        Field::new(t!("stable for"), age_text(model, progress.stable_since)),
+    ];
+    let mut detail = Detail::new(t!("Server {name}", name = row.name()), fields);
+    if let Some(member) = model.members.by_id(&row.id) {
+        detail.sections.extend(member_detail(model, member).sections);
+    }
+    Some(detail)
+}
+
+pub(crate) fn selected_row(model: &Model) -> Option<&ServerRow> {
+    lists::selected::<ServerRows>(model)
+}
+pub(crate) fn heights(model: &Model) -> panes::Raft {
+    panes::raft(model.body_height(), model.layout(), model.row_counts())
 }

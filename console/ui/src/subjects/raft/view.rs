@@ -7,10 +7,12 @@ use shared_cluster::timeline::Phase;
 use shared_cluster::wording;
 use shared_text::{format, t};
 
+use super::kind::REPLICATION;
 use super::state::Raft;
 use super::timeline::{TimelineView, Window};
-use crate::model::panes::{self, Pane};
+use crate::model::panes;
 use crate::msg::Screen;
+use crate::subjects::elections::kind::ELECTIONS;
 use crate::text_width;
 use crate::theme::Part;
 use crate::view::{Scene, labels, list, placeholder};
@@ -41,9 +43,9 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 pub(crate) fn replication(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let focused = scene.focused(Pane::Replication);
+    let focused = scene.focused(&REPLICATION);
     let mut title = vec![piece(t!("Replication"), theme.part(Part::Strong))];
-    title.extend(list::order(scene, Pane::Replication));
+    title.extend(list::order(scene, &REPLICATION));
     if let Some(causes) = model.raft.widened_timing().map(wording::timing_causes) {
         title.push(piece(t!("  timeouts widened: {causes}", causes), theme.mark(Mark::Warning)));
     }
@@ -53,7 +55,7 @@ pub(crate) fn replication(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
     let lines = panes::raft_lines(model.layout());
     let body = Rect { height: inner.height.saturating_sub(lines), ..inner };
-    list::draw(scene, Pane::Replication, body, buf);
+    list::draw(scene, &REPLICATION, body, buf);
     if lines > 0 {
         commit_line(scene, row(inner, body.height), buf);
         contact_line(scene, row(inner, body.height + 1), buf);
@@ -135,7 +137,7 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let theme = scene.theme;
     let timeline = &model.raft.timeline;
     // Centred on the selected election, if the list of elections has the focus.
-    let selected = model.raft.elections.selected().filter(|_| model.pane() == Pane::Elections);
+    let selected = model.raft.elections.selected().filter(|_| model.focused() == &ELECTIONS);
     let window = Window::of(timeline, model.now, model.span, selected.map(|election| election.at));
     let faint = theme.part(Part::Faint);
     let mut title = vec![piece(t!("Leadership"), theme.part(Part::Strong))];
@@ -190,13 +192,13 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 pub(crate) fn elections(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let focused = scene.focused(Pane::Elections);
+    let focused = scene.focused(&ELECTIONS);
     let elections = &model.raft.elections;
     let wins = model.raft.timeline.wins();
     let count = if elections.is_empty() { wins.len() } else { elections.len() };
     let mut title =
         vec![piece(t!("Elections"), theme.part(Part::Strong)), piece(format!(" {count}"), theme.part(Part::Text))];
-    title.extend(list::order(scene, Pane::Elections));
+    title.extend(list::order(scene, &ELECTIONS));
     let hint = t!("- no answer   ? unknown");
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
     if elections.is_empty() && !wins.is_empty() {
@@ -206,7 +208,7 @@ pub(crate) fn elections(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         let text = if model.has_data() { t!("none observed").to_owned() } else { placeholder::waiting(scene) };
         return placeholder::draw(scene, inner, &text, buf);
     }
-    list::draw(scene, Pane::Elections, inner, buf);
+    list::draw(scene, &ELECTIONS, inner, buf);
 }
 
 /// The elections of which only the winner is known, as at a HashiCorp client.

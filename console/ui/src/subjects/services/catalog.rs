@@ -8,14 +8,14 @@ use serde_json::Value;
 use shared_api::health::HealthCheck;
 use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
-use shared_events::{CheckEvent, CheckState, Level, MemberStatus, Pool};
+use shared_events::{CheckEvent, CheckState, Level};
 use shared_text::t;
 use shared_time::WallTime;
 
-use crate::actions::own_agent::node_agent_address;
-use crate::connection::{AgentKind, Destination};
+use crate::connection::AgentKind;
+use crate::kind::ObjectKind;
 use crate::model::Model;
-use crate::msg::{CatalogWatch, Effect, NodeAgent, PollError, Screen, ServerKind, Source};
+use crate::msg::{CatalogWatch, Effect, PollError, Screen, ServerKind, Source};
 use crate::polled::InstanceEntry;
 use crate::subjects::checks::state::{Check, CheckDefinition, CheckKey};
 use crate::subjects::events::state::{Kind, NewEntry};
@@ -145,45 +145,20 @@ fn reported_definition(state: &CheckState) -> CheckDefinition {
     CheckDefinition { target: String::new(), interval_ms, timeout_ms, ttl_ms, deregister_ms: deregister_after_ms }
 }
 
-/// The agent that knows the check definitions of the selected instance. Only Quorate agents report them.
-fn node_agent(model: &Model) -> Option<NodeAgent> {
-    let node = &model.instances.selected()?.node;
-    let member = model.members.find(Pool::Lan, node)?;
-    let is_ours = model.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
-    // The event stream has the definitions of the active agent.
-    if !is_ours || member.state.status != MemberStatus::Alive || node == model.agent_node() {
-        return None;
-    }
-    let (address, _) = node_agent_address(model, node);
-    Some(NodeAgent { node: node.clone(), destination: Destination { agent: model.active, address: Some(address) } })
-}
-
 /// Requests the data that the screen needs beyond the regular polling, if that has changed.
 pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
-    let servers = if model.members.has_quorate_servers { ServerKind::Quorate } else { ServerKind::HashiCorp };
-    let registrations_at = shows_registrations(model.screen).then_some(servers);
     let is_pushed = model.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate));
-    let has_foreign_servers = is_pushed && servers == ServerKind::HashiCorp && !model.servers.is_empty();
+    let has_foreign_servers = is_pushed && server_kind(model) == ServerKind::HashiCorp && !model.servers.is_empty();
+    let registrations_at = shows_registrations(model.screen).then(|| server_kind(model));
     let purpose = model.catalog_watch.purpose;
     let mut watch = CatalogWatch { registrations_at, purpose, has_foreign_servers, ..CatalogWatch::default() };
 
-    let is_offered = model.poll_errors.get(&Source::Instances) != Some(&PollError::NotOffered);
-    if model.screen == Screen::Overview && is_offered {
-        watch.counted = model.services.troubled_to_count(&model.checks);
-    }
-    if model.screen == Screen::Services {
-        watch.service = Some(model.instances.service.clone()).filter(|name| !name.is_empty());
-        if is_offered {
-            watch.counted = model.services.services_to_count();
-            watch.counted.retain(|name| watch.service.as_ref() != Some(name));
+    for kind in ObjectKind::on(model.screen) {
+        (kind.watch)(model, &mut watch);
+        if kind.can_be_requested(model) {
+            watch.lists.push(kind);
         }
-        watch.agent = node_agent(model);
     }
-    if model.screen == Screen::Keys {
-        watch.keys = Some(model.keys.watch());
-    }
-    watch.has_sessions = model.screen == Screen::Access;
-    watch.has_tokens = watch.has_sessions && model.has_access_control();
     if watch == model.catalog_watch {
         return Vec::new();
     }
@@ -201,4 +176,12 @@ pub(crate) fn expire_registrations(model: &mut Model) {
 
 fn shows_registrations(screen: Screen) -> bool {
     matches!(screen, Screen::Overview | Screen::Members)
+}
+
+fn server_kind(model: &Model) -> ServerKind {
+    if model.members.has_quorate_servers { ServerKind::Quorate } else { ServerKind::HashiCorp }
+}
+
+pub(crate) fn offers_instances(model: &Model) -> bool {
+    model.poll_errors.get(&Source::Instances) != Some(&PollError::NotOffered)
 }

@@ -1,18 +1,95 @@
-//! Columns of the list of services.
+//! The definition of services.
 
 use std::cmp::Ordering;
 
+use shared_cluster::change_request::quoted;
 use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
+use shared_text::t;
 
 use super::state::{HealthCounts, Service};
+use super::{catalog, layout, view};
+use crate::connection::Listing;
+use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::lists::Rows;
+use crate::kind::pane::PaneSpec;
+use crate::kind::verb::ListVerb;
 use crate::model::Model;
+use crate::model::list::SelectionMode;
+use crate::model::panes::Layout;
 use crate::model::table_state::TableState;
+use crate::msg::{Screen, Source};
+use crate::subjects::instances::kind::INSTANCES;
+use crate::update::navigation;
 
-pub struct ServiceRows;
+pub static SERVICES: ObjectKind = ObjectKind {
+    sources: &[Source::Services, Source::Checks],
+    watch: |model, watch| {
+        if catalog::offers_instances(model) {
+            watch.counted = model.services.services_to_count();
+            watch.counted.retain(|name| *name != model.instances.service);
+        }
+    },
+    depends_on: |model, listing| match listing {
+        Listing::Instances(service) => model.services.find(service).is_some(),
+        listing => *listing == Listing::Services,
+    },
+    list: Some(&ServiceRows),
+    // The details of a service are its instances.
+    open: |model| {
+        if model.services.selected().is_some() {
+            navigation::focus(model, &INSTANCES);
+        }
+        Vec::new()
+    },
+    open_word: || t!("instances"),
+    row: |model| {
+        let row = model.services.selected()?;
+        let count = row.counts.map_or("?".to_owned(), |counts| counts.total().to_string());
+        let health = row.health.map_or("?", |health| health.word()).to_owned();
+        Some(vec![row.name.clone(), count, health, row.tags.join(",")])
+    },
+    command: |model| Some(("catalog nodes", format!(" -service={}", quoted(&model.services.selected()?.name)))),
+    verb: Some(ListVerb {
+        exit_code: |model, _| 2 * u8::from(!model.services.rows().iter().all(|row| is_fine(model, row))),
+        missing_permission: |model| model.sees_no_services().then_some("service:read"),
+        ..ListVerb::new(
+            "services",
+            "list the services with their instances by status\n\
+             Exit code: 0, 2 if one is not passing, 1 on an error.",
+        )
+    }),
+    pane: PaneSpec {
+        draw: view::services_alone,
+        height: |model| {
+            if model.layout() == Layout::Wide {
+                layout::services_body(model)
+            } else {
+                layout::stacked_height(model) + 1
+            }
+        },
+        // Filter line, borders and header.
+        overhead: |_, _| 4,
+        has_filter_line: true,
+        selection_mode: |model| if model.focused() == &INSTANCES { SelectionMode::Held } else { SelectionMode::Free },
+        refreshed: |model, _, mode| {
+            let selected = model.services.selected().map(|row| row.name.clone());
+            // A removed service may come back.
+            if selected.is_some() || mode != SelectionMode::Held || model.moment.is_some() {
+                model.instances.select_service(&selected.unwrap_or_default());
+            }
+            if let Some(service) = model.services.selected().filter(|_| model.moment.is_some()) {
+                model.instances.rebuild(service, &model.checks);
+            }
+        },
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("services", Screen::Services, || t!("services"))
+};
+
+struct ServiceRows;
 
 impl Rows for ServiceRows {
     type Row = Service;
@@ -111,4 +188,9 @@ fn urgency(service: &Service) -> u64 {
         Some(Health::Warning) => 2,
         Some(Health::Passing | Health::Other) | None => 3,
     }
+}
+
+fn is_fine(model: &Model, service: &Service) -> bool {
+    let is_hidden = service.counts.is_some() && model.counts_of(service).is_none();
+    service.health.is_none_or(|health| health == Health::Passing) && !is_hidden
 }

@@ -2,5 +2,6 @@
 
 pub(crate) mod catalog;
 pub mod kind;
+pub mod layout;
 pub mod state;
 pub(crate) mod view;

@@ -7,9 +7,13 @@ use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_text::t;
 
-use crate::model::panes::{self, Layout, Pane};
+use super::kind::SERVICES;
+use super::layout;
+use crate::model::panes::Layout;
 use crate::msg::{PollError, Source};
+use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::instances;
+use crate::subjects::instances::kind::INSTANCES;
 use crate::text_width;
 use crate::theme::Part;
 use crate::view::{Scene, filter_line, list, placeholder};
@@ -17,7 +21,7 @@ use crate::widget::panel::Panel;
 use crate::widget::{Piece, piece, row};
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let height = panes::checks_height(scene.model).min(area.height);
+    let height = layout::checks_height(scene.model).min(area.height);
     checks(scene, Rect { y: area.bottom() - height, height, ..area }, buf);
     let area = Rect { height: area.height - height, ..area };
     if area.height == 0 {
@@ -25,30 +29,21 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
     let rest = filter_and_summary(scene, area, buf);
     if scene.model.layout() == Layout::Wide {
-        let width = panes::services_width(area.width, scene.model.services.name_width);
+        let width = layout::services_width(area.width, scene.model.services.name_width);
         list(scene, Rect { width, ..rest }, buf);
         instances::view::draw(scene, Rect { x: rest.x + width, width: rest.width - width, ..rest }, buf);
     } else {
-        let height = panes::services_height(rest.height, scene.model.services.count()).min(rest.height);
+        let height = layout::services_height(rest.height, scene.model.services.count()).min(rest.height);
         list(scene, Rect { height, ..rest }, buf);
         instances::view::draw(scene, Rect { y: rest.y + height, height: rest.height - height, ..rest }, buf);
-    }
-}
-
-/// Draws one of the two panes on the whole body.
-pub(crate) fn single_pane(scene: Scene<'_>, pane: Pane, area: Rect, buf: &mut Buffer) {
-    let rest = filter_and_summary(scene, area, buf);
-    match pane {
-        Pane::Instances => instances::view::draw(scene, rest, buf),
-        _ => list(scene, rest, buf),
     }
 }
 
 /// Draws the filter line, and returns the remaining area.
 fn filter_and_summary(scene: Scene<'_>, area: Rect, buf: &mut Buffer) -> Rect {
     let model = scene.model;
-    let pane = if model.pane() == Pane::Instances { Pane::Instances } else { Pane::Services };
-    filter_line::draw(scene, row(area, 0), buf, pane, &summary(scene, area.width));
+    let kind = if model.focused() == &INSTANCES { &INSTANCES } else { &SERVICES };
+    filter_line::draw(scene, row(area, 0), buf, kind, &summary(scene, area.width));
     Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area }
 }
 
@@ -110,7 +105,7 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
     let services = &model.services;
-    let focused = scene.focused(Pane::Services);
+    let focused = scene.focused(&SERVICES);
     let is_hidden = model.sees_no_services();
     let count = if is_hidden {
         "?".to_owned()
@@ -121,7 +116,7 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     };
     let count = if services.known { format!(" {count}") } else { String::new() };
     let mut title = vec![piece(t!("Services"), theme.part(Part::Strong)), piece(count, theme.part(Part::Text))];
-    title.extend(list::order(scene, Pane::Services));
+    title.extend(list::order(scene, &SERVICES));
     let hint = if focused { t!("enter instances  / filter  s sort") } else { "" };
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
     if services.shown() == 0 {
@@ -133,17 +128,17 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         };
         return placeholder::draw(scene, inner, &text, buf);
     }
-    list::draw(scene, Pane::Services, inner, buf);
+    list::draw(scene, &SERVICES, inner, buf);
 }
 
 pub(crate) fn checks(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let focused = scene.focused(Pane::Checks);
+    let focused = scene.focused(&CHECKS);
     let text = theme.part(Part::Text);
     let faint = theme.part(Part::Faint);
     let mut title = vec![piece(t!("Checks"), theme.part(Part::Strong))];
-    title.extend(list::order(scene, Pane::Checks));
+    title.extend(list::order(scene, &CHECKS));
     let rows = model.checks.rows();
     let is_hidden = model.sees_no_checks();
     // A filter needs the room of the counts.
@@ -171,5 +166,17 @@ pub(crate) fn checks(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         };
         return placeholder::draw(scene, inner, &words, buf);
     }
-    list::draw(scene, Pane::Checks, inner, buf);
+    list::draw(scene, &CHECKS, inner, buf);
+}
+
+/// Draws the services on the whole body.
+pub(super) fn services_alone(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let rest = filter_and_summary(scene, area, buf);
+    list(scene, rest, buf);
+}
+
+/// Draws the instances on the whole body.
+pub(crate) fn instances_alone(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let rest = filter_and_summary(scene, area, buf);
+    instances::view::draw(scene, rest, buf);
 }

@@ -1,11 +1,13 @@
 //! Ends a session, which releases its locks.
 
+use shared_api::session::Session;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_text::t;
 
 use crate::actions::{Definition, DialogAction, Opening, Plan};
 use crate::job::Job;
+use crate::kind::resource;
 use crate::model::Model;
 use crate::view::dialog::{DialogView, Line};
 
@@ -17,7 +19,7 @@ pub struct EndSession {
 }
 
 fn open(model: &Model) -> Result<Opening, String> {
-    let session = model.access.selected_session(model.pane()).ok_or(t!("no session is selected"))?;
+    let session = resource::selected::<Session>(model).ok_or(t!("no session is selected"))?;
     Ok(EndSession { id: session.id.clone() }.into())
 }
 

@@ -7,8 +7,10 @@ use shared_text::t;
 
 use crate::actions::{Definition, DialogAction, Opening, Plan};
 use crate::job::Job;
+use crate::kind::resource;
 use crate::model::Model;
 use crate::model::dialog::Field;
+use crate::subjects::access::tokens::TokenRow;
 use crate::text_field::TextField;
 use crate::view::dialog::{DialogView, Line};
 
@@ -26,7 +28,7 @@ pub struct ExplainToken {
 }
 
 fn open(model: &Model) -> Result<Opening, String> {
-    let token = model.access.selected_token(model.pane()).ok_or(t!("no token is selected"))?;
+    let token = resource::selected::<TokenRow>(model).ok_or(t!("no token is selected"))?;
     Ok(ExplainToken { accessor: token.accessor.clone(), permission: TextField::long("") }.into())
 }
 

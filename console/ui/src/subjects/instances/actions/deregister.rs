@@ -10,7 +10,7 @@ use crate::actions::own_agent::node_agent_address;
 use crate::actions::{Definition, DialogAction, Opening, Plan};
 use crate::job::{InstanceAt, Job};
 use crate::model::Model;
-use crate::model::panes::Pane;
+use crate::subjects::instances::kind::INSTANCES;
 use crate::subjects::instances::state::Instance;
 use crate::view::dialog::{DialogView, Line};
 
@@ -43,7 +43,7 @@ fn open(model: &Model) -> Result<Opening, String> {
 fn instances(model: &Model) -> Vec<InstanceAt> {
     let instances = &model.instances;
     let marked = instances.rows().iter().filter(|row| instances.marked.contains(&row.key()));
-    let selected = instances.selected().filter(|_| instances.marked.is_empty() && model.pane() == Pane::Instances);
+    let selected = instances.selected().filter(|_| instances.marked.is_empty() && model.focused() == &INSTANCES);
     let at = |row: &Instance| {
         let lives = model.members.find(Pool::Lan, &row.node).is_some_and(|member| is_up(member.state.status));
         InstanceAt {

@@ -1,15 +1,46 @@
-//! Columns of a folder of a backup.
+//! The definition of the entries of a backup.
 
 use shared_cluster::mark::Mark;
+use shared_text::t;
 
 use super::contents::Section;
 use super::state::BackupRow;
+use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::lists::Rows;
+use crate::kind::pane::PaneSpec;
 use crate::model::Model;
+use crate::model::screens::KeySet;
 use crate::model::table_state::TableState;
+use crate::msg::Screen;
+use crate::subjects::keys::restore::kind::BACKUP_DIFF;
+use crate::subjects::keys::{layout, restore};
+use crate::update::navigation;
 
-pub struct BackupRows;
+pub static BACKUP: ObjectKind = ObjectKind {
+    is_confidential: true,
+    list: Some(&BackupRows),
+    actions: &[KeySet::Restore],
+    open: |model| {
+        match model.keys.browser.selected().map(|row| row.keys.clone()) {
+            Some(folder) if folder.is_prefix => model.keys.browser.open(folder.name),
+            Some(_) => navigation::focus(model, &BACKUP_DIFF),
+            None => {}
+        }
+        Vec::new()
+    },
+    up: |model| model.keys.browser.up(),
+    row: |model| Some(vec![model.keys.browser.selected()?.keys.name.clone()]),
+    pane: PaneSpec {
+        draw: restore::view::backup,
+        height: |model| layout::keys_height(model.body_height()),
+        overhead: |_, _| 3,
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("backup", Screen::Backup, || t!("keys"))
+};
+
+struct BackupRows;
 
 impl Rows for BackupRows {
     type Row = BackupRow;
@@ -59,10 +90,6 @@ impl Rows for BackupRows {
 
     fn is(row: &BackupRow, key: &String) -> bool {
         row.keys.name == *key
-    }
-
-    fn mark(_: &Model, _: &BackupRow) -> Option<Mark> {
-        None
     }
 
     fn prepare(model: &mut Model) {

@@ -13,8 +13,9 @@ use crate::model::{Model, Overlay};
 use crate::msg::{Effect, Screen};
 use crate::subjects::keys::backup::contents::Backup;
 use crate::subjects::keys::state::Reading;
+use crate::subjects::keys::versions::kind::VERSIONS;
 use crate::subjects::keys::versions::state::KeyHistory;
-use crate::update::{dialog, task};
+use crate::update::{dialog, navigation, task};
 
 pub fn open_backup(model: &mut Model, backup: Arc<Backup>) {
     model.keys.browser.backup = Some(backup);
@@ -38,10 +39,11 @@ pub(crate) fn open_selected_history(model: &mut Model) {
 fn open_history(model: &mut Model, keys: Selection) {
     model.keys.history = KeyHistory::of(keys);
     model.keys.reading = None;
-    model.screen = Screen::KeyHistory;
-    model.opened_from = Some(Screen::Keys);
+    if model.screen != Screen::KeyHistory {
+        navigation::push(model, &VERSIONS.whole_list());
+    }
     model.overlay = Overlay::None;
-    model.focus.remove(&Screen::KeyHistory);
+    navigation::focus(model, &VERSIONS);
 }
 
 pub(crate) fn next_list(model: &mut Model) -> Vec<Effect> {

@@ -7,12 +7,16 @@ use shared_cluster::mark::Mark;
 use shared_text::{format, t};
 use shared_time::WallTime;
 
+use super::kind::{BACKUP_DIFF, DIFF};
 use super::query::Selection;
+use crate::kind::ObjectKind;
 use crate::model::Model;
-use crate::model::panes::{self, Pane};
 use crate::msg::Screen;
 use crate::subjects::keys::backup::contents::Section;
+use crate::subjects::keys::backup::kind::BACKUP;
 use crate::subjects::keys::diff::LineKind;
+use crate::subjects::keys::layout;
+use crate::subjects::keys::versions::kind::VERSIONS;
 use crate::text_width;
 use crate::theme::Part;
 use crate::view::{Scene, list, placeholder};
@@ -20,7 +24,7 @@ use crate::widget::panel::Panel;
 use crate::widget::{line, piece, row};
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let height = panes::keys_height(area.height).min(area.height);
+    let height = layout::keys_height(area.height).min(area.height);
     let draw_list = if scene.model.screen == Screen::Backup { backup } else { versions };
     draw_list(scene, Rect { height, ..area }, buf);
     diff(scene, Rect { y: area.y + height, height: area.height - height, ..area }, buf);
@@ -40,9 +44,9 @@ pub(crate) fn versions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         let shown = format::count(history.rows.len() as u64);
         title += &format!("   {}", t!("{shown} of {count}", shown, count = format::count(status.total as u64)));
     }
-    let inner = list_panel(scene, Pane::Versions, title, hint, area, buf);
+    let inner = list_panel(scene, &VERSIONS, title, hint, area, buf);
     let text = match (&history.status, model.keys.read_failure()) {
-        _ if !history.rows.is_empty() => return list::draw(scene, Pane::Versions, inner, buf),
+        _ if !history.rows.is_empty() => return list::draw(scene, &VERSIONS, inner, buf),
         (_, Some(why)) => why.to_owned(),
         (None, _) if model.moment.is_some() => t!("not in the history: \\ returns to the present").to_owned(),
         (None, _) => placeholder::waiting(scene),
@@ -73,23 +77,30 @@ pub(crate) fn backup(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     };
     let title = format!("{}   {name} /{}   {}", t!("Backup"), browser.folder, backup.file_name);
     let hint = format!("{}  t {next}", t!("enter opens  esc up"));
-    let inner = list_panel(scene, Pane::Backup, title, &hint, area, buf);
+    let inner = list_panel(scene, &BACKUP, title, &hint, area, buf);
     if browser.rows.is_empty() {
         return placeholder::draw(scene, inner, t!("none"), buf);
     }
-    list::draw(scene, Pane::Backup, inner, buf);
+    list::draw(scene, &BACKUP, inner, buf);
 }
 
-fn list_panel(scene: Scene<'_>, pane: Pane, title: String, hint: &str, area: Rect, buf: &mut Buffer) -> Rect {
+fn list_panel(
+    scene: Scene<'_>,
+    kind: &'static ObjectKind,
+    title: String,
+    hint: &str,
+    area: Rect,
+    buf: &mut Buffer,
+) -> Rect {
     let theme = scene.theme;
     let mut title = vec![piece(title, theme.part(Part::Strong))];
-    title.extend(list::order(scene, pane));
+    title.extend(list::order(scene, kind));
     let age = scene.model.keys.reading.as_ref().map(|reading| match reading.answered_at {
         Some(at) => t!("read at {time}", time = format::clock(at, scene.model.setup.utc_offset_s)),
         None => t!("reading ...").to_owned(),
     });
     let note = age.into_iter().map(|text| piece(text, theme.part(Part::Faint))).collect();
-    Panel { title, note, hint, focused: scene.focused(pane) }.draw(theme, area, buf)
+    Panel { title, note, hint, focused: scene.focused(kind) }.draw(theme, area, buf)
 }
 
 pub(crate) fn diff(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
@@ -105,7 +116,8 @@ pub(crate) fn diff(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let count = diff.lines.len();
     let position = t!("{first}-{last} of {count}", first = diff.top + 1, last = count.min(diff.top + page), count);
     let hint = if count > page { &position } else { "" };
-    let inner = Panel { title, note, hint, focused: scene.focused(Pane::Diff) }.draw(theme, area, buf);
+    let inner = Panel { title, note, hint, focused: scene.focused(&DIFF) || scene.focused(&BACKUP_DIFF) }
+        .draw(theme, area, buf);
     for (at, (kind, text)) in (0..inner.height).zip(diff.lines.iter().skip(diff.top)) {
         let (sign, style) = match kind {
             LineKind::Note => (" ", theme.part(Part::Faint)),

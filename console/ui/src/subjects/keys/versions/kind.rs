@@ -1,14 +1,58 @@
-//! Columns of the history of keys.
+//! The definition of the versions of keys.
 
+use shared_api::kv_history::View;
 use shared_cluster::mark::Mark;
+use shared_text::t;
 
 use super::state::{VersionId, VersionRow};
+use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::lists::Rows;
+use crate::kind::pane::PaneSpec;
 use crate::model::Model;
+use crate::model::screens::KeySet;
 use crate::model::table_state::TableState;
+use crate::msg::Screen;
+use crate::subjects::keys::restore::kind::DIFF;
+use crate::subjects::keys::{layout, restore};
+use crate::update::navigation;
 
-pub struct VersionRows;
+pub static VERSIONS: ObjectKind = ObjectKind {
+    is_confidential: true,
+    list: Some(&VersionRows),
+    // The versions of a key are a level below the history from which they were opened.
+    scope: |model| if model.keys.history.opened_from.is_some() { &model.keys.history.keys.name } else { "" },
+    actions: &[KeySet::FolderHistory, KeySet::Versions, KeySet::Restore],
+    open: |model| {
+        if model.keys.history.keys.is_prefix {
+            model.keys.history.open_key();
+        } else {
+            navigation::focus(model, &DIFF);
+        }
+        Vec::new()
+    },
+    up: |model| model.keys.history.close_key(),
+    row: |model| {
+        let version = model.keys.history.selected()?.clone();
+        let author = version.author.unwrap_or_default();
+        let operation = version.operation.to_string();
+        Some(vec![version.index.to_string(), operation, version.key, author.accessor_id, author.description])
+    },
+    command: |model| {
+        let history = &model.keys.history;
+        let deleted = if history.view == View::Deleted { " -deleted" } else { "" };
+        Some(("kv history", format!("{deleted}{}", history.keys.arguments())))
+    },
+    pane: PaneSpec {
+        draw: restore::view::versions,
+        height: |model| layout::keys_height(model.body_height()),
+        overhead: |_, _| 3,
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("versions", Screen::KeyHistory, || t!("keys"))
+};
+
+struct VersionRows;
 
 impl Rows for VersionRows {
     type Row = VersionRow;
@@ -62,9 +106,5 @@ impl Rows for VersionRows {
 
     fn is(row: &VersionRow, (index, key, repetition): &VersionId) -> bool {
         row.version.index == *index && row.version.key == *key && row.repetition == *repetition
-    }
-
-    fn mark(_: &Model, _: &VersionRow) -> Option<Mark> {
-        None
     }
 }

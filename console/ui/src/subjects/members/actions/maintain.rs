@@ -10,13 +10,13 @@ use shared_text::{format, t};
 
 use crate::actions::own_agent::{ADDRESS, OwnAgent};
 use crate::actions::progress::{FOLLOW_US, asked};
-use crate::actions::target::selected_member;
 use crate::actions::{Definition, DialogAction, Opening, Plan, Title};
 use crate::change_request::{AddressProbe, ProbeResult};
+use crate::kind::object::ServiceInstance;
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
-use crate::model::panes::Pane;
+use crate::subjects::services::kind::SERVICES;
 use crate::text_field::TextField;
 use crate::theme::Part;
 use crate::view::dialog::{DialogView, Line};
@@ -42,17 +42,12 @@ pub struct Maintain {
     reason: TextField,
 }
 
-#[derive(Clone, Debug, PartialEq)]
-struct ServiceInstance {
-    id: String,
-    name: String,
-}
-
 fn open(model: &Model) -> Result<Opening, String> {
     let Some((node, service)) = target(model) else {
-        let text = match model.pane() {
-            Pane::Services => t!("no node or service instance is selected: press tab for the instances"),
-            _ => t!("no node or service instance is selected"),
+        let text = if model.focused() == &SERVICES {
+            t!("no node or service instance is selected: press tab for the instances")
+        } else {
+            t!("no node or service instance is selected")
         };
         return Err(text.to_owned());
     };
@@ -67,21 +62,10 @@ fn open(model: &Model) -> Result<Opening, String> {
 
 /// Node of the selected row, and the service instance if the row shows one.
 fn target(model: &Model) -> Option<(String, Option<ServiceInstance>)> {
-    match model.pane() {
-        Pane::Instances => {
-            let row = model.instances.selected()?;
-            Some((
-                row.node.clone(),
-                Some(ServiceInstance { id: row.id.clone(), name: model.instances.service.clone() }),
-            ))
-        }
-        Pane::Checks => {
-            let check = model.checks.selected()?;
-            let service = ServiceInstance { id: check.service_id.clone(), name: check.service.clone() };
-            Some((check.node.clone(), Some(service).filter(|service| !service.id.is_empty())))
-        }
-        _ => selected_member(model).map(|node| (node, None)),
-    }
+    let kind = model.focused();
+    let instance = (kind.instance)(model);
+    let node = if instance.is_some() { (kind.node)(model) } else { model.selected_node() };
+    Some((node?, instance))
 }
 
 /// Why maintenance mode is unavailable for this node, if it is.

@@ -1,0 +1,106 @@
+//! The table of kinds, the links between objects, and the way back from them.
+
+use std::collections::BTreeSet;
+
+use console_ui::job::Lookup;
+use console_ui::kind::ObjectKind;
+use console_ui::kind::detail::Field;
+use console_ui::kind::object::ObjectRef;
+use console_ui::model::screens::{INNER_SCREENS, SCREENS};
+use console_ui::msg::{Msg, Screen};
+use console_ui::polled::Polled;
+use console_ui::subjects::access::auth_methods::AUTH_METHODS;
+use console_ui::subjects::access::policies::POLICIES;
+use console_ui::subjects::access::sessions::SESSIONS;
+use console_ui::subjects::access::tokens::TOKENS;
+use console_ui::update::navigation;
+use serde_json::json;
+
+use crate::fixture::{self, Scenario};
+
+#[test]
+fn names_are_unique_and_every_screen_has_a_kind() {
+    let names: BTreeSet<&str> = ObjectKind::all().map(|kind| kind.name).collect();
+    assert_eq!(names.len(), ObjectKind::all().count());
+    for row in SCREENS.iter().chain(INNER_SCREENS) {
+        assert!(ObjectKind::on(row.screen).next().is_some(), "{}", row.title);
+    }
+}
+
+#[test]
+fn no_list_of_access_is_recorded() {
+    for kind in ObjectKind::on(Screen::Access) {
+        assert!(fixture::listed(kind, &json!([])).is_confidential(), "{kind:?}");
+    }
+}
+
+fn secured() -> Scenario {
+    let mut scenario = fixture::catalog();
+    let token =
+        json!({"AccessorID": "t", "Description": "m", "AuthMethod": "nomad", "Policies": [{"ID": "2", "Name": "b"}]});
+    for (kind, rows) in [
+        (&SESSIONS, json!([{"ID": "s", "Node": "srv-2"}])),
+        (&TOKENS, json!([token])),
+        (&POLICIES, json!([{"ID": "1", "Name": "a"}, {"ID": "2", "Name": "b"}])),
+        (&AUTH_METHODS, json!([{"Name": "ci"}, {"Name": "nomad"}])),
+    ] {
+        scenario.polled(600_000, fixture::listed(kind, &rows));
+    }
+    scenario
+}
+
+fn selected(scenario: &mut Scenario) -> ObjectRef {
+    scenario.screen(120, 36);
+    scenario.model.focused().selected(&scenario.model)
+}
+
+fn links(scenario: &Scenario) -> Vec<ObjectRef> {
+    let detail = (scenario.model.focused().detail)(&scenario.model).expect("details");
+    detail.links().cloned().collect()
+}
+
+#[test]
+fn links_lead_to_their_objects_and_escape_returns() {
+    for keys in ["1", "3 tab", "0", "0 tab", "4 tab tab", "4 tab"] {
+        let mut scenario = secured();
+        scenario.press(keys);
+        let origin = selected(&mut scenario);
+        let links = links(&scenario);
+        assert!(!links.is_empty(), "{keys}");
+        for link in links {
+            navigation::follow(&mut scenario.model, &link);
+            assert_eq!(selected(&mut scenario), link, "{keys}");
+            scenario.press("esc");
+            assert_eq!(selected(&mut scenario), origin, "{keys}");
+        }
+    }
+}
+
+#[test]
+fn the_trail_finds_objects_whose_rows_have_moved() {
+    let mut scenario = secured();
+    scenario.press("0 tab");
+    let token = selected(&mut scenario);
+    let [method, policy] = links(&scenario).try_into().expect("two links");
+    navigation::follow(&mut scenario.model, &method);
+    navigation::follow(&mut scenario.model, &policy);
+    let tokens = json!([{"AccessorID": "new", "Description": "a"}, {"AccessorID": "t", "Description": "m"}]);
+    scenario.polled(601_000, fixture::listed(&TOKENS, &tokens));
+    for expected in [method, token] {
+        scenario.press("esc");
+        assert_eq!(selected(&mut scenario), expected);
+    }
+}
+
+#[test]
+fn a_key_is_selected_when_its_folder_arrives() {
+    let mut scenario = fixture::three();
+    scenario.press(":");
+    scenario.type_text("goto /app/b");
+    scenario.screen(120, 36);
+    scenario.send(Msg::LookedUp { lookup: Lookup::Keys, details: vec![Field::new("", "app/b")] });
+    scenario.press("enter");
+    scenario.polled(61_000, Polled::Keys { folder: "app/".into(), names: vec!["app/a".into(), "app/b".into()] });
+    scenario.screen(120, 36);
+    assert_eq!(scenario.model.keys.selected(), Some("app/b"));
+}

@@ -1,0 +1,97 @@
+//! The details of an object as data: sections of fields, which have a status and may link to other objects.
+
+use serde::{Deserialize, Serialize};
+use shared_cluster::health::Health;
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
+use shared_time::WallTime;
+
+use super::object::ObjectRef;
+use crate::model::Model;
+
+/// Fields of a lookup that a popup shows.
+pub const FIELDS_MAX: usize = 500;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Detail {
+    pub title: String,
+    pub sections: Vec<Vec<Field>>,
+    /// Index of the section that a lookup adds. `None` is the end.
+    pub(crate) lookup_at: Option<usize>,
+}
+
+impl Detail {
+    pub(crate) fn new(title: impl Into<String>, fields: Vec<Field>) -> Self {
+        Self { title: title.into(), sections: vec![fields], lookup_at: None }
+    }
+
+    pub(crate) fn begin_section(&mut self) {
+        self.sections.push(Vec::new());
+    }
+
+    pub(crate) fn push(&mut self, field: Field) {
+        self.extend([field]);
+    }
+
+    /// Adds to the last section.
+    pub(crate) fn extend(&mut self, fields: impl IntoIterator<Item = Field>) {
+        if let Some(section) = self.sections.last_mut() {
+            section.extend(fields);
+        }
+    }
+
+    pub fn fields(&self) -> impl Iterator<Item = &Field> {
+        self.sections.iter().flatten()
+    }
+
+    pub fn links(&self) -> impl Iterator<Item = &ObjectRef> {
+        self.fields().filter_map(|field| field.link.as_deref())
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Field {
+    pub label: String,
+    /// The status, drawn before the value.
+    pub mark: Option<Mark>,
+    pub value: String,
+    /// Worst health in each part of a period, drawn after the value; `None` where it was not observed.
+    pub history: Vec<Option<Health>>,
+    pub link: Option<Box<ObjectRef>>,
+}
+
+impl Field {
+    pub fn new(label: &str, value: impl Into<String>) -> Self {
+        Self { label: label.to_owned(), value: value.into(), ..Self::default() }
+    }
+
+    pub(crate) fn marked(self, mark: Mark) -> Self {
+        Self { mark: Some(mark), ..self }
+    }
+
+    pub(crate) fn linked(self, target: impl Into<Option<ObjectRef>>) -> Self {
+        Self { link: target.into().map(Box::new), ..self }
+    }
+
+    /// One field for each value with its link, or one that says "none".
+    pub(crate) fn list(label: &str, values: impl Iterator<Item = (String, Option<ObjectRef>)>) -> Vec<Self> {
+        let fields: Vec<Self> =
+            values.take(FIELDS_MAX).map(|(value, link)| Self::new(label, value).linked(link)).collect();
+        if fields.is_empty() { vec![Self::new(label, t!("none"))] } else { fields }
+    }
+}
+
+/// The request for fields that the row of an object lacks. Each function gets the ID of the object.
+#[derive(Clone, Copy)]
+pub struct DetailRequest {
+    pub path: fn(&str) -> String,
+    pub query: fn(&str) -> Option<(&'static str, &str)>,
+    /// Status 404 stands for an empty list.
+    pub may_be_missing: bool,
+    pub decode: fn(&str, &[u8]) -> serde_json::Result<Vec<Field>>,
+}
+
+/// The time since `since`, or `?` if that is unknown.
+pub(crate) fn age_text(model: &Model, since: Option<WallTime>) -> String {
+    since.map_or("?".to_owned(), |at| format::age_whole(model.now.micros_since(at)))
+}

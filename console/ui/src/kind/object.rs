@@ -1,0 +1,61 @@
+//! The identity of an object, which finds it again after its row has moved.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::ObjectKind;
+use crate::model::Model;
+
+/// The key of a row, with its type erased.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowId(serde_json::Value);
+
+impl RowId {
+    pub(crate) fn new(key: impl Serialize) -> Self {
+        Self(serde_json::to_value(key).unwrap_or_default())
+    }
+
+    pub(crate) fn key<K: DeserializeOwned>(&self) -> Option<K> {
+        K::deserialize(&self.0).ok()
+    }
+}
+
+/// The target of a link, or a place to return to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ObjectRef {
+    pub kind: &'static ObjectKind,
+    /// The folder, pool or service that lists it; empty for most kinds.
+    pub scope: String,
+    /// `None` stands for the list itself.
+    pub id: Option<RowId>,
+}
+
+/// A link that was followed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hop {
+    pub from: ObjectRef,
+    pub to: ObjectRef,
+}
+
+impl ObjectKind {
+    /// The object with this key.
+    pub(crate) fn object(&'static self, key: impl Serialize) -> ObjectRef {
+        ObjectRef { id: Some(RowId::new(key)), ..self.whole_list() }
+    }
+
+    pub(crate) fn whole_list(&'static self) -> ObjectRef {
+        ObjectRef { kind: self, scope: String::new(), id: None }
+    }
+
+    /// The object on the selected row.
+    pub fn selected(&'static self, model: &Model) -> ObjectRef {
+        let id = self.list.and_then(|list| list.selected_id(model));
+        ObjectRef { kind: self, scope: (self.scope)(model).to_owned(), id }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ServiceInstance {
+    pub(crate) id: String,
+    pub(crate) name: String,
+}

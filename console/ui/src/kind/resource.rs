@@ -1,0 +1,222 @@
+//! Kinds whose rows are the response of one endpoint. They need no code in messages, model or client.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use serde::de::{DeserializeOwned, Error};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::ObjectKind;
+use super::column::Column;
+use super::detail::Detail;
+use super::lists::{self, Rows};
+use super::pane::PaneSpec;
+use crate::job::Lookup;
+use crate::model::Model;
+use crate::model::table_state::TableState;
+use crate::msg::Screen;
+use crate::view::resource_pane;
+
+/// A row of such a response. It must have no field for a secret.
+pub(crate) trait Resource: Debug + Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// Watched with a blocking query while the screen is open.
+    const PATH: &'static str;
+    const PERMISSION: &'static str;
+    /// The endpoint fails in a cluster without ACLs.
+    const NEEDS_ACLS: bool;
+    /// The first one sorts the rows until the user chooses another one.
+    const COLUMNS: &'static [Column<Self>];
+
+    fn kind() -> &'static ObjectKind;
+    /// The title of the pane, and the hint in its border.
+    fn title_and_hint() -> (&'static str, &'static str);
+    fn id(&self) -> &str;
+    /// Fields without a value are left out.
+    fn detail(&self) -> Detail;
+    /// The values that `y` copies.
+    fn copied(&self) -> Vec<String>;
+}
+
+impl ObjectKind {
+    /// The definition that follows from a [`Resource`]. It is confidential unless the kind says otherwise.
+    pub(crate) const fn of_resource<R: Resource>(
+        name: &'static str,
+        screen: Screen,
+        words: fn() -> &'static str,
+    ) -> Self {
+        Self {
+            request: Some(ListRequest {
+                path: R::PATH,
+                permission: R::PERMISSION,
+                needs_acls: R::NEEDS_ACLS,
+                decode: decode::<R>,
+            }),
+            is_confidential: true,
+            list: Some(&ResourceRows::<R>(PhantomData)),
+            detail: |model| {
+                let mut detail = selected::<R>(model)?.detail();
+                detail.sections.iter_mut().for_each(|fields| fields.retain(|field| !field.value.is_empty()));
+                Some(detail)
+            },
+            lookup: |model| {
+                let id = selected::<R>(model)?.id().to_owned();
+                R::kind().detail_request.map(|_| Lookup::Object { kind: R::kind(), id })
+            },
+            row: |model| selected::<R>(model).map(R::copied),
+            pane: PaneSpec {
+                draw: |scene, area, buf| resource_pane::draw(scene, R::kind(), R::title_and_hint(), area, buf),
+                // Borders and header.
+                overhead: |_, _| 3,
+                keeps_selection: false,
+                ..PaneSpec::DEFAULT
+            },
+            ..Self::new(name, screen, words)
+        }
+    }
+}
+
+/// The selected row, if its pane has the focus.
+pub(crate) fn selected<R: Resource>(model: &Model) -> Option<&R> {
+    lists::selected::<ResourceRows<R>>(model).filter(|_| model.focused() == R::kind())
+}
+
+/// The constants of a [`Resource`], and the decoder of its response.
+#[derive(Clone, Copy)]
+pub struct ListRequest {
+    pub path: &'static str,
+    pub permission: &'static str,
+    pub(crate) needs_acls: bool,
+    pub decode: fn(&[u8]) -> serde_json::Result<ListResponse>,
+}
+
+fn decode<R: Resource>(body: &[u8]) -> serde_json::Result<ListResponse> {
+    let rows: Vec<R> = serde_json::from_slice(body)?;
+    Ok(ListResponse { kind: R::kind(), rows: Arc::new(rows) })
+}
+
+/// A `Vec` of any [`Resource`].
+trait AnyRows: Any + Debug + Send + Sync {
+    fn count(&self) -> usize;
+    fn to_json(&self) -> serde_json::Value;
+}
+
+impl<R: Resource> AnyRows for Vec<R> {
+    fn count(&self) -> usize {
+        self.len()
+    }
+
+    fn to_json(&self) -> serde_json::Value {
+        serde_json::to_value(self).unwrap_or_default()
+    }
+}
+
+/// All rows of one kind.
+#[derive(Clone, Debug)]
+pub struct ListResponse {
+    pub(crate) kind: &'static ObjectKind,
+    rows: Arc<dyn AnyRows>,
+}
+
+impl ListResponse {
+    pub(crate) fn count(&self) -> usize {
+        self.rows.count()
+    }
+}
+
+impl PartialEq for ListResponse {
+    fn eq(&self, other: &Self) -> bool {
+        self.kind == other.kind && self.rows.to_json() == other.rows.to_json()
+    }
+}
+
+impl Serialize for ListResponse {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (self.kind, self.rows.to_json()).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for ListResponse {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (kind, rows) = <(&ObjectKind, serde_json::Value)>::deserialize(deserializer)?;
+        let request = kind.request.ok_or_else(|| Error::custom(format!("{kind:?} has no request")))?;
+        (request.decode)(rows.to_string().as_bytes()).map_err(Error::custom)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+struct ResourceList {
+    response: Option<ListResponse>,
+    table: TableState<String>,
+}
+
+/// The lists of all kinds with a request.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Resources(BTreeMap<&'static ObjectKind, ResourceList>);
+
+impl Default for Resources {
+    fn default() -> Self {
+        let kinds = ObjectKind::all().filter(|kind| kind.request.is_some());
+        Self(kinds.map(|kind| (kind, ResourceList::default())).collect())
+    }
+}
+
+impl Resources {
+    pub(crate) fn set(&mut self, response: ListResponse) {
+        let list = self.0.entry(response.kind).or_default();
+        list.response = Some(response);
+        list.table.invalidate();
+    }
+
+    pub(crate) fn is_known(&self, kind: &ObjectKind) -> bool {
+        self.0[kind].response.is_some()
+    }
+
+    pub(crate) fn rows<R: Resource>(&self) -> &[R] {
+        let Some(response) = &self.0[R::kind()].response else { return &[] };
+        let rows: &dyn Any = &*response.rows;
+        rows.downcast_ref::<Vec<R>>().map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn forget_confidential(&mut self) {
+        for (_, list) in self.0.iter_mut().filter(|(kind, _)| kind.is_confidential) {
+            *list = ResourceList::default();
+        }
+    }
+}
+
+struct ResourceRows<R>(PhantomData<R>);
+
+impl<R: Resource> Rows for ResourceRows<R> {
+    type Row = R;
+    type Key = String;
+
+    const COLUMNS: &'static [Column<R>] = R::COLUMNS;
+    const SORT: Option<usize> = Some(0);
+
+    fn table(model: &Model) -> &TableState<String> {
+        &model.resources.0[R::kind()].table
+    }
+
+    fn table_mut(model: &mut Model) -> &mut TableState<String> {
+        &mut model.resources.0.entry(R::kind()).or_default().table
+    }
+
+    fn count(model: &Model) -> usize {
+        model.resources.rows::<R>().len()
+    }
+
+    fn row(model: &Model, at: usize) -> Option<&R> {
+        model.resources.rows().get(at)
+    }
+
+    fn key(row: &R) -> String {
+        row.id().to_owned()
+    }
+
+    fn is(row: &R, key: &String) -> bool {
+        row.id() == key
+    }
+}

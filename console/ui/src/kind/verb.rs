@@ -1,0 +1,42 @@
+//! The verb that prints the list of a kind for scripts.
+
+use crate::model::Model;
+
+#[derive(Clone, Copy)]
+pub struct ListVerb {
+    pub name: &'static str,
+    /// The first line also stands in the list of verbs and in completions.
+    pub help: &'static str,
+    /// Gets the exit code of `console status`. 0 is fine, 2 degraded, 3 without a quorum or a leader.
+    pub exit_code: fn(&Model, u8) -> u8,
+    /// The permission without which the list is empty, if the token lacks it. A request names its own.
+    pub missing_permission: fn(&Model) -> Option<&'static str>,
+    /// A remark on standard error.
+    pub remark: fn(&Model) -> Option<&'static str>,
+    /// Columns that scripts rely on, although the screen hides them at first.
+    pub extra_columns: &'static [&'static str],
+    pub past: Option<PastRows>,
+}
+
+/// The origin of rows from before the console connected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PastRows {
+    /// The recording, if the agent reports none.
+    Recording,
+    /// The agent's buffer of events, merged with the recording. New rows can be followed.
+    EventLog,
+}
+
+impl ListVerb {
+    pub(crate) const fn new(name: &'static str, help: &'static str) -> Self {
+        Self {
+            name,
+            help,
+            exit_code: |_, _| 0,
+            missing_permission: |_| None,
+            remark: |_| None,
+            extra_columns: &[],
+            past: None,
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Auth methods, and their binding rules.
+
+use shared_api::login::{AuthMethod, BindingRule};
+use shared_go::duration;
+use shared_text::t;
+
+use crate::kind::ObjectKind;
+use crate::kind::column::Column;
+use crate::kind::detail::{Detail, DetailRequest, Field};
+use crate::kind::resource::Resource;
+
+pub static AUTH_METHODS: ObjectKind = ObjectKind {
+    detail_request: Some(DetailRequest {
+        path: |_| "/v1/acl/binding-rules".to_owned(),
+        query: |name| Some(("authmethod", name)),
+        may_be_missing: false,
+        decode: binding_rules,
+    }),
+    command: |_| Some(("acl auth-method list", String::new())),
+    ..super::definition::<AuthMethod>("auth-methods", || t!("auth methods"))
+};
+
+impl Resource for AuthMethod {
+    const PATH: &'static str = "/v1/acl/auth-methods";
+    const PERMISSION: &'static str = "acl:read";
+    const NEEDS_ACLS: bool = true;
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::<Self>::new("NAME", &["name"], (8, 32), |_, row| row.name.as_str().into()).strong().searched(),
+        Column::<Self>::new("TYPE", &["type"], (4, 10), |_, row| row.kind.as_str().into()).searched(),
+        Column::<Self>::new("DESCRIPTION", &["description"], (11, 11), |_, row| row.description.as_str().into())
+            .searched()
+            .grows()
+            .rank(1),
+    ];
+
+    fn kind() -> &'static ObjectKind {
+        &AUTH_METHODS
+    }
+
+    fn title_and_hint() -> (&'static str, &'static str) {
+        (t!("Auth methods"), t!("enter shows its rules"))
+    }
+
+    fn id(&self) -> &str {
+        &self.name
+    }
+
+    fn detail(&self) -> Detail {
+        let ttl = (self.max_token_ttl > 0).then(|| duration::format(duration::from_nanos(self.max_token_ttl)));
+        let fields = vec![
+            Field::new("type", &self.kind),
+            Field::new(t!("description"), &self.description),
+            Field::new("TTL", ttl.unwrap_or_default()),
+        ];
+        Detail::new(&self.name, fields)
+    }
+
+    fn copied(&self) -> Vec<String> {
+        vec![self.name.clone(), self.kind.clone()]
+    }
+}
+
+fn binding_rules(_: &str, body: &[u8]) -> serde_json::Result<Vec<Field>> {
+    let rules: Vec<BindingRule> = serde_json::from_slice(body)?;
+    Ok(Field::list(t!("grants"), rules.iter().map(|rule| (format!("{}  {}", rule.target(), rule.selector), None))))
+}

@@ -1,0 +1,64 @@
+//! Policies, and their rules.
+
+use shared_api::acl::{Policy, PolicyStub};
+use shared_text::t;
+
+use crate::kind::ObjectKind;
+use crate::kind::column::{Column, Value};
+use crate::kind::detail::{Detail, DetailRequest, FIELDS_MAX, Field};
+use crate::kind::resource::Resource;
+use crate::kind::verb::ListVerb;
+
+pub static POLICIES: ObjectKind = ObjectKind {
+    detail_request: Some(DetailRequest {
+        path: |id| format!("/v1/acl/policy/{id}"),
+        query: |_| None,
+        may_be_missing: false,
+        decode: rules,
+    }),
+    command: |_| Some(("acl policy list", String::new())),
+    verb: Some(ListVerb::new("policies", "list the policies")),
+    ..super::definition::<PolicyStub>("policies", || t!("policies"))
+};
+
+impl Resource for PolicyStub {
+    const PATH: &'static str = "/v1/acl/policies";
+    const PERMISSION: &'static str = "acl:read";
+    const NEEDS_ACLS: bool = true;
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::<Self>::new("NAME", &["name"], (8, 32), |_, row| row.name.as_str().into()).strong().searched(),
+        Column::<Self>::new("DESCRIPTION", &["description"], (11, 11), |_, row| row.description.as_str().into())
+            .searched()
+            .grows(),
+        Column::<Self>::new("DATACENTERS", &["datacenters"], (11, 24), |_, row| {
+            row.datacenters.as_deref().map_or("all".into(), Value::Texts)
+        })
+        .rank(1),
+        Column::<Self>::new("ID", &["id"], (8, 36), |_, row| row.id.as_str().into()).faint().rank(2),
+    ];
+
+    fn kind() -> &'static ObjectKind {
+        &POLICIES
+    }
+
+    fn title_and_hint() -> (&'static str, &'static str) {
+        (t!("Policies"), t!("enter shows its rules"))
+    }
+
+    fn id(&self) -> &str {
+        &self.id
+    }
+
+    fn detail(&self) -> Detail {
+        Detail::new(&self.name, vec![Field::new("ID", &self.id), Field::new(t!("description"), &self.description)])
+    }
+
+    fn copied(&self) -> Vec<String> {
+        vec![self.id.clone(), self.name.clone()]
+    }
+}
+
+fn rules(_: &str, body: &[u8]) -> serde_json::Result<Vec<Field>> {
+    let policy: Policy = serde_json::from_slice(body)?;
+    Ok(policy.rules.lines().take(FIELDS_MAX).map(|line| Field::new("", line.replace('\t', "  "))).collect())
+}

@@ -1,0 +1,97 @@
+//! Sessions, and the keys that they hold. A session ID can release locks, so none is recorded.
+
+use std::time::Duration;
+
+use shared_api::session::Session;
+use shared_text::t;
+
+use crate::kind::ObjectKind;
+use crate::kind::column::{Column, Value};
+use crate::kind::detail::{Detail, DetailRequest, Field};
+use crate::kind::resource::{self, Resource};
+use crate::kind::verb::ListVerb;
+use crate::model::screens::KeySet;
+use crate::subjects::keys::kind::key_ref;
+use crate::subjects::members::kind::MEMBERS;
+
+pub static SESSIONS: ObjectKind = ObjectKind {
+    // Consul has no way from a session to its keys but through all of them.
+    detail_request: Some(DetailRequest {
+        path: |_| "/v1/kv/".to_owned(),
+        query: |_| Some(("recurse", "")),
+        may_be_missing: true,
+        decode: held_keys,
+    }),
+    actions: &[KeySet::Sessions],
+    node: |model| Some(resource::selected::<Session>(model)?.node.clone()),
+    verb: Some(ListVerb {
+        remark: |model| {
+            let may_be_hidden = model.has_access_control() && model.resources.rows::<Session>().is_empty();
+            may_be_hidden.then_some("there are no sessions, or the token lacks session:read")
+        },
+        ..ListVerb::new("sessions", "list the sessions")
+    }),
+    ..super::definition::<Session>("sessions", || t!("sessions and locks"))
+};
+
+impl Resource for Session {
+    const PATH: &'static str = "/v1/session/list";
+    const PERMISSION: &'static str = "session:read";
+    const NEEDS_ACLS: bool = false;
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::<Self>::new("NAME", &["name", "session"], (8, 32), |_, row| row.name.as_str().into())
+            .strong()
+            .searched(),
+        Column::<Self>::new("NODE", &["node"], (6, 32), |_, row| row.node.as_str().into()).searched(),
+        Column::<Self>::new("TTL", &["ttl"], (3, 8), |_, row| row.ttl.as_str().into()).right().rank(1),
+        Column::<Self>::new("AT ITS END", &["behavior"], (10, 10), |_, row| row.behavior.as_str().into()).rank(3),
+        Column::<Self>::new("CHECKS", &["check", "checks"], (6, 32), |_, row| {
+            Value::Texts(row.node_checks.as_deref().unwrap_or(&row.checks))
+        })
+        .rank(4),
+        Column::<Self>::new("ID", &["id"], (8, 36), |_, row| row.id.as_str().into()).searched().faint().grows(),
+    ];
+
+    fn kind() -> &'static ObjectKind {
+        &SESSIONS
+    }
+
+    fn title_and_hint() -> (&'static str, &'static str) {
+        (t!("Sessions"), t!("enter shows its locks"))
+    }
+
+    fn id(&self) -> &str {
+        &self.id
+    }
+
+    fn detail(&self) -> Detail {
+        let delay = Duration::from_nanos(self.lock_delay.try_into().unwrap_or(0));
+        let fields = vec![
+            Field::new("ID", &self.id),
+            Field::new(t!("node"), &self.node).linked(MEMBERS.object(&self.node)),
+            Field::new("TTL", &self.ttl),
+            Field::new("behavior", &self.behavior),
+            Field::new("lock delay", shared_go::duration::format(delay)),
+            Field::new(t!("checks"), self.node_checks.as_ref().unwrap_or(&self.checks).join(" ")),
+        ];
+        Detail::new(&self.name, fields)
+    }
+
+    fn copied(&self) -> Vec<String> {
+        vec![self.id.clone(), self.name.clone(), self.node.clone()]
+    }
+}
+
+/// A key without its value.
+#[derive(Default, serde::Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct HeldKey {
+    key: String,
+    session: String,
+}
+
+fn held_keys(id: &str, body: &[u8]) -> serde_json::Result<Vec<Field>> {
+    let all: Vec<HeldKey> = serde_json::from_slice(body)?;
+    let held = all.iter().filter(|it| it.session == id);
+    Ok(Field::list(t!("holds"), held.map(|it| (it.key.clone(), Some(key_ref(&it.key))))))
+}

@@ -1,0 +1,59 @@
+//! The comparison of two agents, which scrolls.
+
+use shared_text::t;
+
+use super::state::View;
+use super::view;
+use crate::kind::ObjectKind;
+use crate::kind::pane::PaneSpec;
+use crate::model::Model;
+use crate::model::list::scrolled;
+use crate::model::screens::KeySet;
+use crate::msg::Screen;
+use crate::update::navigation;
+
+const FIELDS: &[&str] =
+    &["node", "datacenter", "role", "leader", "term", "commit", "last_log", "catalog_index", "members_alive"];
+
+pub static COMPARE: ObjectKind = ObjectKind {
+    sheet: |model| Some((FIELDS, agents(model))),
+    actions: &[KeySet::Nodes],
+    node: |model| Some(model.node_of(model.compare.other?).to_owned()).filter(|node| !node.is_empty()),
+    pane: PaneSpec {
+        draw: view::draw,
+        select: |model, motion| {
+            let page = usize::from(model.body_height()) / 2;
+            let most = model.members.counts.total() + 9;
+            model.compare.top = scrolled(model.compare.top, motion, page).min(most);
+        },
+        opened: |model| {
+            // The comparison has a key of its own.
+            if model.focused() == &COMPARE {
+                navigation::focus_first(model);
+            }
+        },
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("compare", Screen::Network, || t!("compare"))
+};
+
+/// One row for each of the two agents that answered.
+fn agents(model: &Model) -> Vec<Vec<String>> {
+    let shown = std::iter::once(model.active).chain(model.compare.other);
+    let views = shown.filter_map(|agent| model.compare.views.get(&agent)?.view.as_ref().ok());
+    let number = |n: Option<u64>| n.map_or(String::new(), |n| n.to_string());
+    let row = |view: &View| {
+        vec![
+            view.node.clone(),
+            view.datacenter.clone(),
+            view.role.clone(),
+            view.leader.clone().unwrap_or_default(),
+            number(view.term),
+            number(view.commit),
+            number(view.last_log),
+            number(view.catalog_index),
+            view.alive().to_string(),
+        ]
+    };
+    views.map(row).collect()
+}

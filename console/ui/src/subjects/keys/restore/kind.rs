@@ -1,0 +1,47 @@
+//! The diff below the versions of a key, and below a backup.
+
+use shared_text::t;
+
+use super::view;
+use crate::kind::ObjectKind;
+use crate::kind::pane::PaneSpec;
+use crate::model::Model;
+use crate::model::list::scrolled;
+use crate::msg::Screen;
+use crate::subjects::keys::diff::Comparison;
+use crate::subjects::keys::kind::value_sheet;
+use crate::subjects::keys::layout;
+use crate::update::navigation;
+
+pub static DIFF: ObjectKind = ObjectKind {
+    is_confidential: true,
+    sheet: |model| {
+        let shown = &model.keys.diff.comparison;
+        Some(value_sheet(&shown.name, &shown.after.as_ref()?.value))
+    },
+    up: navigation::focus_first,
+    row: |model| Some(vec![String::from_utf8_lossy(&model.keys.diff.comparison.after.as_ref()?.value).into_owned()]),
+    pane: PaneSpec {
+        draw: view::diff,
+        height: |model| model.body_height().saturating_sub(layout::keys_height(model.body_height())),
+        select: |model, motion| {
+            model.keys.diff.top = scrolled(model.keys.diff.top, motion, usize::from(model.height / 4))
+        },
+        refreshed: |model, page, _| show(model, model.keys.history.comparison(), page),
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("diff", Screen::KeyHistory, || t!("value"))
+};
+
+pub static BACKUP_DIFF: ObjectKind = ObjectKind {
+    name: "backup-diff",
+    words: || t!("value"),
+    screen: Screen::Backup,
+    mirrors: Some(&DIFF),
+    pane: PaneSpec { refreshed: |model, page, _| show(model, model.keys.browser.comparison(), page), ..DIFF.pane },
+    ..DIFF
+};
+
+fn show(model: &mut Model, comparison: Option<Comparison>, page: usize) {
+    model.keys.diff.show(comparison.unwrap_or_default(), layout::value_width(model.width, true).into(), page);
+}

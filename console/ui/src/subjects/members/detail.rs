@@ -1,0 +1,135 @@
+//! The details of a member, with its services and metadata from the catalog.
+
+use shared_cluster::member::status_word;
+use shared_cluster::wording;
+use shared_events::{MemberStatus, Pool};
+use shared_text::{format, t, translate};
+
+use super::kind::{MEMBERS, describe_suspicion, rtt};
+use super::state::Member;
+use crate::connection::RetryJoin;
+use crate::job::Lookup;
+use crate::kind::column::Value;
+use crate::kind::detail::{Detail, DetailRequest, Field, age_text};
+use crate::model::{Agent, Model};
+use crate::msg::Source;
+use crate::subjects::checks::kind::CHECKS;
+use crate::subjects::instances::kind::instance_ref;
+
+/// Checks of a member that are listed, the worst first.
+const CHECKS_MAX: usize = 100;
+
+pub(crate) fn member_detail(model: &Model, member: &Member) -> Detail {
+    let state = &member.state;
+    let status = status_word(state.status);
+    let age = age_text(model, member.since);
+    let fields = vec![
+        Field::new(t!("status"), t!("{status} for {age}", status, age)),
+        Field::new(t!("type"), member.kind()),
+        Field::new("agent", member.program().unwrap_or_else(|| "?".to_owned())),
+        Field::new("gossip", shared_go::addr::host_port(&state.address, state.port)),
+    ];
+    let mut detail = Detail::new(t!("Member {name}", name = state.name), fields);
+    if model.members.late.names.contains(&state.name) {
+        detail.push(Field::new("catalog", t!("has not registered with the servers")));
+    }
+    if let Some(port) = member.tag("port") {
+        detail.push(Field::new(t!("Raft and RPC"), format!("{}:{port}", state.address)));
+    }
+    if let Some(port) = member.tag("wan_join_port") {
+        detail.push(Field::new("WAN gossip", format!("{}:{port}", state.address)));
+    }
+    let is_own = |agent: &&Agent| agent.identity.as_ref().is_some_and(|it| member.id() == Some(&it.node_id));
+    if let Some(RetryJoin { lan, wan }) = model.agents.iter().find(is_own).map(|agent| &agent.retry_join) {
+        detail.extend(lan.iter().map(|entry| Field::new("retry_join", entry.clone())));
+        detail.extend(wan.iter().map(|entry| Field::new("retry_join", format!("{entry} (WAN)"))));
+    }
+    let other_pool = if state.pool == Pool::Lan { Pool::Wan } else { Pool::Lan };
+    if let Some(other) = model.members.of(other_pool).find(|other| other.id().is_some() && other.id() == member.id()) {
+        let word = if other_pool == Pool::Wan { t!("in the WAN") } else { t!("in the LAN") };
+        detail.push(Field::new(word, format!("{}, {}", other.state.name, status_word(other.state.status))));
+    }
+    detail.push(Field::new(t!("protocols"), protocols(member)));
+    if state.pool == Pool::Lan {
+        let words = match rtt(model, member) {
+            known if known != Value::Unknown => known.text(model).into_owned(),
+            _ if model.poll_errors.contains_key(&Source::Coordinates) => {
+                t!("? (this agent does not report coordinates)").into()
+            }
+            _ => t!("measuring").to_owned(),
+        };
+        detail.push(Field::new(t!("round trip"), words));
+    }
+    let checks = model.checks.rows().iter().filter(|check| check.node == state.name);
+    detail.extend(checks.take(CHECKS_MAX).map(|check| {
+        Field::new(t!("check"), format!("{}  {}{}", check.name, check.status, check.words()))
+            .marked(wording::check_mark(&check.id, check.health))
+            .linked(CHECKS.object((&check.node, &check.id)))
+    }));
+    if state.incarnation > 0 {
+        detail.push(Field::new("incarnation", state.incarnation.to_string()));
+    }
+    if let Some(suspicion) = member.suspicion.as_ref().filter(|_| state.status == MemberStatus::Suspect) {
+        detail.push(Field::new(t!("suspected"), describe_suspicion(model, suspicion, translate)));
+        if suspicion.by.len() > 1 {
+            detail.push(Field::new("", t!("by {names}", names = suspicion.by.join(", "))));
+        }
+    } else if let Some(note) = &member.note {
+        detail.push(Field::new(t!("gossip says"), note.clone()));
+    }
+    if !member.changes.is_empty() {
+        detail.begin_section();
+        detail.push(Field::new(t!("history"), ""));
+    }
+    for turn in member.changes.iter().rev() {
+        let at = format::clock_millis(turn.at, model.setup.utc_offset_s);
+        detail.push(Field::new(&at, format!("{:9}  {}", turn.word, turn.text).trim_end()).marked(turn.mark));
+    }
+    detail.begin_section();
+    detail.extend(state.tags.iter().map(|(key, value)| Field::new(&t!("tag {key}", key), value.clone())));
+    detail
+}
+
+/// The protocol versions of gossip and Raft.
+fn protocols(member: &Member) -> String {
+    let [least, most, current, delegate_least, delegate_most, delegate] = member.state.versions;
+    let gossip = match most {
+        0 => format!("gossip {}", member.state.protocol),
+        _ => t!(
+            "gossip {current} of {least} to {most}, serf's {delegate} of {delegate_least} to {delegate_most}",
+            current,
+            least,
+            most,
+            delegate,
+            delegate_least,
+            delegate_most
+        ),
+    };
+    let raft = member.tag("raft_vsn").map_or(String::new(), |version| format!("; Raft {version}"));
+    format!("{gossip}{raft}")
+}
+
+pub(super) const CATALOG_NODE: DetailRequest = DetailRequest {
+    path: |node| format!("/v1/catalog/node/{node}"),
+    query: |_| None,
+    may_be_missing: false,
+    decode: catalog_node,
+};
+
+/// Asks the catalog about the node of the selected row.
+pub(crate) fn node_lookup(model: &Model) -> Option<Lookup> {
+    Some(Lookup::Object { kind: &MEMBERS, id: model.selected_node()? })
+}
+
+fn catalog_node(name: &str, body: &[u8]) -> serde_json::Result<Vec<Field>> {
+    let node: serde_json::Value = serde_json::from_slice(body)?;
+    let services = node["Services"].as_object().into_iter().flatten().map(|(id, instance)| {
+        let service = instance["Service"].as_str().unwrap_or_default();
+        (format!("{service}  {id}  :{}", instance["Port"]), Some(instance_ref(service, name, id)))
+    });
+    let metadata = node["Node"]["Meta"].as_object().into_iter().flatten().filter_map(|(key, value)| {
+        let value = value.as_str().filter(|value| !value.is_empty())?;
+        Some((format!("{key}={value}"), None))
+    });
+    Ok([Field::list(t!("service"), services), Field::list(t!("metadata"), metadata)].concat())
+}

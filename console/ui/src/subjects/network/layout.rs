@@ -1,0 +1,38 @@
+//! The sizes of the panes of the Network screen.
+
+use super::kind::ROUND_TRIPS;
+use crate::model::Model;
+use crate::model::panes::bounded;
+use crate::subjects::compare::kind::COMPARE;
+
+/// Heights of the panes of the Network screen. A pane of height 0 is not drawn; the focused one always is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Network {
+    pub compare: u16,
+    pub suspicions: u16,
+    pub round_trips: u16,
+}
+
+pub fn network(model: &Model) -> Network {
+    let body = model.body_height();
+    let focus = model.focused();
+    // While the agents agree, their comparison is one line.
+    let compare = match () {
+        () if focus == &COMPARE => {
+            if body < 30 {
+                body
+            } else {
+                body * 3 / 5
+            }
+        }
+        () if model.compare.has_difference(model.active) => (body / 2).clamp(6, 16),
+        () => 3,
+    };
+    let rest = body.saturating_sub(compare);
+    let suspicions = match () {
+        () if rest >= 12 => bounded(model.network.nodes.len() + 4, 5, rest / 2),
+        () if focus == &ROUND_TRIPS => 0,
+        () => rest,
+    };
+    Network { compare: compare.min(body), suspicions, round_trips: rest - suspicions }
+}

@@ -1,0 +1,126 @@
+//! The panes of the Overview: the problems that need attention, and the newest events.
+
+use shared_cluster::attention::Concern;
+use shared_cluster::mark::Mark;
+use shared_text::t;
+
+use super::view;
+use crate::kind::ObjectKind;
+use crate::kind::column::{Column, Value};
+use crate::kind::detail::{Detail, Field, age_text};
+use crate::kind::lists::Rows;
+use crate::kind::pane::PaneSpec;
+use crate::model::screens::KeySet;
+use crate::model::table_state::TableState;
+use crate::model::{Model, panes};
+use crate::msg::Screen;
+use crate::subjects::events;
+use crate::subjects::events::kind::EVENTS;
+use crate::subjects::members::detail::{member_detail, node_lookup};
+use crate::subjects::members::kind::MEMBERS;
+use crate::subjects::services::catalog;
+use crate::update::navigation;
+
+pub static ATTENTION: ObjectKind = ObjectKind {
+    watch: |model, watch| {
+        if catalog::offers_instances(model) {
+            watch.counted = model.services.troubled_to_count(&model.checks);
+        }
+    },
+    list: Some(&AttentionRows),
+    detail,
+    lookup: node_lookup,
+    actions: &[KeySet::Nodes, KeySet::Maintenance],
+    node: |model| model.attention.selected()?.member.clone(),
+    row: |model| {
+        let row = model.attention.selected()?;
+        Some(vec![row.what.clone(), row.subject.clone(), row.text.clone()])
+    },
+    pane: PaneSpec {
+        draw: view::attention,
+        height: |model| heights(model).attention,
+        has_header: false,
+        keeps_selection: false,
+        is_refreshed_while_hidden: true,
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("attention", Screen::Overview, || t!("attention"))
+};
+
+pub static RECENT_EVENTS: ObjectKind = ObjectKind {
+    mirrors: Some(&EVENTS),
+    open: |model| navigation::follow(model, &EVENTS.whole_list()),
+    open_word: || t!("events"),
+    pane: PaneSpec { draw: events::view::recent, height: |model| heights(model).events, ..PaneSpec::DEFAULT },
+    ..ObjectKind::new("recent-events", Screen::Overview, || t!("recent events"))
+};
+
+struct AttentionRows;
+
+impl Rows for AttentionRows {
+    type Row = Concern;
+    type Key = (String, String);
+
+    const COLUMNS: &'static [Column<Concern>] = &[
+        Column::<Concern>::new("KIND", &["kind"], (8, 8), |_, row| row.what.as_str().into())
+            .mark(|_, row| Some(row.mark))
+            .searched(),
+        Column::<Concern>::new("SUBJECT", &["subject"], (6, 36), |_, row| row.subject.as_str().into())
+            .strong()
+            .searched(),
+        Column::<Concern>::new("PROBLEM", &["problem"], (10, 10), |_, row| row.text.as_str().into()).searched().grows(),
+        Column::<Concern>::new("SINCE", &["since"], (0, 6), |_, row| row.since.map_or(Value::Empty, Value::Age))
+            .right()
+            .faint(),
+    ];
+    const SORT: Option<usize> = None;
+    const CHANGES_OFTEN: bool = true;
+
+    fn table(model: &Model) -> &TableState<(String, String)> {
+        &model.attention.table
+    }
+
+    fn table_mut(model: &mut Model) -> &mut TableState<(String, String)> {
+        &mut model.attention.table
+    }
+
+    fn count(model: &Model) -> usize {
+        model.attention.rows.len()
+    }
+
+    fn row(model: &Model, at: usize) -> Option<&Concern> {
+        model.attention.rows.get(at)
+    }
+
+    fn key(row: &Concern) -> (String, String) {
+        (row.what.clone(), row.subject.clone())
+    }
+
+    fn mark(_: &Model, row: &Concern) -> Option<Mark> {
+        Some(row.mark)
+    }
+}
+
+fn detail(model: &Model) -> Option<Detail> {
+    let problem = model.attention.selected()?;
+    let fields = vec![
+        Field::new(t!("problem"), problem.what.clone()),
+        Field::new(t!("subject"), problem.subject.clone())
+            .linked(problem.member.as_ref().map(|node| MEMBERS.object(node))),
+        Field::new("", problem.text.clone()),
+        Field::new(t!("for"), age_text(model, problem.since)),
+    ];
+    let mut detail = Detail::new(t!("Needs attention: {subject}", subject = problem.subject), fields);
+    if !problem.fix.is_empty() {
+        detail.push(Field::new(t!("fix"), problem.fix.clone()));
+    }
+    let member = problem.member.as_ref().and_then(|name| model.members.find(shared_events::Pool::Lan, name));
+    if let Some(member) = member {
+        detail.sections.extend(member_detail(model, member).sections);
+    }
+    Some(detail)
+}
+
+pub(crate) fn heights(model: &Model) -> panes::Overview {
+    panes::overview(model.body_height(), model.layout(), model.row_counts())
+}
