@@ -223,7 +223,7 @@ fn main() {
     }
     report("checks come, a fifth turned", taken, 0);
     let entries = (0..MEMBERS).map(entry).collect();
-    let of = model.instances.service.clone();
+    let of = model.cluster.instances.service.clone();
     let begun = Instant::now();
     update(&mut model, Msg::Polled { agent: LANE, at: at(0), polled: Polled::Instances { service: of, entries } });
     refresh_derived(&mut model);

@@ -8,8 +8,10 @@ use console_platform::clock;
 use console_platform::executor::Executor;
 use console_ui::connection::{ConnectionError, ConnectionState};
 use console_ui::kind::ObjectKind;
+use console_ui::model::agent::Agent;
+use console_ui::model::cluster::Cluster;
 use console_ui::model::discovery::Discover;
-use console_ui::model::{Agent, Model, Setup};
+use console_ui::model::{Model, Setup};
 use console_ui::msg::{CatalogPurpose, Msg, Screen, Source, StreamFrame};
 use console_ui::update::{refresh_derived, update};
 use shared_client::Settings;
@@ -62,7 +64,7 @@ impl Observer {
     /// The same with the data of the Overview, as far as they arrive within `data_timeout` of the first answer.
     pub fn within(target: &Target, data_timeout: Duration) -> Result<Self> {
         let mut observer = Self::start(target, Screen::Raft, CatalogPurpose::Display, data_timeout)?;
-        observer.model.screen = Screen::Overview;
+        observer.model.place.screen = Screen::Overview;
         observer.refresh();
         Ok(observer)
     }
@@ -80,8 +82,8 @@ impl Observer {
         let setup = Setup { addresses, discover: *discover, utc_offset_s: clock::utc_offset_s(), ..Setup::default() };
         let mut model = Model::new(setup);
         (model.width, model.height) = SCREEN;
-        model.screen = screen;
-        model.catalog_watch.purpose = purpose;
+        model.place.screen = screen;
+        model.cluster.catalog_watch.purpose = purpose;
         Ok(Self { executor, client, messages, model, seen: BTreeSet::new() })
     }
 
@@ -89,13 +91,13 @@ impl Observer {
         let mut observer = Self::new(target, screen, purpose)?;
         // The other agents are tried when the first one has timed out.
         let limit = REQUEST_TIMEOUT * if target.agents.len() > 1 { 2 } else { 1 };
-        observer.wait(Instant::now() + limit, |observer| observer.model.is_live())?;
+        observer.wait(Instant::now() + limit, |observer| observer.model.cluster.is_live())?;
         let began = Instant::now();
-        if observer.model.is_live() {
+        if observer.model.cluster.is_live() {
             observer.wait(began + REACH_DEADLINE, |observer| observer.is_complete() && observer.has_all_reports())?;
             observer.wait(began + data_timeout, Self::is_complete)?;
         }
-        if !observer.model.has_data() {
+        if !observer.model.cluster.has_data() {
             bail!("{}: no answer within {} seconds", observer.addresses(), limit.as_secs());
         }
         Ok(observer)
@@ -171,7 +173,7 @@ impl Observer {
 
     /// The HTTP client of the agent in use.
     pub fn http(&self) -> Result<shared_client::Client> {
-        self.client.http(self.model.active).ok_or_eyre("no agent is configured")
+        self.client.http(self.model.cluster.active).ok_or_eyre("no agent is configured")
     }
 
     /// Runs a request of the caller.
@@ -205,7 +207,7 @@ impl Observer {
 
     /// Every server has reported or is known to be out of reach.
     pub fn has_all_reports(&self) -> bool {
-        let Model { agents, discovery, .. } = &self.model;
+        let Cluster { agents, discovery, .. } = &self.model.cluster;
         let is_settled = |agent: &Agent| {
             let has_failed =
                 matches!(agent.connection, ConnectionState::Lost { .. } | ConnectionState::Unobserved { .. });
@@ -217,10 +219,10 @@ impl Observer {
 
     /// The leader is known or known to be missing, and so is its view of the followers if the agent in use can ask it.
     fn is_raft_complete(&self) -> bool {
-        let Model { raft, servers, .. } = &self.model;
+        let Cluster { raft, servers, .. } = &self.model.cluster;
         let is_unverified = |row: &ServerRow| row.up.is_none() && row.progress.may_be_repeated;
         let has_health = self.seen.contains(&Source::Autopilot) && !servers.iter().any(is_unverified);
-        let is_configured = raft.peers_known || self.model.poll_errors.contains_key(&Source::RaftConfiguration);
+        let is_configured = raft.peers_known || self.model.cluster.poll_errors.contains_key(&Source::RaftConfiguration);
         let is_known = raft.leader != Leader::Unknown && is_configured;
         if !raft.has_leader() {
             return servers.is_empty() || is_known;
@@ -230,24 +232,25 @@ impl Observer {
     }
 
     fn has_all_metrics(&self) -> bool {
-        let live = self.model.agents.iter().filter(|agent| matches!(agent.connection, ConnectionState::Live { .. }));
-        let has_failed = self.model.poll_errors.contains_key(&Source::Metrics);
-        let have_all_answered = self.has_all_reports() && self.model.metrics.latest().count() >= live.count();
+        let live =
+            self.model.cluster.agents.iter().filter(|agent| matches!(agent.connection, ConnectionState::Live { .. }));
+        let has_failed = self.model.cluster.poll_errors.contains_key(&Source::Metrics);
+        let have_all_answered = self.has_all_reports() && self.model.cluster.metrics.latest().count() >= live.count();
         has_failed || have_all_answered
     }
 
     fn is_complete(&self) -> bool {
-        let printed = ObjectKind::on(self.model.screen).filter(|kind| kind.verb.is_some());
+        let printed = ObjectKind::on(self.model.place.screen).filter(|kind| kind.verb.is_some());
         let needed = printed.flat_map(|kind| {
             let list = kind.can_be_requested(&self.model).then_some(Source::List(kind));
             kind.sources.iter().copied().chain(list)
         });
         let always = [Source::Leader, Source::Members, Source::RaftConfiguration];
         let has_seen_all = always.into_iter().chain(needed).all(|source| self.has_seen(source));
-        if !self.model.is_live() || !has_seen_all {
+        if !self.model.cluster.is_live() || !has_seen_all {
             return false;
         }
-        match self.model.screen {
+        match self.model.place.screen {
             Screen::Metrics => self.has_all_metrics(),
             Screen::Raft => self.is_raft_complete(),
             Screen::Services => self.has_all_instance_counts(),
@@ -256,7 +259,7 @@ impl Observer {
     }
 
     fn has_all_instance_counts(&self) -> bool {
-        let services = &self.model.services;
+        let services = &self.model.cluster.services;
         let awaits_first = services.count() > 0 && !self.seen.contains(&Source::Instances);
         !awaits_first && services.services_to_count().is_empty()
     }
@@ -264,13 +267,13 @@ impl Observer {
     /// Fails when every agent has failed.
     fn fail_if_unreachable(&self) -> Result<()> {
         let mut errors = Vec::new();
-        for agent in &self.model.agents {
+        for agent in &self.model.cluster.agents {
             match &agent.connection {
                 // A balancer answers 503 until it has noticed which of its agents are down.
                 ConnectionState::Lost { error: ConnectionError::Other(_), attempt: ..ATTEMPTS_MAX, .. } => {
                     return Ok(());
                 }
-                ConnectionState::Lost { error, .. } if !self.model.has_data() => {
+                ConnectionState::Lost { error, .. } if !self.model.cluster.has_data() => {
                     errors.push(format!("{} {error}", agent.address));
                 }
                 _ => return Ok(()),

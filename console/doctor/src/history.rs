@@ -28,12 +28,12 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
                     CheckStatus::Warning => Health::Warning,
                     CheckStatus::Critical => Health::Critical,
                 };
-                model.checks.backdate(&origin.node, &state.check_id, *time, health, is_change);
+                model.cluster.checks.backdate(&origin.node, &state.check_id, *time, health, is_change);
             }
             Body::Member(event) if event.state().pool == Pool::Lan && model.now.micros_since(*time) < RECENT_US => {
                 let state = event.state();
                 let provenance = &event.report().provenance;
-                model.network.observe(*time, state, provenance, matches!(event, MemberEvent::Refuted(_)));
+                model.cluster.network.observe(*time, state, provenance, matches!(event, MemberEvent::Refuted(_)));
                 if matches!(event, MemberEvent::Joined(_) | MemberEvent::Rejoined(_)) {
                     surveyed.survey.joins.extend([(state.name.clone(), *time), (state.address.clone(), *time)]);
                 }
@@ -47,15 +47,15 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
             _ => {}
         }
     }
-    if surveyed.events.is_some() || !model.has_data() || model.is_refused() {
+    if surveyed.events.is_some() || !model.cluster.has_data() || model.cluster.is_refused() {
         return;
     }
     match recorded_model(model, recordings).filter(|past| model.now.micros_since(past.now) < RECORDING_GAP_US) {
         Some(past) => {
             add_recorded_lines(&past, surveyed);
-            model.checks.backdate_from(&past.checks);
-            model.raft.elections = past.raft.elections;
-            model.network = past.network;
+            model.cluster.checks.backdate_from(&past.cluster.checks);
+            model.cluster.raft.elections = past.cluster.raft.elections;
+            model.cluster.network = past.cluster.network;
         }
         None => surveyed.gaps.add(
             "past elections, suspicions, log lines and changes of checks",
@@ -68,7 +68,7 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
 
 /// A joiner retries every 30 seconds, so the few seconds of the survey often miss its line.
 fn add_recorded_lines(past: &Model, surveyed: &mut Surveyed) {
-    let entries: Vec<_> = past.event_log.newest().collect();
+    let entries: Vec<_> = past.cluster.event_log.newest().collect();
     for agent in &mut surveyed.survey.agents {
         let mut recorded = Symptoms::default();
         for entry in entries.iter().rev().filter(|entry| *entry.node == *agent.node) {

@@ -94,7 +94,7 @@ fn observe(target: &Target) -> Result<Observer> {
     let deadline = clock::after(FIRST_LOOK);
     let mut observer = Observer::within(target, FIRST_LOOK)?;
     observer.follow_until(deadline, |observer| {
-        let is_unknown = observer.model.servers.iter().any(|row| row.role == ServerRole::Unknown);
+        let is_unknown = observer.model.cluster.servers.iter().any(|row| row.role == ServerRole::Unknown);
         observer.has_seen(Source::Checks) && observer.has_seen(Source::Registrations) && !is_unknown
     });
     Ok(observer)
@@ -124,14 +124,14 @@ fn finish(
 
 fn findings_of(model: &Model, Surveyed { survey, .. }: &mut Surveyed) -> Vec<Finding> {
     // The catalog is compared with members and checks.
-    survey.catalog = survey.catalog.take().filter(|_| model.checks.known && model.members.known);
+    survey.catalog = survey.catalog.take().filter(|_| model.cluster.checks.known && model.cluster.members.known);
     for node in survey.catalog.iter_mut().flatten() {
-        node.serf_health = model.checks.find(&node.name, SERF_HEALTH).map(|check| check.health);
+        node.serf_health = model.cluster.checks.find(&node.name, SERF_HEALTH).map(|check| check.health);
     }
-    survey.checks = model.checks.known.then(|| model.checks.rows().len());
+    survey.checks = model.cluster.checks.known.then(|| model.cluster.checks.rows().len());
     // Our agents name the files.
-    let own = survey.agents.iter_mut().find(|agent| agent.node == model.agent_node());
-    if let Some((agent, reported)) = own.zip(model.agent().filter(|agent| !agent.certificates.is_empty())) {
+    let own = survey.agents.iter_mut().find(|agent| agent.node == model.cluster.agent_node());
+    if let Some((agent, reported)) = own.zip(model.cluster.agent().filter(|agent| !agent.certificates.is_empty())) {
         agent.certificates.clone_from(&reported.certificates);
     }
     diagnose(&attention::facts(model, survey))
@@ -153,27 +153,27 @@ fn confirmed(first: Vec<Finding>, second: Vec<Finding>) -> Vec<Finding> {
 fn add_gaps(model: &Model, gaps: &mut Gaps) {
     let lacks = |permission: &str| format!("the token lacks {permission}");
     let other_token = "give a token with read permissions for agents, nodes, services and operators";
-    if !model.has_data() {
+    if !model.cluster.has_data() {
         return;
     }
-    if model.sees_no_members() {
+    if model.cluster.sees_no_members() {
         gaps.add_serious("members and catalog", lacks("node:read"), other_token);
     } else if model.is_filtered_by_acls(&MEMBERS) || model.is_filtered_by_acls(&CHECKS) {
         gaps.add("some members or checks", "ACLs hide them", "", other_token);
-    } else if !model.checks.known {
+    } else if !model.cluster.checks.known {
         gaps.add("checks and catalog", "no answer", "", "run it again with a leader");
     }
-    let unseen = model.servers.iter().filter(|row| row.in_raft && row.up.is_none());
-    if !model.are_votes_known() {
+    let unseen = model.cluster.servers.iter().filter(|row| row.in_raft && row.up.is_none());
+    if !model.cluster.are_votes_known() {
         gaps.add("quorum and replication", lacks("operator:read"), "", other_token);
     } else {
         for row in unseen {
             gaps.add("quorum and replication", "nothing is known of", row.name(), "add `--addr` for each");
         }
     }
-    if model.raft.is_view_partial() {
+    if model.cluster.raft.is_view_partial() {
         let fix = "ask an agent that has contact with the leader";
-        gaps.add("members and catalog", "no contact with the leader at", model.agent_node(), fix);
+        gaps.add("members and catalog", "no contact with the leader at", model.cluster.agent_node(), fix);
     }
 }
 

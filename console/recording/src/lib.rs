@@ -101,7 +101,7 @@ pub fn read(paths: &[PathBuf], seek: Seek) -> Result<Chapter, ReadError> {
 /// The state at the end of the recording of the same cluster.
 pub fn recorded_model(model: &Model, recordings: &[PathBuf]) -> Option<Model> {
     let recorded = recordings.iter().find_map(|path| Recording::open(path).ok()?.last_model().ok())?;
-    (!model.raft.is_other_cluster(&recorded.raft.peers)).then_some(recorded)
+    (!model.cluster.raft.is_other_cluster(&recorded.cluster.raft.peers)).then_some(recorded)
 }
 
 /// The changes of these checks, newest first.

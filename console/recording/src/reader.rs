@@ -209,7 +209,7 @@ impl Recording {
         let (mut model, omitted) = self.read_model(segment)?;
         Ok(Chapter {
             history: std::mem::take(&mut model.history),
-            peers: std::mem::take(&mut model.raft.peers),
+            peers: std::mem::take(&mut model.cluster.raft.peers),
             has_earlier: self.first_of(segment) > 0,
             next: self.segments.get(segment + 1).map(|(_, header)| header.start),
             note: omitted.describe(),
@@ -264,7 +264,7 @@ impl Recording {
             let start = Start { retention: Retention::Steps, earlier: EventLog::default() };
             // A damaged segment gives the events before the damage.
             let _ = play(&mut model, path, header, Some(&start));
-            events.merge(&model.event_log);
+            events.merge(&model.cluster.event_log);
         }
         events
     }
@@ -345,12 +345,12 @@ fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) 
 /// Starts the history after the picture. The first message repeats what is known, so that even a segment without
 /// messages has a moment to show.
 fn start_history(model: &mut Model, header: &Header, start: &Start) {
-    model.event_log.merge(&start.earlier);
+    model.cluster.event_log.merge(&start.earlier);
     model.now = model.now.max(header.start);
     refresh_derived(model);
     model.history = History::new(start.retention);
-    let state = model.agent().map(|agent| agent.connection.clone()).unwrap_or_default();
-    update(model, Msg::Connection { agent: model.active, at: header.start, state });
+    let state = model.cluster.agent().map(|agent| agent.connection.clone()).unwrap_or_default();
+    update(model, Msg::Connection { agent: model.cluster.active, at: header.start, state });
 }
 
 /// The lines of a segment, compressed or not.

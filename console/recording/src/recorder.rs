@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, eyre};
 use console_client::{Client, QUEUE_CAPACITY};
-use console_platform::Termination;
-use console_platform::clock;
+use console_platform::{Termination, clock};
 use console_ui::connection::ConnectionState;
 use console_ui::model::discovery::Discover;
 use console_ui::model::history::{History, Retention};
@@ -39,8 +38,8 @@ impl Recorder {
         let addresses = agents.iter().map(|agent| agent.address.clone()).collect();
         let mut model = Model::new(Setup { addresses, discover, ..Setup::default() });
         (model.width, model.height) = SCREEN;
-        model.screen = Screen::Services;
-        model.catalog_watch.purpose = CatalogPurpose::Recording;
+        model.place.screen = Screen::Services;
+        model.cluster.catalog_watch.purpose = CatalogPurpose::Recording;
         model.history = History::new(Retention::Steps);
         Self { model, writer }
     }

@@ -222,7 +222,7 @@ async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> R
         recording: launch.recording.kind(),
         preferences: launch.preferences,
     });
-    model.demo_faults = demo.as_mut().map(|demo| demo.faults()).unwrap_or_default();
+    model.demo.faults = demo.as_mut().map(|demo| demo.faults()).unwrap_or_default();
     let size = guard.screen.size().wrap_err("ask the terminal for its size")?;
     update::update(&mut model, Msg::Tick { now: clock::now() });
     update::update(&mut model, Msg::Resize { width: size.width, height: size.height });
@@ -268,7 +268,7 @@ async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> R
         migrator.finish().await;
     }
     result?;
-    let agent = console.model.agent();
+    let agent = console.model.cluster.agent();
     Ok(Closed {
         address: agent.map(|agent| agent.address.clone()).unwrap_or_default(),
         was_live: agent.is_some_and(|agent| matches!(agent.connection, ConnectionState::Live { .. })),
@@ -337,7 +337,7 @@ impl Console<'_> {
     }
 
     fn frame_time(&self) -> Duration {
-        if self.model.has_data() && !self.has_drawn_data {
+        if self.model.cluster.has_data() && !self.has_drawn_data {
             // The first data do not wait for the next frame.
             return Duration::ZERO;
         }
@@ -347,12 +347,12 @@ impl Console<'_> {
     /// Whether the screen needs more than one frame per second: it shows the time until the next connection attempt,
     /// or plays a recording.
     fn has_countdown(&self) -> bool {
-        !self.model.is_live() || self.model.shown().moment.is_some_and(|moment| moment.speed > 0)
+        !self.model.cluster.is_live() || self.model.shown().moment.is_some_and(|moment| moment.speed > 0)
     }
 
     fn draw(&mut self) -> Result<()> {
         self.model.dirty = false;
-        self.has_drawn_data |= self.model.has_data();
+        self.has_drawn_data |= self.model.cluster.has_data();
         let mut effects = update::refresh_derived(&mut self.model);
         effects.extend(update::permissions::request(&mut self.model));
         self.perform(effects)?;
@@ -466,7 +466,7 @@ impl Console<'_> {
             match self.client.perform(effect) {
                 Some(Effect::Quit) => self.is_closed = true,
                 Some(Effect::OpenContext(name)) => self.switch_to(Next::Context(name)),
-                Some(Effect::OpenDatacenter(name)) if self.model.datacenter.as_ref() == Some(&name) => {}
+                Some(Effect::OpenDatacenter(name)) if self.model.cluster.datacenter.as_ref() == Some(&name) => {}
                 Some(Effect::OpenDatacenter(name)) => self.switch_to(Next::Datacenter(name)),
                 Some(Effect::Suspend) => self.suspend()?,
                 Some(Effect::Redraw) => self.guard.clear().wrap_err("clear the screen")?,
@@ -552,7 +552,7 @@ impl Console<'_> {
         }
         // Ends the stream's thread, which would take keys from the prompt.
         self.keys = None;
-        let agent = self.model.agent().cloned().unwrap_or_default();
+        let agent = self.model.cluster.agent().cloned().unwrap_or_default();
         let token = self.guard.outside(|| token_prompt::ask(&agent));
         self.keys = Some(EventStream::new());
         self.handle(Msg::Tick { now: clock::now() })?;

@@ -4,7 +4,7 @@ use std::io::{self, BufRead, Write};
 
 use console_client::secret::Secret;
 use console_ui::connection::{ConnectionError, ConnectionState};
-use console_ui::model::Agent;
+use console_ui::model::agent::Agent;
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 use shared_text::{format, t};
 

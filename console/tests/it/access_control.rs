@@ -46,7 +46,7 @@ fn screen_shows_an_unknown_token_and_the_key_for_another_one() {
             assert!(["NO ACCESS", text, "p token"].iter().all(|part| screen.contains(part)), "{screen}");
         }
         assert_hides(&mut scenario, &["permission"]);
-        assert!(scenario.model.was_token_asked);
+        assert!(scenario.model.cluster.was_token_asked);
     }
 }
 

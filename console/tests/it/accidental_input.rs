@@ -68,7 +68,10 @@ fn pasted_text_is_ignored_without_an_open_text_field() {
                 assert_eq!(scenario.paste(text), []);
                 assert_shows(&mut scenario, &["paste ignored: no text field is open"]);
                 let after = &scenario.model;
-                assert_eq!((after.screen, after.overlay, &after.dialog), (before.screen, before.overlay, &None));
+                assert_eq!(
+                    (after.place.screen, after.place.overlay, &after.place.dialog),
+                    (before.place.screen, before.place.overlay, &None)
+                );
             }
         }
     }
@@ -84,7 +87,7 @@ fn burst_of_keys_changes_nothing() {
                 scenario.press(screen);
                 let effects = type_keys(&mut scenario.model, text, 0, Msg::Burst);
                 assert_eq!(external_effects(&effects), Vec::<&Effect>::new(), "{text:?} on {screen}");
-                assert_eq!(scenario.model.dialog, None, "{text:?} on {screen}");
+                assert_eq!(scenario.model.place.dialog, None, "{text:?} on {screen}");
             }
         }
     }
@@ -195,7 +198,7 @@ fn node_maintenance_dialog_starts_on_cancel() {
     scenario.press("2 j j M");
     assert_shows(&mut scenario, &["into maintenance", "[ Cancel  esc ]"]);
     assert_eq!(scenario.press("enter"), []);
-    assert_eq!(scenario.model.dialog, None);
+    assert_eq!(scenario.model.place.dialog, None);
 }
 
 #[test]
@@ -225,7 +228,7 @@ fn dialog_ignores_keys_in_a_terminal_too_small_to_draw_it() {
     assert_shows(&mut scenario, &["Transfer leadership"]);
     scenario.screen(50, 12);
     assert_eq!(update(&mut scenario.model, Msg::Paste("srv-2".to_owned())), []);
-    assert_eq!(scenario.model.status_message, None);
+    assert_eq!(scenario.model.place.status_message, None);
     scenario.press("esc");
     assert!(scenario.screen(50, 12).contains("q quits"));
 }

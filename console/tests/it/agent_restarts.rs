@@ -112,7 +112,7 @@ fn past_election_is_sorted_into_the_events_by_time() {
     let mut scenario = fixture::three();
     let record = won(38, -6_000_000, "srv-3", &["srv-1", "srv-3"], 200);
     scenario.event(61_000, "srv-1", Body::Election(ElectionEvent::Past(record)));
-    let order: Vec<_> = scenario.model.event_log.newest().map(|entry| entry.at).collect();
+    let order: Vec<_> = scenario.model.cluster.event_log.newest().map(|entry| entry.at).collect();
     assert!(order.is_sorted_by(|newer, older| newer >= older), "{order:?}");
     assert!(order.contains(&t(-6_000_000)), "{order:?}");
 }
@@ -142,7 +142,7 @@ fn polled_leader_with_a_new_id_is_shown_under_it() {
     scenario.polled(30_001, Polled::Leader(Some("127.0.0.1:8300".into())));
     scenario.polled(30_002, single_server("99990000-0000-4000-8000-000000000009"));
     scenario.tick(32_000);
-    assert_eq!(scenario.model.raft.leader_id(), Some("99990000-0000-4000-8000-000000000009"));
+    assert_eq!(scenario.model.cluster.raft.leader_id(), Some("99990000-0000-4000-8000-000000000009"));
     assert_shows(&mut scenario, &["vm leads", "vm has a new ID, 99990000"]);
     assert_hides(&mut scenario, &["left the Raft configuration"]);
 }
@@ -162,12 +162,12 @@ fn polled_server_without_its_data_restarts_in_a_lower_term() {
 fn an_answer_that_an_election_overtook_is_no_other_cluster() {
     let mut scenario = fixture::three();
     scenario.press("3");
-    let before = scenario.model.raft.elections.len();
+    let before = scenario.model.cluster.raft.elections.len();
     assert!(before > 0);
     let stats = json!({"state": "Follower", "term": "40", "last_log_index": "1"});
     scenario.polled(61_000, Polled::Stats(fixture::answer(stats)));
     scenario.tick(62_000);
-    assert_eq!(scenario.model.raft.elections.len(), before);
+    assert_eq!(scenario.model.cluster.raft.elections.len(), before);
     assert_shows(&mut scenario, &["leads term 41"]);
     assert_hides(&mut scenario, &["start over"]);
 }
@@ -192,15 +192,15 @@ fn polled_leader_that_leaves_is_down_on_the_timeline() {
     scenario.polled(20_000, Polled::Leader(None));
     scenario.polled(20_010, Polled::Stats(fixture::answer(json!({"state": "Follower", "term": "2"}))));
     scenario.tick(21_000);
-    assert_eq!(scenario.model.raft.timeline.at("vm", t(21_000)), Some(Phase::NoLeader));
+    assert_eq!(scenario.model.cluster.raft.timeline.at("vm", t(21_000)), Some(Phase::NoLeader));
     scenario.polled(22_000, Polled::Leader(Some("127.0.0.1:8300".into())));
     let stats = json!({"state": "Leader", "term": "3", "leader_addr": "127.0.0.1:8300"});
     scenario.polled(22_010, Polled::Stats(fixture::answer(stats)));
     scenario.tick(23_000);
-    assert_eq!(scenario.model.raft.timeline.terms.get(&3), Some(&t(22_000)));
+    assert_eq!(scenario.model.cluster.raft.timeline.terms.get(&3), Some(&t(22_000)));
     scenario.log_line(24_000, "[INFO]  agent.server.serf.lan: serf: EventMemberLeave: vm 127.0.0.1");
     scenario.tick(25_000);
-    assert_eq!(scenario.model.raft.timeline.at("vm", t(25_000)), Some(Phase::Down));
+    assert_eq!(scenario.model.cluster.raft.timeline.at("vm", t(25_000)), Some(Phase::Down));
 }
 
 #[test]
@@ -259,5 +259,5 @@ fn leader_never_lags_behind_itself() {
     own.last_log = 18_302;
     scenario.event(61_000, "srv-1", Body::Replication(ReplicationEvent::Progress(own)));
     scenario.tick(62_000);
-    assert_eq!(scenario.model.raft.behind(IDS[0]), Some(0));
+    assert_eq!(scenario.model.cluster.raft.behind(IDS[0]), Some(0));
 }

@@ -77,7 +77,7 @@ fn agents_are_polled_only_while_they_are_compared() {
 fn agent_without_a_connection_is_found_first() {
     let mut scenario = fixture::three();
     scenario.press("2");
-    scenario.model.members.table.list.selected = Some("srv-2".into());
+    scenario.model.cluster.members.table.list.selected = Some("srv-2".into());
     let servers = vec![ListedServer { node: "srv-2".into(), host: "172.20.20.11".into() }];
     assert_eq!(scenario.press("v"), [Effect::Discover { agent: AgentId(0), servers, with_token: false }]);
     let found = DiscoveredServer { node: "srv-2".into(), address: "172.20.20.11:8500".into(), error: None };

@@ -200,7 +200,7 @@ fn time_without_writes_is_the_same_everywhere() {
     let row = screen.lines().find(|line| line.contains("42  10:01:10")).expect("the election");
     assert!(row.contains("won") && row.contains("1.1s"), "{row}");
     assert_shows(&mut scenario, &["last election no writes for 1.1s"]);
-    assert_eq!(scenario.model.raft.timeline.outages().last(), Some((t(68_920), t(70_020))));
+    assert_eq!(scenario.model.cluster.raft.timeline.outages().last(), Some((t(68_920), t(70_020))));
     scenario.press("T");
     assert_shows(&mut scenario, &["last time: no writes for 1.1s"]);
 }
@@ -219,7 +219,7 @@ fn granted_votes_are_kept_when_the_voter_dies() {
     };
     scenario.event(70_100, "srv-2", Body::Election(vote));
     scenario.event(80_000, "srv-1", Body::Election(ElectionEvent::Past(record)));
-    let election = scenario.model.raft.elections.find(42, "srv-2").expect("the election");
+    let election = scenario.model.cluster.raft.elections.find(42, "srv-2").expect("the election");
     let expected = ["srv-1", "srv-2", "srv-3"].map(|voter| (voter.to_owned(), VoteAnswer::Granted));
     assert_eq!(election.votes, BTreeMap::from(expected));
     assert_eq!(election.tally, Some(3));
@@ -229,7 +229,7 @@ fn granted_votes_are_kept_when_the_voter_dies() {
 fn lost_quorum_has_an_age() {
     let mut scenario = fixture::no_quorum();
     check_first_line(&mut scenario, "✖ NO QUORUM 8.0s  1 of 3 voters up");
-    assert!(matches!(scenario.model.verdict(), Verdict::NoQuorum { since: Some(at), .. } if at == t(62_000)));
+    assert!(matches!(scenario.model.cluster.verdict(), Verdict::NoQuorum { since: Some(at), .. } if at == t(62_000)));
 }
 
 #[test]
@@ -250,9 +250,9 @@ fn timeline_of_the_past_ends_at_the_displayed_moment() {
 fn servers_are_listed_by_name_whoever_leads() {
     let mut scenario = fixture::healthy();
     change_leader(&mut scenario, 70_000);
-    let names: Vec<_> = scenario.model.servers.iter().map(|server| server.node.clone()).collect();
+    let names: Vec<_> = scenario.model.cluster.servers.iter().map(|server| server.node.clone()).collect();
     assert_eq!(names, ["srv-1", "srv-2", "srv-3"]);
-    assert_eq!(scenario.model.raft.timeline.at("srv-2", t(71_000)), Some(Phase::Leader));
+    assert_eq!(scenario.model.cluster.raft.timeline.at("srv-2", t(71_000)), Some(Phase::Leader));
 }
 
 #[test]

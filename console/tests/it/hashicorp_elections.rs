@@ -60,7 +60,7 @@ fn lose_leader(mut scenario: Scenario) -> Scenario {
 }
 
 fn election<'a>(scenario: &'a Scenario, term: u64, candidate: &str) -> &'a Election {
-    scenario.model.raft.elections.find(term, candidate).expect("the election")
+    scenario.model.cluster.raft.elections.find(term, candidate).expect("the election")
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn lost_and_won_elections_have_cause_votes_and_outage() {
     assert_eq!((won.cause.as_str(), won.outcome, won.tally), ("election timeout", Outcome::Won, Some(2)));
     // From the last contact at 19.9 s.
     assert_eq!(won.outage, Some(OutageDuration::Millis(13_100)));
-    assert_eq!(scenario.model.raft.last_outage, won.outage);
+    assert_eq!(scenario.model.cluster.raft.last_outage, won.outage);
     scenario.tick(35_000);
     scenario.press("3");
     let mut settings = insta::Settings::clone_current();
@@ -96,7 +96,7 @@ fn refusal_in_a_voters_log_belongs_to_the_candidates_election() {
     scenario.log_line_of(1, 19_990, &format!("[INFO]  {RAFT} entering candidate state: node=x term=3"));
     scenario.log_line_of(1, 19_990, &format!("[DEBUG] {RAFT} votes: needed=2"));
     assert_eq!(election(&scenario, 3, "srv-2").votes, BTreeMap::from([("srv-1".to_owned(), Refused)]));
-    assert!(scenario.model.raft.has_leader(), "the agent in use still follows its leader");
+    assert!(scenario.model.cluster.raft.has_leader(), "the agent in use still follows its leader");
 }
 
 #[test]
@@ -113,15 +113,15 @@ fn winner_without_a_readable_log_has_an_election_without_votes() {
 #[test]
 fn other_clusters_do_not_mix_with_the_displayed_one() {
     let mut scenario = fixture::hashicorp_three();
-    let agent = scenario.model.agents[1].identity.as_mut().expect("an identity");
+    let agent = scenario.model.cluster.agents[1].identity.as_mut().expect("an identity");
     agent.node = "elsewhere".into();
     scenario.log_line_of(1, 20_000, &format!("[INFO]  {RAFT} entering candidate state: node=x term=3"));
     scenario.log_line_of(1, 20_000, &format!("[DEBUG] {RAFT} votes: needed=2"));
-    assert!(scenario.model.raft.elections.is_empty());
+    assert!(scenario.model.cluster.raft.elections.is_empty());
 }
 
 fn causes(scenario: &Scenario) -> Vec<&str> {
-    scenario.model.raft.elections.newest().map(|election| election.cause.as_str()).collect()
+    scenario.model.cluster.raft.elections.newest().map(|election| election.cause.as_str()).collect()
 }
 
 fn lose_connection(scenario: &mut Scenario, ms: i64, error: ConnectionError) {
@@ -234,11 +234,11 @@ fn failed_pre_votes() -> Scenario {
 #[test]
 fn failed_pre_votes_are_one_row_with_their_voters_and_begin_no_term() {
     let scenario = failed_pre_votes();
-    let rows: Vec<_> = scenario.model.raft.elections.newest().collect();
+    let rows: Vec<_> = scenario.model.cluster.raft.elections.newest().collect();
     let [row] = rows.as_slice() else { panic!("{rows:?}") };
     assert_eq!((row.outcome, row.at, row.cause.as_str()), (Outcome::PreVote, t(20_000), "heartbeat timeout"));
     assert_eq!(row.votes.values().copied().collect::<Vec<_>>(), [Refused, Granted, Silent]);
-    assert_eq!((row.tally, row.need, scenario.model.raft.term), (Some(1), Some(2), Some(2)));
+    assert_eq!((row.tally, row.need, scenario.model.cluster.raft.term), (Some(1), Some(2), Some(2)));
     assert!(row.steps.iter().any(|step| step.text == "pre-vote refused by srv-1: term 3, we have a leader"), "{row:?}");
 }
 
@@ -255,7 +255,7 @@ fn election_long_after_failed_pre_votes_has_its_own_time_cause_and_votes() {
         "[INFO] pre-vote successful, starting election: term=3 tally=2 refused=0 votesNeeded=2",
     ];
     raft_lines(&mut scenario, 1, ms + 2, &granted);
-    assert_eq!((scenario.model.raft.term, election(&scenario, 3, "srv-2").votes.len()), (Some(3), 0));
+    assert_eq!((scenario.model.cluster.raft.term, election(&scenario, 3, "srv-2").votes.len()), (Some(3), 0));
     raft_lines(&mut scenario, 1, ms + 3, &ASKS_FOR_VOTES);
     raft_lines(&mut scenario, 1, ms + 9, &WINS);
     assert_eq!(causes(&scenario), ["leader srv-3 died", "heartbeat timeout"]);
@@ -291,7 +291,7 @@ fn discovery_connects_to_the_servers_that_answer() {
         discovered("srv-4", "172.20.20.13:8500", Some(ConnectionError::Forbidden)),
     ];
     scenario.send(Msg::Discovered { at: t(41_000), with_token: false, servers });
-    let text = scenario.model.status_message.as_ref().expect("a message").text.clone();
+    let text = scenario.model.place.status_message.as_ref().expect("a message").text.clone();
     assert_eq!(
         text,
         "connected to srv-2; srv-4: needs a token, D sends this console's; srv-3: 172.20.20.12:8500 refused the connection"
@@ -315,5 +315,5 @@ fn unreadable_log_of_another_agent_is_reported_once() {
         scenario.send(Msg::Connection { agent: AgentId(1), at: t(ms), state });
     }
     let text = "cannot read the elections of 172.20.20.11:8500: it refused the connection";
-    assert_eq!(scenario.model.event_log.newest().filter(|entry| *entry.text == *text).count(), 1);
+    assert_eq!(scenario.model.cluster.event_log.newest().filter(|entry| *entry.text == *text).count(), 1);
 }

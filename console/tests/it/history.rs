@@ -57,11 +57,11 @@ fn checks_that_changed_came_and_went_are_as_they_were_at_each_step() {
     let mut states = Vec::new();
     for (ms, turn) in (62_000..).step_by(1_000).zip(1..4) {
         send_checks(&mut scenario, ms, turn..21_000 + turn, 10 * turn);
-        states.push(scenario.model.checks.rows().to_vec());
+        states.push(scenario.model.cluster.checks.rows().to_vec());
     }
     for state in states.iter().rev() {
         scenario.press("[");
-        assert!(scenario.model.past.as_ref().expect("a past").checks.rows() == state);
+        assert!(scenario.model.past.as_ref().expect("a past").cluster.checks.rows() == state);
     }
 }
 
@@ -173,7 +173,7 @@ fn elections_from_other_servers_wait_for_the_snapshot() {
     let mut scenario = Scenario::new(&["172.20.20.10:8500", "172.20.20.12:8500"]);
     let record = won(41, -5_000, "srv-1", &["srv-1", "srv-3"], 300);
     send_from_other(&mut scenario, 5, "srv-1", 3, Body::Election(ElectionEvent::Past(record)));
-    assert_eq!(scenario.model.raft.elections.len(), 0);
+    assert_eq!(scenario.model.cluster.raft.elections.len(), 0);
     scenario
         .link(6, console_ui::connection::ConnectionState::Live { kind: console_ui::connection::AgentKind::Quorate });
     scenario.frame(7, console_ui::msg::StreamFrame::SnapshotBegin);
@@ -181,7 +181,7 @@ fn elections_from_other_servers_wait_for_the_snapshot() {
     let state = raft_state(3, Role::Follower, 41, Some(0), Some(-5_000));
     scenario.event(11, "srv-2", Body::Raft(RaftEvent::State(state)));
     scenario.frame(12, console_ui::msg::StreamFrame::SnapshotEnd);
-    assert_eq!(scenario.model.raft.elections.len(), 1);
+    assert_eq!(scenario.model.cluster.raft.elections.len(), 1);
 }
 
 #[test]
@@ -211,6 +211,6 @@ fn a_failed_instance_that_is_deregistered_does_not_count_as_passing() {
     scenario.polled(591_000, Polled::Checks(checks));
     scenario.press("4 [");
     scenario.screen(120, 36);
-    let redis = scenario.model.shown().services.find("redis").expect("still listed");
+    let redis = scenario.model.shown().cluster.services.find("redis").expect("still listed");
     assert_eq!(redis.counts.map(|counts| counts.passing), Some(0));
 }

@@ -45,7 +45,7 @@ fn store() -> Scenario {
     scenario.tick(61_000);
     let wanted =
         KeyWatch { is_deep: false, folder: "config/".into(), key: Some("config/web.json".into()), session: None };
-    assert_eq!(scenario.model.catalog_watch.keys, Some(wanted));
+    assert_eq!(scenario.model.cluster.catalog_watch.keys, Some(wanted));
     send_value(&mut scenario, "config/web.json", PORT_80, 117);
     scenario
 }
@@ -82,7 +82,7 @@ fn folders_open_and_close_and_values_have_three_formats() {
     scenario.press("enter t t t");
     assert_shows(&mut scenario, &["as hex", "00000000  7b 22 70 6f 72 74"]);
     scenario.press("esc esc");
-    assert_eq!(scenario.model.keys.folder, "");
+    assert_eq!(scenario.model.cluster.keys.folder, "");
     send_names(&mut scenario, "", &["readme", "config/"]);
     assert_shows(&mut scenario, &["readme", "a folder: enter opens it"]);
     assert!(scenario.press("/ r e a enter").is_empty());
@@ -116,7 +116,8 @@ fn holder_of_a_lock_and_the_reason_of_its_loss_are_shown() {
     send_locked_value(&mut scenario, Some("5f0c11a2"));
     assert_shows(&mut scenario, &["locked by session 5f0c11a2 since 10:01:01"]);
     // The name of the session is requested once.
-    let wanted = |scenario: &Scenario| scenario.model.catalog_watch.keys.as_ref().and_then(|keys| keys.session.clone());
+    let wanted =
+        |scenario: &Scenario| scenario.model.cluster.catalog_watch.keys.as_ref().and_then(|keys| keys.session.clone());
     assert_eq!(wanted(&scenario).as_deref(), Some("5f0c11a2"));
     let entry = Some(SessionEntry { name: "job".into(), node: "web-1".into() });
     scenario.polled(61_000, Polled::Session { id: "5f0c11a2".into(), entry });
@@ -165,7 +166,7 @@ fn edited_value_is_written_only_if_nobody_else_changed_it() {
     assert!(matches!(requests(&effects)[..], [ChangeRequest::WriteKey { index: 120, .. }]), "{effects:?}");
     answered(&mut scenario, &effects, "true");
     assert_shows(&mut scenario, &["written"]);
-    assert_eq!(scenario.model.keys.draft, None);
+    assert_eq!(scenario.model.cluster.keys.draft, None);
 }
 
 #[test]
@@ -201,7 +202,7 @@ fn unchanged_text_is_not_written() {
     scenario.press("e");
     scenario.send(Msg::Edited { at: t(62_000), result: Ok(None) });
     assert_shows(&mut scenario, &["the value is unchanged"]);
-    assert_eq!(scenario.model.dialog, None);
+    assert_eq!(scenario.model.place.dialog, None);
     scenario.press("e");
     scenario.send(Msg::Edited { at: t(62_000), result: Err("there is no editor".into()) });
     assert_shows(&mut scenario, &["there is no editor"]);

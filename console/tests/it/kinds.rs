@@ -102,5 +102,5 @@ fn a_key_is_selected_when_its_folder_arrives() {
     scenario.press("enter");
     scenario.polled(61_000, Polled::Keys { folder: "app/".into(), names: vec!["app/a".into(), "app/b".into()] });
     scenario.screen(120, 36);
-    assert_eq!(scenario.model.keys.selected(), Some("app/b"));
+    assert_eq!(scenario.model.cluster.keys.selected(), Some("app/b"));
 }

@@ -17,14 +17,14 @@ use crate::scenarios::{assert_hides, assert_shows};
 fn overview_names_failing_services_and_requests_only_them() {
     let mut scenario = fixture::shop();
     assert_shows(&mut scenario, &["none is down or degraded"]);
-    assert_eq!(scenario.model.catalog_watch.counted, [""; 0]);
+    assert_eq!(scenario.model.cluster.catalog_watch.counted, [""; 0]);
     fixture::shop_checks(
         &mut scenario,
         81_000,
         &["payments-api-1", "payments-api-2", "checkout-postgres-replica-007-1"],
     );
     assert_shows(&mut scenario, &["1 down  1 degraded", "│ ✖ payments-api 0/2", "▲ checkout-postgres-replica-007 1/2"]);
-    assert_eq!(scenario.model.catalog_watch.counted, ["payments-api", "checkout-postgres-replica-007"]);
+    assert_eq!(scenario.model.cluster.catalog_watch.counted, ["payments-api", "checkout-postgres-replica-007"]);
 }
 
 #[test]

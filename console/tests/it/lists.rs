@@ -162,8 +162,8 @@ fn long_lines_are_wrapped() {
     scenario.log_event(61_000, &text);
     scenario.press("5");
     assert_hides(&mut scenario, &["word word"]);
-    scenario.model.event_log.level = Level::Debug;
-    scenario.model.event_log.apply_filters();
+    scenario.model.cluster.event_log.level = Level::Debug;
+    scenario.model.cluster.event_log.apply_filters();
     assert_shows(&mut scenario, &["word word"]);
     assert_hides(&mut scenario, &["the end"]);
     scenario.press("w");

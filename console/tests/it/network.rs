@@ -24,7 +24,7 @@ fn coordinates(scenario: &mut Scenario, positions: &[(String, f64)]) {
 }
 
 fn suspicion(scenario: &mut Scenario, ms: i64, accuser: &str, target: &str, event: fn(MemberReport) -> MemberEvent) {
-    let known = scenario.model.members.find(Pool::Lan, target).expect("a member").state.clone();
+    let known = scenario.model.cluster.members.find(Pool::Lan, target).expect("a member").state.clone();
     let is_suspected = matches!(event(known.clone().into()), MemberEvent::Suspected(_));
     let status = if is_suspected { MemberStatus::Suspect } else { MemberStatus::Alive };
     let state = MemberState { status, ..known };

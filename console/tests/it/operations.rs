@@ -313,7 +313,7 @@ fn operation_that_does_not_apply_to_a_member_shows_the_reason() {
         ("k L", "srv-3 is failed: only a running agent can leave"),
     ] {
         assert_eq!(scenario.press(keys), []);
-        assert_eq!(scenario.model.dialog, None);
+        assert_eq!(scenario.model.place.dialog, None);
         assert_shows(&mut scenario, &[reason]);
     }
 }
@@ -353,7 +353,7 @@ fn leave_of_the_agent_in_use_ends_when_it_stops() {
 fn leave_is_sent_to_the_configured_address_of_the_member() {
     let mut scenario = fixture::no_leader();
     scenario.send(Msg::Connection { agent: AgentId(1), at: t(36_400), state: ConnectionState::Idle });
-    if let Some(agent) = scenario.model.agent_mut(AgentId(1)) {
+    if let Some(agent) = scenario.model.cluster.agent_mut(AgentId(1)) {
         agent.identity = Some(Identity { node: "srv-3".into(), datacenter: "dc1".into(), ..Identity::default() });
     }
     scenario.press("2");
@@ -388,10 +388,10 @@ fn operation_is_refused_after_a_switch_to_another_datacenter() {
     send_member(&mut scenario, 60_010, member("db-1", "172.20.20.31", "", MemberStatus::Failed));
     scenario.press("2 / d b - 1 enter X");
     // The agent in use was lost, and one of another datacenter replaced it.
-    scenario.model.datacenter = Some("dc2".into());
+    scenario.model.cluster.datacenter = Some("dc2".into());
     assert_eq!(scenario.press("y"), []);
     assert_shows(&mut scenario, &["this dialog was opened in dc1"]);
-    scenario.model.datacenter = Some("dc1".into());
+    scenario.model.cluster.datacenter = Some("dc1".into());
     assert_eq!(scenario.press("y").len(), 1);
 }
 
@@ -420,7 +420,7 @@ fn a_node_of_the_same_name_in_another_datacenter_does_not_leave() {
 fn changes_of_agents_are_refused_through_another_datacenter() {
     for key in ["L", "M", "J"] {
         let mut scenario = fixture::three();
-        scenario.model.agents[0].address.push_str("?dc=dc1");
+        scenario.model.cluster.agents[0].address.push_str("?dc=dc1");
         assert_eq!(scenario.press(&format!("2 j j j {key}")), []);
         assert_shows(&mut scenario, &["this needs an agent of that datacenter"]);
     }

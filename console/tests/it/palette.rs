@@ -4,7 +4,7 @@ use console_ui::actions::AnyAction;
 use console_ui::job::Lookup;
 use console_ui::keymap::{self, TABLE, commands};
 use console_ui::kind::detail::Field;
-use console_ui::model::Overlay;
+use console_ui::model::place::Overlay;
 use console_ui::model::screens::SCREENS;
 use console_ui::msg::{Action, DemoAction, Effect, Msg, Screen};
 use console_ui::update;
@@ -57,7 +57,7 @@ fn commands_are_found_by_name_key_alias_and_description() {
 fn every_key_and_screen_is_a_command_with_its_own_name() {
     let mut scenario = fixture::three();
     scenario.model.setup.demo = true;
-    scenario.model.agents.push(scenario.model.agents[0].clone());
+    scenario.model.cluster.agents.push(scenario.model.cluster.agents[0].clone());
     let all = commands::all(&scenario.model);
     for row in SCREENS {
         let command = all.iter().find(|command| command.key == row.key.to_string());
@@ -74,9 +74,9 @@ fn every_key_and_screen_is_a_command_with_its_own_name() {
 fn command_runs_on_the_screen_where_it_works() {
     let mut scenario = fixture::three();
     assert_eq!(run(&mut scenario, "members"), []);
-    assert_eq!((scenario.model.screen, scenario.model.overlay), (Screen::Members, Overlay::None));
+    assert_eq!((scenario.model.place.screen, scenario.model.place.overlay), (Screen::Members, Overlay::None));
     run(&mut scenario, "kinds");
-    assert_eq!(scenario.model.screen, Screen::Events);
+    assert_eq!(scenario.model.place.screen, Screen::Events);
     assert_shows(&mut scenario, &["only"]);
     assert_eq!(run(&mut scenario, "q"), [Effect::Quit]);
 }
@@ -108,10 +108,10 @@ fn operation_without_a_selected_node_asks_for_one() {
     let mut scenario = fixture::three();
     scenario.press("5");
     run(&mut scenario, "force-leave");
-    assert_eq!(scenario.model.palette.text, "force-leave ");
+    assert_eq!(scenario.model.place.palette.text, "force-leave ");
     assert_shows(&mut scenario, &["force-leave srv-3", "agent force-leave srv-3"]);
     scenario.press("enter");
-    assert!(scenario.model.dialog.is_some());
+    assert!(scenario.model.place.dialog.is_some());
 }
 
 #[test]
@@ -119,12 +119,12 @@ fn goto_selects_a_node_or_a_service() {
     let mut scenario = fixture::three();
     scenario.press("2 / s r v - 1 enter");
     run(&mut scenario, "goto failed");
-    assert_eq!(scenario.model.members.selected().map(|member| member.state.name.as_str()), Some("srv-3"));
+    assert_eq!(scenario.model.cluster.members.selected().map(|member| member.state.name.as_str()), Some("srv-3"));
     run(&mut scenario, "goto leader");
-    assert_eq!(scenario.model.members.selected().map(|member| member.state.name.as_str()), Some("srv-1"));
+    assert_eq!(scenario.model.cluster.members.selected().map(|member| member.state.name.as_str()), Some("srv-1"));
     let mut scenario = fixture::catalog();
     run(&mut scenario, "goto redis");
-    assert_eq!(scenario.model.services.selected().map(|service| service.name.as_str()), Some("redis"));
+    assert_eq!(scenario.model.cluster.services.selected().map(|service| service.name.as_str()), Some("redis"));
 }
 
 #[test]
@@ -139,13 +139,13 @@ fn filter_command_filters_the_list() {
 fn tab_completes_and_the_history_comes_back() {
     let mut scenario = fixture::three();
     scenario.press(": f o r c e tab");
-    assert_eq!(scenario.model.palette.text, "force-leave ");
+    assert_eq!(scenario.model.place.palette.text, "force-leave ");
     scenario.press("esc");
     run(&mut scenario, "raft");
     scenario.press(": up");
-    assert_eq!(scenario.model.palette.text, "raft");
+    assert_eq!(scenario.model.place.palette.text, "raft");
     scenario.press("bs bs bs bs bs");
-    assert_eq!(scenario.model.overlay, Overlay::None, "backspace without text closes the palette");
+    assert_eq!(scenario.model.place.overlay, Overlay::None, "backspace without text closes the palette");
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn unavailable_commands_say_why() {
     assert_hides(&mut scenario, &["X force"]);
     run(&mut scenario, "force-leave srv-3");
     assert_shows(&mut scenario, &["force-leave is off: this console is read-only"]);
-    assert_eq!(scenario.model.dialog, None);
+    assert_eq!(scenario.model.place.dialog, None);
     let mut scenario = fixture::three();
     run(&mut scenario, "force-leave srv-1");
     assert_shows(&mut scenario, &["srv-1 is alive: force-leave is for failed members, use L"]);
@@ -205,7 +205,7 @@ fn configured_keys_replace_those_of_the_table() {
         ("s".to_owned(), Some(Action::Freeze)),
     ];
     scenario.press("x");
-    assert_eq!(scenario.model.screen, Screen::Members);
+    assert_eq!(scenario.model.place.screen, Screen::Members);
     for (key, expected) in [('i', "i is turned off in console.toml"), ('s', "s (freeze) works on Events")] {
         let key = KeyEvent::from(KeyCode::Char(key));
         assert_eq!(keymap::action(&scenario.model, key), None);

@@ -102,7 +102,7 @@ fn check_first_line(scenario: &mut Scenario, expected: &str) {
 }
 
 fn phases(scenario: &Scenario, node: &str) -> Vec<Phase> {
-    let row = scenario.model.raft.timeline.nodes().find(|(name, _)| *name == node).expect("a row").1;
+    let row = scenario.model.cluster.raft.timeline.nodes().find(|(name, _)| *name == node).expect("a row").1;
     row.iter().map(|interval| interval.phase).collect()
 }
 
@@ -113,13 +113,16 @@ fn cut_off_follower_in_use_does_not_take_the_leader_with_it() {
     check_first_line(&mut scenario, "▲ QUORUM OK  srv-3 leads · can lose 0 · srv-1 is cut off  2 of 3 voters up");
     assert_shows(&mut scenario, &["cut off", "members that it cannot reach: 2", "are as srv-1 sees them"]);
     assert_hides(&mut scenario, &["writes fail", "recovery", "✖ 2 members"]);
-    let results: Vec<_> = scenario.model.impacts.iter().map(|impact| impact.result).collect();
+    let results: Vec<_> = scenario.model.cluster.impacts.iter().map(|impact| impact.result).collect();
     assert_eq!(results, [CrashResult::AlreadyDown, CrashResult::NoQuorum, CrashResult::NoQuorum]);
     heal(&mut scenario, 30_000);
     check_first_line(&mut scenario, "3 of 3 voters up · needs 2 · can lose 1    ★ srv-3 leads term 41 for 10m");
     assert_eq!(phases(&scenario, "srv-1"), [Phase::Follower, Phase::CutOff, Phase::Follower]);
     assert_eq!((phases(&scenario, "srv-2"), phases(&scenario, "srv-3")), (vec![Phase::Follower], vec![Phase::Leader]));
-    assert_eq!((scenario.model.raft.last_outage, scenario.model.raft.timeline.outages().count()), (None, 0));
+    assert_eq!(
+        (scenario.model.cluster.raft.last_outage, scenario.model.cluster.raft.timeline.outages().count()),
+        (None, 0)
+    );
 }
 
 #[test]
@@ -164,7 +167,7 @@ fn only_agent_in_reach_claims_nothing_about_the_others() {
     );
     assert_hides(&mut scenario, &["writes fail", "voters up", "NO QUORUM", "✖ 2 members"]);
     assert_shows(&mut scenario, &["????", "recovery (o) could split the cluster"]);
-    assert!(scenario.model.impacts.iter().all(|impact| impact.result == CrashResult::Unknown));
+    assert!(scenario.model.cluster.impacts.iter().all(|impact| impact.result == CrashResult::Unknown));
     scenario.press("o");
     assert_shows(&mut scenario, &["srv-2, srv-3 may be running, with a leader"]);
 }
@@ -179,9 +182,12 @@ fn history_is_corrected_when_the_same_term_returns() {
     check_first_line(&mut scenario, "★ srv-3 leads term 41 for 11m");
     assert_eq!(phases(&scenario, "srv-3"), [Phase::Leader]);
     assert!(!phases(&scenario, "srv-2").contains(&Phase::Down) && phases(&scenario, "srv-1").contains(&Phase::CutOff));
-    assert_eq!((scenario.model.raft.last_outage, scenario.model.raft.timeline.outages().count()), (None, 0));
+    assert_eq!(
+        (scenario.model.cluster.raft.last_outage, scenario.model.cluster.raft.timeline.outages().count()),
+        (None, 0)
+    );
     let culprit = Culprit::Accuser { node: "srv-1".into(), refuted: 4, total: 4, targets: 2 };
-    assert_eq!(scenario.model.network.culprit(), Some(culprit));
+    assert_eq!(scenario.model.cluster.network.culprit(), Some(culprit));
 }
 
 /// The console uses one of Quorate's clients, which relays that srv-3 leads.
@@ -309,7 +315,7 @@ fn polled_follower_that_raises_its_term_alone_is_cut_off() {
             "srv-3 leads · can lose 0 · srv-1 is cut off  2 of 3 voters up · needs 2 · term 2",
         );
     }
-    assert_eq!(scenario.model.raft.last_outage, None);
+    assert_eq!(scenario.model.cluster.raft.last_outage, None);
 }
 
 #[test]

@@ -107,7 +107,7 @@ fn transfer_target_can_be_chosen_or_left_to_the_leader() {
         assert_shows(&mut scenario, &[chosen]);
     }
     assert_eq!(scenario.press("tab enter"), [], "the focus is on Cancel");
-    assert!(scenario.model.dialog.is_none());
+    assert!(scenario.model.place.dialog.is_none());
 }
 
 #[test]
@@ -293,7 +293,7 @@ fn leader_without_a_quorum_is_shown_as_doubtful() {
     assert_shows(&mut scenario, &["LEADER ?  srv-1 leads term 41 without a quorum", "leader?"]);
     assert_hides(&mut scenario, &["QUORUM OK"]);
     scenario.tick(62_000);
-    assert_eq!(scenario.model.raft.timeline.at("srv-1", t(62_000)), Some(Phase::NoLeader));
+    assert_eq!(scenario.model.cluster.raft.timeline.at("srv-1", t(62_000)), Some(Phase::NoLeader));
     scenario.press("T");
     assert_shows(&mut scenario, &["the leader has no quorum: it cannot transfer the leadership", "Transfer (locked)"]);
 }
@@ -304,14 +304,14 @@ fn older_replication_progress_does_not_replace_newer_data() {
     let Body::Replication(ReplicationEvent::Progress(sent)) = progress(2, 1, 0, 900) else { unreachable!() };
     let silent = Progress { term: 42, last_log: 18_300, commit: 0, applied: 0, ..sent };
     scenario.event(61_000, "srv-1", Body::Replication(ReplicationEvent::Progress(silent)));
-    let known = &scenario.model.raft.progress[IDS[2]];
+    let known = &scenario.model.cluster.raft.progress[IDS[2]];
     assert_eq!((known.last_log, known.commit, known.term), (Some(18_201), Some(18_201), Some(41)));
     // Progress of an older term is ignored.
     scenario.event(62_000, "srv-1", progress(1, 0, 18_250, 5));
     let Body::Replication(ReplicationEvent::Progress(sent)) = progress(1, 0, 18_001, 5) else { unreachable!() };
     let stale = Body::Replication(ReplicationEvent::Progress(Progress { term: 40, ..sent }));
     scenario.event(63_000, "srv-1", stale);
-    assert_eq!(scenario.model.raft.progress[IDS[1]].matched, Some(18_250));
+    assert_eq!(scenario.model.cluster.raft.progress[IDS[1]].matched, Some(18_250));
     // An older state reported by the server itself is ignored too.
     let state = raft_state(3, Role::Follower, 41, Some(0), Some(-1_000));
     let origin = Origin { node: "srv-2".into(), boot: "cdef".into(), seq: 5 };
@@ -319,7 +319,7 @@ fn older_replication_progress_does_not_replace_newer_data() {
     let body = Body::Raft(RaftEvent::State(RaftState { last_log: 18_001, ..state }));
     let event = Event { id, origin, time: t(30_000), node: "srv-2".into(), body };
     scenario.send(Msg::Event { agent: AgentId(1), at: t(64_000), event: Box::new(event) });
-    let known = &scenario.model.raft.progress[IDS[1]];
+    let known = &scenario.model.cluster.raft.progress[IDS[1]];
     assert_eq!((known.reported_leader.is_some(), known.last_log), (true, Some(18_250)));
 }
 
@@ -344,7 +344,7 @@ fn transfer_warns_only_of_versions_without_the_endpoint() {
         [("1.8.7", true), ("1.14.11", true), ("1.15.0", false), ("1.22.7+ent", false), ("2.1.0", false)]
     {
         let mut scenario = fixture::hashicorp_three();
-        let identity = scenario.model.identity().expect("it is known").clone();
+        let identity = scenario.model.cluster.identity().expect("it is known").clone();
         scenario.polled(
             60_000,
             console_ui::polled::Polled::Identity(console_ui::connection::Identity {

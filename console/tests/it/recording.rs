@@ -144,13 +144,13 @@ fn a_segment_is_complete_without_those_before_it() {
     let past = replay(&files[1], SeekTo::End);
     let past = past.model.past.expect("the end of the recording");
     let members = |model: &Model| {
-        let rows = model.members.lan().map(|member| (member.state.name.clone(), member.state.status));
+        let rows = model.cluster.members.lan().map(|member| (member.state.name.clone(), member.state.status));
         rows.collect::<BTreeMap<_, _>>()
     };
     assert_eq!(members(&past), members(&live.model));
-    assert_eq!(past.raft.leader_name(), Some("srv-1"));
-    assert_eq!(past.raft.elections.len(), 3);
-    assert_eq!(past.checks.rows().len(), 1);
+    assert_eq!(past.cluster.raft.leader_name(), Some("srv-1"));
+    assert_eq!(past.cluster.raft.elections.len(), 3);
+    assert_eq!(past.cluster.checks.rows().len(), 1);
     // With the file before it, the timeline and the events reach further back.
     let mut past = replay(directory.path(), SeekTo::End);
     press(&mut past, directory.path(), "2 [ [");
@@ -230,7 +230,7 @@ fn later_segments_know_the_discovered_agents() {
     feed(&mut recorder, &live.sent);
     recorder.flush(t(31 * MINUTE));
     let past = replay(&files(directory.path())[1], SeekTo::End).model.past.expect("the end of the recording");
-    let agent = past.agents.get(1).map(|agent| (agent.address.as_str(), &agent.connection));
+    let agent = past.cluster.agents.get(1).map(|agent| (agent.address.as_str(), &agent.connection));
     assert_eq!(agent, Some(("172.20.20.11:8500", &state)));
 }
 
@@ -376,7 +376,11 @@ fn recording_goes_on_after_an_error() {
     let (_, notes) = recorder.flush(t(32 * MINUTE));
     assert_eq!(notes, ["recording again; 1 message was lost"]);
     let past = replay(&directory, SeekTo::End);
-    assert_eq!(past.model.past.map(|past| past.members.counts.failed), Some(2), "the picture has what was lost");
+    assert_eq!(
+        past.model.past.map(|past| past.cluster.members.counts.failed),
+        Some(2),
+        "the picture has what was lost"
+    );
 }
 
 #[test]
@@ -493,8 +497,11 @@ fn format_1_is_still_read() {
     let mut past = replay(&path, SeekTo::End);
     assert_shows(&mut past, &["srv-1 leads term 41", "1 line of a later version was skipped"]);
     let past = past.model.past.take().expect("the end of the recording");
-    assert_eq!((past.members.counts.total(), past.raft.elections.len(), past.checks.rows().len()), (5, 3, 4));
-    assert_eq!(past.screen, Screen::Overview);
+    assert_eq!(
+        (past.cluster.members.counts.total(), past.cluster.raft.elections.len(), past.cluster.checks.rows().len()),
+        (5, 3, 4)
+    );
+    assert_eq!(past.place.screen, Screen::Overview);
 }
 
 #[test]

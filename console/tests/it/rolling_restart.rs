@@ -2,7 +2,7 @@
 
 use console_ui::connection::{AgentId, AgentKind, Identity, Route};
 use console_ui::job::{Job, Outcome};
-use console_ui::model::Agent;
+use console_ui::model::agent::Agent;
 use console_ui::model::rollout::{PlanError, RestartOptions, Rollout};
 use console_ui::model::task::TaskState;
 use console_ui::msg::Msg;
@@ -31,7 +31,11 @@ impl Restart {
         let mut scenario = fixture::healthy();
         for node in ["srv-2", "srv-3"] {
             let identity = Some(Identity { node: node.into(), ..Identity::default() });
-            scenario.model.agents.push(Agent { identity, kind: Some(AgentKind::HashiCorp), ..Agent::default() });
+            scenario.model.cluster.agents.push(Agent {
+                identity,
+                kind: Some(AgentKind::HashiCorp),
+                ..Agent::default()
+            });
         }
         let mut restart = Self::of(scenario, false);
         restart.allocations(1, Some(9_000));
@@ -53,7 +57,7 @@ impl Restart {
     }
 
     fn job(&self) -> Option<Job> {
-        match &self.scenario.model.task.as_ref()?.state {
+        match &self.scenario.model.cluster.task.as_ref()?.state {
             TaskState::Running(job) => Some(job.clone()),
             _ => None,
         }
@@ -152,7 +156,7 @@ fn another_failure_or_a_server_that_stays_away_stops_it() {
 fn a_name_that_could_be_an_option_or_shell_text_is_refused_before_anything_runs() {
     for name in ["-oProxyCommand=x", "a;b"] {
         let mut model = fixture::healthy().model;
-        model.servers[2].node = name.into();
+        model.cluster.servers[2].node = name.into();
         assert_eq!(Rollout::plan(&model, &[], RestartOptions::default()), Err(PlanError::UnsafeName(name.into())));
     }
 }

@@ -1,7 +1,7 @@
 //! Sends messages to the model and checks the screen and the effects.
 
 use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
-use console_ui::model::Overlay;
+use console_ui::model::place::Overlay;
 use console_ui::msg::{Action, Effect, Msg, PollError, Screen, Source, StreamFrame};
 use console_ui::polled::Polled;
 use console_ui::subjects::instances::kind::INSTANCES;
@@ -103,7 +103,7 @@ fn event_reported_by_two_agents_is_shown_once() {
     for _ in 0..2 {
         scenario.send(Msg::Event { agent: AGENT, at: t(61_000), event: Box::new(event.clone()) });
     }
-    let told = scenario.model.event_log.newest().filter(|entry| entry.text.contains("failed: db-1"));
+    let told = scenario.model.cluster.event_log.newest().filter(|entry| entry.text.contains("failed: db-1"));
     assert_eq!(told.map(|entry| entry.times).collect::<Vec<_>>(), [1]);
 }
 
@@ -225,16 +225,16 @@ fn escape_and_quit_undo_one_level_each() {
         let mut scenario = fixture::three();
         scenario.press("3 [ z ?");
         assert_eq!(scenario.press(key), []);
-        assert_eq!(scenario.model.shown().overlay, Overlay::None);
+        assert_eq!(scenario.model.shown().place.overlay, Overlay::None);
         assert_eq!(scenario.press(key), []);
-        assert!(!scenario.model.shown().zoomed && scenario.model.past.is_some());
+        assert!(!scenario.model.shown().place.zoomed && scenario.model.past.is_some());
         assert_eq!(scenario.press(key), []);
         assert_eq!(scenario.model.past, None);
         // A row of the Overview opened this screen.
         scenario.press("1 tab tab enter");
-        assert_eq!(scenario.model.screen, Screen::Events);
+        assert_eq!(scenario.model.place.screen, Screen::Events);
         assert_eq!(scenario.press(key), []);
-        assert_eq!(scenario.model.screen, Screen::Overview);
+        assert_eq!(scenario.model.place.screen, Screen::Overview);
     }
     let mut scenario = fixture::three();
     assert_eq!(scenario.press("esc"), []);
@@ -257,7 +257,7 @@ fn left_and_right_move_between_panes_or_say_why_not() {
         scenario.press(&format!("2 {left}"));
         assert_shows(&mut scenario, &["this screen has one pane: numbers open the other screens"]);
         scenario.press(&format!("enter {left}"));
-        assert_eq!(scenario.model.overlay, Overlay::None);
+        assert_eq!(scenario.model.place.overlay, Overlay::None);
     }
 }
 
@@ -279,17 +279,17 @@ fn selection_follows_its_member() {
     let mut scenario = fixture::three();
     scenario.press("2 j j");
     scenario.screen(120, 36);
-    assert_eq!(scenario.model.members.selected().map(|m| m.state.name.as_str()), Some("srv-2"));
+    assert_eq!(scenario.model.cluster.members.selected().map(|m| m.state.name.as_str()), Some("srv-2"));
     scenario.event(
         61_000,
         "srv-1",
         Body::Member(MemberEvent::Failed(member("srv-2", "172.20.20.11", IDS[1], MemberStatus::Failed).into())),
     );
     scenario.screen(80, 24);
-    assert_eq!(scenario.model.members.selected().map(|m| m.state.name.as_str()), Some("srv-2"));
+    assert_eq!(scenario.model.cluster.members.selected().map(|m| m.state.name.as_str()), Some("srv-2"));
     scenario.press("s");
     scenario.screen(120, 36);
-    assert_eq!(scenario.model.members.selected().map(|m| m.state.name.as_str()), Some("srv-2"));
+    assert_eq!(scenario.model.cluster.members.selected().map(|m| m.state.name.as_str()), Some("srv-2"));
 }
 
 #[test]
@@ -430,7 +430,7 @@ fn lag_is_relative_to_the_leader() {
     scenario.event(61_000, "srv-1", progress(1, 0, 18_240, 18));
     scenario.press("3");
     assert_shows(&mut scenario, &["19,424", "1,184", "18ms"]);
-    assert_eq!(scenario.model.screen, Screen::Raft);
+    assert_eq!(scenario.model.place.screen, Screen::Raft);
 }
 
 /// `benches/frame.rs` measures the speed.
@@ -460,10 +460,10 @@ fn ten_thousand_members_are_filtered_and_scrolled() {
 fn leader_known_by_address_gets_its_name_from_gossip() {
     let mut scenario = Scenario::new(&["127.0.0.1:8500"]);
     scenario.link(0, ConnectionState::Live { kind: AgentKind::HashiCorp });
-    let mut named = fixture::hashicorp().model.members;
+    let mut named = fixture::hashicorp().model.cluster.members;
     let vm = named.lan().next().expect("a member").state.clone();
     named.clear();
-    scenario.polled(5, Polled::Identity(fixture::hashicorp().model.identity().expect("an identity").clone()));
+    scenario.polled(5, Polled::Identity(fixture::hashicorp().model.cluster.identity().expect("an identity").clone()));
     scenario.polled(10, Polled::Leader(None));
     scenario.event(11, "vm", Body::Member(MemberEvent::Present(vm.into())));
     let id = "1a217743-4c23-16a7-393a-b0d83e38e6df";
@@ -497,7 +497,7 @@ fn click_selects_a_row_and_opens_a_tab() {
     let select = click(&mut scenario, "srv-2 ").expect("a row");
     scenario.send(Msg::Action(select));
     scenario.screen(120, 36);
-    assert_eq!(scenario.model.members.selected().map(|member| member.state.name.as_str()), Some("srv-2"));
+    assert_eq!(scenario.model.cluster.members.selected().map(|member| member.state.name.as_str()), Some("srv-2"));
     scenario.press("?");
     assert_eq!(click(&mut scenario, "GENERAL"), None, "the help covers the rows");
 }

@@ -130,7 +130,7 @@ fn check_policy_is_read_from_the_nodes_own_agent() {
     scenario.polled(590_050, web("warning", BAD, &[]));
     assert_shows(&mut scenario, &["http, interval unknown: it is not in the catalog"]);
     let destination = Destination { agent: AGENT, address: Some("172.20.20.31:8500".into()) };
-    assert_eq!(scenario.model.catalog_watch.agent, Some(NodeAgent { node: "db-1".into(), destination }));
+    assert_eq!(scenario.model.cluster.catalog_watch.agent, Some(NodeAgent { node: "db-1".into(), destination }));
     let state = CheckState {
         check_id: "c2".into(),
         name: "HTTP /health".into(),
@@ -157,7 +157,7 @@ fn check_policy_is_read_from_the_nodes_own_agent() {
     assert_shows(&mut scenario, &["http, interval unknown: it is not in the catalog"]);
     scenario.press("1");
     scenario.screen(120, 36);
-    assert_eq!(scenario.model.catalog_watch.agent, None, "no instance is selected");
+    assert_eq!(scenario.model.cluster.catalog_watch.agent, None, "no instance is selected");
 }
 
 #[test]
@@ -245,7 +245,7 @@ fn maintenance_is_enabled_and_disabled_at_the_nodes_own_agent() {
 fn maintenance_in_the_list_of_services_does_not_refer_to_an_earlier_node() {
     let mut scenario = fixture::catalog();
     scenario.press("4 j tab M esc esc M");
-    assert_eq!(scenario.model.dialog, None);
+    assert_eq!(scenario.model.place.dialog, None);
     assert_shows(&mut scenario, &["no node or service instance is selected: press tab for the instances"]);
 }
 

@@ -209,11 +209,11 @@ fn removed_server_is_shown_as_not_in_raft() {
     assert!(narrow.contains("NOT IN RAFT  srv-2 was removed from Raft, or not added yet"), "{narrow}");
     scenario.stopped(36_500, &[]);
     scenario.tick(37_000);
-    assert_eq!(scenario.model.raft.timeline.at("srv-3", t(37_000)), Some(Phase::Unknown));
+    assert_eq!(scenario.model.cluster.raft.timeline.at("srv-3", t(37_000)), Some(Phase::Unknown));
     // The server is added again, and a leader contacts it.
     scenario.follow(37_000, "srv-2", 43, 0);
     assert_hides(&mut scenario, &["NOT IN RAFT"]);
-    assert_eq!(scenario.model.raft.last_outage, None, "the others had a leader");
+    assert_eq!(scenario.model.cluster.raft.last_outage, None, "the others had a leader");
 }
 
 #[test]
@@ -259,8 +259,8 @@ fn demo_key_acts_on_the_killed_node_until_the_selection_moves() {
     scenario.model.setup.demo = true;
     assert_eq!(scenario.press("3 K"), demo("srv-1", DemoAction::Kill));
     assert_eq!(scenario.press("2 B"), demo("srv-1", DemoAction::Start), "on another screen");
-    scenario.model.members.remove(Pool::Lan, "srv-1");
-    scenario.model.raft.peers.retain(|peer| peer.node != "srv-1");
+    scenario.model.cluster.members.remove(Pool::Lan, "srv-1");
+    scenario.model.cluster.raft.peers.retain(|peer| peer.node != "srv-1");
     scenario.screen(120, 36);
     for screen in ["2", "3", "1"] {
         assert_eq!(scenario.press(&format!("{screen} B")), demo("srv-1", DemoAction::Start), "on {screen}");
@@ -277,11 +277,11 @@ fn a_move_after_its_tick_gathers_no_problems_until_the_next_second() {
     let mut scenario = fixture::three();
     scenario.frame(61_000, StreamFrame::Lagged { missed: 1 });
     scenario.tick(61_000);
-    let problems = std::mem::take(&mut scenario.model.attention.rows);
+    let problems = std::mem::take(&mut scenario.model.cluster.attention.rows);
     assert!(!problems.is_empty());
     scenario.tick(61_100);
     scenario.press("j");
-    assert_eq!(scenario.model.attention.rows, []);
+    assert_eq!(scenario.model.cluster.attention.rows, []);
     scenario.tick(62_000);
-    assert_eq!(scenario.model.attention.rows.len(), problems.len());
+    assert_eq!(scenario.model.cluster.attention.rows.len(), problems.len());
 }

@@ -104,7 +104,7 @@ fn address_is_probed_and_sent_as_corrected() {
     let mut scenario = with_text("2 J", "0.0.0.9");
     assert_eq!(scenario.press("home"), []);
     let probe = AddressProbe::Gossip { addresses: vec!["10.0.0.9:8301".into()] };
-    assert_eq!(scenario.press("1"), [Effect::Probe { agent: scenario.model.active, probe }]);
+    assert_eq!(scenario.press("1"), [Effect::Probe { agent: scenario.model.cluster.active, probe }]);
     // On the pool, an arrow chooses.
     scenario.press("tab left");
     let join = ChangeRequest::Join { address: "10.0.0.9".into(), wan: true };

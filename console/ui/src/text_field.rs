@@ -40,7 +40,7 @@ impl Edit {
 }
 
 /// A position in a text. The default is its end.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cursor {
     chars_after: usize,
 }

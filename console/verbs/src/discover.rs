@@ -7,7 +7,7 @@ use console_client::discovery;
 use console_client::headless::{Observer, Target};
 use console_platform::executor::Executor;
 use console_ui::connection::ConnectionError;
-use console_ui::model::Agent;
+use console_ui::model::agent::Agent;
 use console_ui::model::discovery::{Discover, unconnected};
 use serde_json::json;
 
@@ -24,9 +24,15 @@ pub fn report(target: &Target, is_json: bool) -> Result<Report> {
     let with_token = target.discover == Discover::WithToken;
     let mut model = Observer::quorum(&Target { agents: agents.clone(), discover: Discover::Off })?.model;
     // Servers that were given are listed like the others.
-    let active = usize::from(model.active.0);
-    model.agents.iter_mut().enumerate().filter(|(at, _)| *at != active).for_each(|(_, agent)| agent.identity = None);
-    let address = model.agent().map(|agent| agent.address.clone());
+    let active = usize::from(model.cluster.active.0);
+    model
+        .cluster
+        .agents
+        .iter_mut()
+        .enumerate()
+        .filter(|(at, _)| *at != active)
+        .for_each(|(_, agent)| agent.identity = None);
+    let address = model.cluster.agent().map(|agent| agent.address.clone());
     let Some(agent) = agents.iter().find(|agent| Some(&agent.address) == address.as_ref()) else {
         bail!("no agent is configured");
     };
@@ -40,9 +46,9 @@ pub fn report(target: &Target, is_json: bool) -> Result<Report> {
         });
         return Ok(Report { text: format!("{:#}\n", serde_json::Value::from_iter(rows)), code });
     }
-    let node = model.agent_node();
+    let node = model.cluster.agent_node();
     let address = &agent.address;
-    let node = if model.agent().is_some_and(Agent::is_balancer) { "(balancer)" } else { node };
+    let node = if model.cluster.agent().is_some_and(Agent::is_balancer) { "(balancer)" } else { node };
     let mut text = format!("{address}  {node}\n");
     for server in &servers {
         let _ = match &server.error {

@@ -22,21 +22,21 @@ pub fn report(target: &Target, nodes: &[String], is_json: bool) -> Result<Report
     }
     let model = Observer::quorum(target)?.model;
     let unknown = nodes.iter().find(|node| !is_known(&model, node));
-    if unknown.is_some() && model.sees_no_members() {
+    if unknown.is_some() && model.cluster.sees_no_members() {
         bail!("the nodes are unknown: the token needs node:read");
     }
     if let Some(unknown) = unknown {
         bail!("{unknown:?} is not a node of this cluster");
     }
-    let impact = Impact::of(&model.servers, nodes);
+    let impact = Impact::of(&model.cluster.servers, nodes);
     let text =
         if is_json { format!("{:#}\n", impact.to_json(nodes)) } else { impact.to_text(nodes) + &status::notes(&model) };
     Ok(Report { text, code: impact.code() })
 }
 
 fn is_known(model: &Model, node: &str) -> bool {
-    let is_server = model.servers.iter().any(|row| row.node == node || row.id == node);
-    is_server || model.members.find(Pool::Lan, node).is_some()
+    let is_server = model.cluster.servers.iter().any(|row| row.node == node || row.id == node);
+    is_server || model.cluster.members.find(Pool::Lan, node).is_some()
 }
 
 struct Impact {

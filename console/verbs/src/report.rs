@@ -39,7 +39,8 @@ pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Resu
     let since_us = u64::try_from(options.since.unwrap_or(SINCE_DEFAULT).as_micros()).unwrap_or(u64::MAX);
     let start = WallTime::from_micros(model.now.micros().saturating_sub_unsigned(since_us).max(0));
     let recorded = recordings.iter().find_map(|path| Recording::open(path).ok()?.model_since(start).ok());
-    let recorded = recorded.filter(|past| past.now >= start && !model.raft.is_other_cluster(&past.raft.peers));
+    let recorded =
+        recorded.filter(|past| past.now >= start && !model.cluster.raft.is_other_cluster(&past.cluster.raft.peers));
     let source = match &recorded {
         Some(past) => format!("The past is from the recording of this machine, which ends at {}.", time(past.now)),
         None => {
@@ -48,13 +49,14 @@ pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Resu
     };
     if let Some(mut past) = recorded {
         if model.now.micros_since(past.now) > u64::from(INTERVAL_S) * 2_000_000 {
-            past.raft.timeline.record_unknown(past.now);
+            past.cluster.raft.timeline.record_unknown(past.now);
         }
-        model.event_log.merge(&past.event_log);
-        model.raft.timeline = past.raft.timeline;
-        model.raft.elections = past.raft.elections;
-    } else if model.raft.elections.newest().next().is_some() {
-        model.raft.timeline = Timeline::of_elections(&model.raft.elections, &model.servers, model.now);
+        model.cluster.event_log.merge(&past.cluster.event_log);
+        model.cluster.raft.timeline = past.cluster.raft.timeline;
+        model.cluster.raft.elections = past.cluster.raft.elections;
+    } else if model.cluster.raft.elections.newest().next().is_some() {
+        model.cluster.raft.timeline =
+            Timeline::of_elections(&model.cluster.raft.elections, &model.cluster.servers, model.now);
     }
     let page = page(&model, &findings, start, &source, &Redactor::new(&target.agents)).into_string();
     let time = model.now.to_string().split('.').next().unwrap_or_default().replace(':', "-");
@@ -68,15 +70,16 @@ pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Resu
 }
 
 fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, redactor: &Redactor) -> Markup {
-    let title = format!("Cluster report: {}", model.datacenter.as_deref().unwrap_or("?"));
-    let elections: Vec<&Election> = model.raft.elections.newest().filter(|election| election.until >= start).collect();
+    let title = format!("Cluster report: {}", model.cluster.datacenter.as_deref().unwrap_or("?"));
+    let elections: Vec<&Election> =
+        model.cluster.raft.elections.newest().filter(|election| election.until >= start).collect();
     // Locks name keys, which stay out of a ticket.
     let is_shown = |entry: &&Entry| {
         entry.at >= start
             && entry.level >= Level::Info
             && !matches!(entry.kind, Kind::Console | Kind::Lock | Kind::Session)
     };
-    let events: Vec<&Entry> = model.event_log.newest().filter(is_shown).collect();
+    let events: Vec<&Entry> = model.cluster.event_log.newest().filter(is_shown).collect();
     let text = |text: &str| clean(&redactor.clean(text)).into_owned();
     html! {
         (DOCTYPE)
@@ -90,16 +93,16 @@ fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, reda
             }
             body {
                 h1 { (title) }
-                p .faint { (time(start)) " to " (time(model.now)) " UTC, through " (clean(model.agent_node())) ". " (code_spans::html(source)) }
+                p .faint { (time(start)) " to " (time(model.now)) " UTC, through " (clean(model.cluster.agent_node())) ". " (code_spans::html(source)) }
                 pre { (status::summary(model)) }
                 h2 { "Timeline" }
-                (timeline_picture::svg(&model.raft.timeline, axis_start(&model.raft.timeline, start, model.now), model.now))
+                (timeline_picture::svg(&model.cluster.raft.timeline, axis_start(&model.cluster.raft.timeline, start, model.now), model.now))
                 h2 { "Findings" }
                 (table(&["Severity", "Rule", "Subject", "Evidence and fix"], findings.iter().map(|it| finding(it, &text))))
                 h2 { "Elections" }
                 (table(&["Term", "At", "Candidate", "Cause", "Votes", "Result", "No writes"], elections.into_iter().map(election)))
                 h2 { "Servers" }
-                (table(&["Node", "Address", "Role", "Vote", "Behind"], model.servers.iter().map(|row| html! {
+                (table(&["Node", "Address", "Role", "Vote", "Behind"], model.cluster.servers.iter().map(|row| html! {
                     td { (clean(row.name())) } td { (clean(&row.address)) } td { (wording::role_word(row)) }
                     td { (wording::vote_word(row.vote)) } td { (wording::number(row.behind)) }
                 })))

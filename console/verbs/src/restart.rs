@@ -7,8 +7,7 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, WrapErr, bail};
 use console_client::headless::{Observer, Target};
 use console_config::options::Options;
-use console_platform::Termination;
-use console_platform::clock;
+use console_platform::{Termination, clock};
 use console_ui::model::operation::Step;
 use console_ui::model::rollout::Rollout;
 use console_ui::model::task::{TaskRun, TaskState};
@@ -39,10 +38,10 @@ pub fn run(target: &Target, options: &Options) -> Result<ExitCode> {
     if let Some(warning) = rollout.trust_warning() {
         run.step(clock::now(), Mark::Warning, warning);
     }
-    observer.model.task = Some(TaskRun { rollout: Some(rollout), ..run });
+    observer.model.cluster.task = Some(TaskRun { rollout: Some(rollout), ..run });
     let mut printed = 0;
     let mut answer = None;
-    while let Some(run) = &observer.model.task {
+    while let Some(run) = &observer.model.cluster.task {
         run.steps.iter().skip(printed).for_each(|step| print(step, options.json));
         printed = run.steps.len();
         match &run.state {

@@ -27,7 +27,7 @@ pub struct Report {
 /// Exit codes: 0 healthy, 2 degraded or unclear, 3 without a quorum or a leader.
 pub fn report(target: &Target, is_json: bool) -> Result<Report> {
     let model = Observer::quorum(target)?.model;
-    let verdict = model.verdict();
+    let verdict = model.cluster.verdict();
     let text = if is_json { format!("{:#}\n", to_json(&model, verdict)) } else { to_text(&model) };
     Ok(Report { text, code: exit_code(verdict) })
 }
@@ -54,22 +54,22 @@ fn verdict_word(verdict: Verdict) -> &'static str {
 
 /// The leader that a quorum acknowledges.
 fn leader_name(model: &Model) -> Option<&str> {
-    model.raft.leader_name().filter(|_| model.raft.has_leader())
+    model.cluster.raft.leader_name().filter(|_| model.cluster.raft.has_leader())
 }
 
 /// Lines about partitions, and about what the console cannot know.
 pub(crate) fn notes(model: &Model) -> String {
-    let here = model.agent_node();
-    let view = verdict_line::point_of_view(&model.raft);
-    let is_unseen = matches!(model.verdict(), Verdict::Unseen { .. });
-    let is_outside = model.raft.is_active_outside();
-    let advice = if model.raft.has_leader() { "" } else { "; ask another server" };
+    let here = model.cluster.agent_node();
+    let view = verdict_line::point_of_view(&model.cluster.raft);
+    let is_unseen = matches!(model.cluster.verdict(), Verdict::Unseen { .. });
+    let is_outside = model.cluster.raft.is_active_outside();
+    let advice = if model.cluster.raft.has_leader() { "" } else { "; ask another server" };
     let notes = [
-        verdict_line::cut_off(&model.servers),
+        verdict_line::cut_off(&model.cluster.servers),
         is_outside
             .then(|| format!("{here} is not in the Raft configuration: it was removed or is not added yet{advice}")),
         is_unseen.then(|| format!("{view}; the other servers are out of reach and may have a leader")),
-        (!is_unseen && model.has_one_witness()).then(|| format!("{view}; no other server is connected")),
+        (!is_unseen && model.cluster.has_one_witness()).then(|| format!("{view}; no other server is connected")),
         discovery::needing_token(model).map(|names| format!("{names}: needs a token, add --send-token")),
     ];
     notes.into_iter().flatten().map(|note| format!("note    {note}\n")).collect()
@@ -77,21 +77,21 @@ pub(crate) fn notes(model: &Model) -> String {
 
 /// The lines about quorum and leader.
 pub(crate) fn summary(model: &Model) -> String {
-    let verdict = model.verdict();
-    let quorum = Quorum::of(&model.servers);
+    let verdict = model.cluster.verdict();
+    let quorum = Quorum::of(&model.cluster.servers);
     let mut unseen = if quorum.unseen > 0 { format!(" ({} not seen)", quorum.unseen) } else { String::new() };
     if quorum.unhealthy > 0 {
         let _ = write!(unseen, " ({} unhealthy)", quorum.unhealthy);
     }
     let counts = match verdict {
         Verdict::Forming { expected, here } => wording::forming(expected, here),
-        Verdict::Unseen { .. } => format!("no leader {}", verdict_line::point_of_view(&model.raft)),
+        Verdict::Unseen { .. } => format!("no leader {}", verdict_line::point_of_view(&model.cluster.raft)),
         // "0 up" would read as if the voters that are not seen were down.
-        _ if model.are_votes_known() && quorum.up == 0 && quorum.unseen > 0 => {
+        _ if model.cluster.are_votes_known() && quorum.up == 0 && quorum.unseen > 0 => {
             let voters = format::counted(quorum.voters, "voter");
             format!("{} of {voters} down{unseen}, needs {}, can lose 0", quorum.down(), quorum.need())
         }
-        _ if model.are_votes_known() => format!(
+        _ if model.cluster.are_votes_known() => format!(
             "{} of {} up{unseen}, needs {}, can lose {}",
             quorum.up,
             format::counted(quorum.voters, "voter"),
@@ -106,17 +106,17 @@ pub(crate) fn summary(model: &Model) -> String {
 
 fn to_text(model: &Model) -> String {
     let mut text = summary(model);
-    if model.raft.is_view_partial() {
-        let _ = writeln!(text, "note    the members are those that {} sees", model.agent_node());
+    if model.cluster.raft.is_view_partial() {
+        let _ = writeln!(text, "note    the members are those that {} sees", model.cluster.agent_node());
     }
-    if model.is_filtered_by_acls(&MEMBERS) && !model.sees_no_members() {
+    if model.is_filtered_by_acls(&MEMBERS) && !model.cluster.sees_no_members() {
         text.push_str("note    the members are incomplete: ACLs hide some\n");
     }
-    if model.sees_no_members() {
+    if model.cluster.sees_no_members() {
         text.push_str("member  ?: the token needs node:read\n");
     }
-    let name_width = model.members.lan().map(|member| member.state.name.len()).max().unwrap_or(0);
-    for member in model.members.lan() {
+    let name_width = model.cluster.members.lan().map(|member| member.state.name.len()).max().unwrap_or(0);
+    for member in model.cluster.members.lan() {
         let state = &member.state;
         let name = &state.name;
         let status = status_word(state.status);
@@ -129,8 +129,8 @@ fn to_text(model: &Model) -> String {
 }
 
 fn to_json(model: &Model, verdict: Verdict) -> Value {
-    let quorum = Quorum::of(&model.servers);
-    let members = model.members.lan().map(|member| {
+    let quorum = Quorum::of(&model.cluster.servers);
+    let members = model.cluster.members.lan().map(|member| {
         let state = &member.state;
         json!({
             "Name": state.name,
@@ -140,12 +140,12 @@ fn to_json(model: &Model, verdict: Verdict) -> Value {
             "Type": member.kind(),
         })
     });
-    let known = |count: usize| model.are_votes_known().then_some(count);
-    let cut_off = model.servers.iter().filter(|row| row.role == ServerRole::CutOff);
+    let known = |count: usize| model.cluster.are_votes_known().then_some(count);
+    let cut_off = model.cluster.servers.iter().filter(|row| row.role == ServerRole::CutOff);
     json!({
         "Verdict": verdict_word(verdict),
         "Leader": leader_name(model),
-        "Sources": model.raft.reports.iter().map(|report| &report.node).collect::<Vec<_>>(),
+        "Sources": model.cluster.raft.reports.iter().map(|report| &report.node).collect::<Vec<_>>(),
         "CutOff": cut_off.map(|row| row.name()).collect::<Vec<_>>(),
         "Voters": known(quorum.voters),
         "VotersUp": known(quorum.up),
@@ -153,6 +153,6 @@ fn to_json(model: &Model, verdict: Verdict) -> Value {
         "VotersUnhealthy": known(quorum.unhealthy),
         "Need": known(quorum.need()),
         "CanLose": known(quorum.spare()).filter(|_| !matches!(verdict, Verdict::Unseen { .. })),
-        "Members": (!model.sees_no_members()).then(|| members.collect::<Vec<_>>()),
+        "Members": (!model.cluster.sees_no_members()).then(|| members.collect::<Vec<_>>()),
     })
 }

@@ -13,9 +13,10 @@ use console_recording::recorded_model;
 use console_ui::connection::AgentKind;
 use console_ui::kind::verb::{ListVerb, PastRows};
 use console_ui::kind::{ObjectKind, lists};
+use console_ui::model::Model;
+use console_ui::model::cluster::PastEvents;
 use console_ui::model::export::{self, Format};
 use console_ui::model::list::SelectionMode;
-use console_ui::model::{Model, PastEvents};
 use console_ui::msg::{Screen, Source};
 use console_ui::subjects::events::kind::{EVENTS, EventRows};
 use shared_text::format;
@@ -35,7 +36,7 @@ pub fn report(
         Some(PastRows::EventLog) => observe_events(target, recordings)?.model,
         _ => Observer::connect(target, kind.screen)?.model,
     };
-    let mut code = (verb.exit_code)(&model, exit_code(model.verdict()));
+    let mut code = (verb.exit_code)(&model, exit_code(model.cluster.verdict()));
     if model.is_filtered_by_acls(kind) {
         remark("the list is incomplete: ACLs hide rows that the token may not read");
     }
@@ -54,7 +55,7 @@ pub fn report(
     }
     arrange(&mut model, kind);
     let mut text = export::of_kind(&model, kind, format(is_json)).unwrap_or_default();
-    let refused = kind.request.filter(|_| model.is_forbidden(Source::List(kind)));
+    let refused = kind.request.filter(|_| model.cluster.is_forbidden(Source::List(kind)));
     match refused.map(|request| request.permission).or_else(|| (verb.missing_permission)(&model)) {
         None => {}
         Some(permission) => {
@@ -78,16 +79,19 @@ pub fn follow_events(target: &Target, recordings: &[PathBuf], is_json: bool) -> 
 /// Connects, and fills the event log as the Events screen does, and from the recording. Says what is missing.
 fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<Observer> {
     let mut observer = Observer::connect(target, Screen::Events)?;
-    let is_ours = |model: &Model| model.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
+    let is_ours = |model: &Model| model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
     let deadline = clock::after(REQUEST_TIMEOUT);
-    while is_ours(&observer.model) && observer.model.past_events == PastEvents::Awaited && clock::now() < deadline {
+    while is_ours(&observer.model)
+        && observer.model.cluster.past_events == PastEvents::Awaited
+        && clock::now() < deadline
+    {
         observer.follow();
     }
     let model = &mut observer.model;
     let recorded = recorded_model(model, recordings);
-    recorded.iter().for_each(|recorded| model.event_log.merge(&recorded.event_log));
+    recorded.iter().for_each(|recorded| model.cluster.event_log.merge(&recorded.cluster.event_log));
     // Without the permission, the agent's kind is unknown too.
-    if model.past_events != PastEvents::Logged && !model.is_refused() {
+    if model.cluster.past_events != PastEvents::Logged && !model.cluster.is_refused() {
         let lack = if is_ours(model) { "reports no past events but elections" } else { "keeps no past events" };
         let source = match recorded {
             Some(recorded) => {
@@ -95,7 +99,7 @@ fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<Observer> {
             }
             None => "--follow prints new ones, and console record keeps them".to_owned(),
         };
-        remark(&format!("{} {lack}: {source}", format::clean(model.agent_node())));
+        remark(&format!("{} {lack}: {source}", format::clean(model.cluster.agent_node())));
     }
     Ok(observer)
 }
@@ -103,17 +107,17 @@ fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<Observer> {
 /// Writes the events that were added since the last call.
 fn write_new_events(out: &mut impl Write, model: &mut Model, is_json: bool) -> io::Result<()> {
     arrange(model, &EVENTS);
-    let log = &model.event_log;
+    let log = &model.cluster.event_log;
     let count = if log.frozen_at.is_some() { log.newer() } else { log.shown() };
     if count == 0 {
         return Ok(());
     }
     let first = log.shown() - count;
-    for at in first..model.event_log.shown() {
+    for at in first..model.cluster.event_log.shown() {
         writeln!(out, "{}", export::line(model, &EventRows, at, format(is_json)))?;
     }
     // A repetition of a written event becomes an event of its own.
-    model.event_log.freeze();
+    model.cluster.event_log.freeze();
     out.flush()
 }
 

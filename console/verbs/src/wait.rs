@@ -45,7 +45,7 @@ pub fn report(target: &Target, options: &Options) -> Result<Report> {
         if let Some(name) = &options.service {
             let limit = Duration::from_micros(deadline.micros_since(clock::now())).clamp(PERIOD * 5, REQUEST_TIMEOUT);
             let (holds, state) = observer.block_on(service(&clients, name, options.instances.unwrap_or(1), limit))?;
-            let is_partial = !holds && observer.model.has_access_control();
+            let is_partial = !holds && observer.model.cluster.has_access_control();
             states.push((
                 holds,
                 if is_partial { state + "; ACLs hide those without service:read and node:read" } else { state },
@@ -83,8 +83,8 @@ fn confirmed_servers(observer: &mut Observer, can_lose: Option<usize>) -> Result
 }
 
 fn servers(model: &Model, can_lose: Option<usize>) -> Result<State> {
-    if !model.is_live() {
-        return match model.agent().map(|agent| (&agent.address, &agent.connection)) {
+    if !model.cluster.is_live() {
+        return match model.cluster.agent().map(|agent| (&agent.address, &agent.connection)) {
             Some((address, ConnectionState::Lost { error: error @ ConnectionError::UnknownToken(_), .. })) => {
                 bail!("{address} {error}")
             }
@@ -92,14 +92,15 @@ fn servers(model: &Model, can_lose: Option<usize>) -> Result<State> {
             _ => Ok((false, "no agent has answered".to_owned())),
         };
     }
-    let verdict = model.verdict();
-    let leader = model.raft.leader_name().filter(|_| model.raft.has_leader() && verdict != Verdict::Waiting);
+    let verdict = model.cluster.verdict();
+    let leader =
+        model.cluster.raft.leader_name().filter(|_| model.cluster.raft.has_leader() && verdict != Verdict::Waiting);
     let Some(leader) = leader else { return Ok((false, "no leader".to_owned())) };
     let Some(wanted) = can_lose else { return Ok((true, format!("{leader} leads"))) };
-    if model.is_forbidden(Source::RaftConfiguration) && !model.are_votes_known() {
+    if model.cluster.is_forbidden(Source::RaftConfiguration) && !model.cluster.are_votes_known() {
         bail!("the voters are unknown: the token needs operator:read");
     }
-    let quorum = Quorum::of(&model.servers);
+    let quorum = Quorum::of(&model.cluster.servers);
     let healthy = quorum.healthy();
     let voters = format::counted(quorum.voters, "voter");
     let spare = quorum.spare();

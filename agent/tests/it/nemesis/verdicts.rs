@@ -249,7 +249,8 @@ impl Run<'_> {
         let mut readings = Vec::new();
         while self.is_watching.load(Ordering::SeqCst) {
             observer.follow();
-            let is_unseen = observer.model.is_live() && matches!(observer.model.verdict(), Verdict::Unseen { .. });
+            let is_unseen =
+                observer.model.cluster.is_live() && matches!(observer.model.cluster.verdict(), Verdict::Unseen { .. });
             readings.push((self.claim(&observer.model), is_unseen));
         }
         readings
@@ -258,11 +259,11 @@ impl Run<'_> {
     /// The first line of the screen.
     fn claim(&self, model: &Model) -> Claim {
         let at = self.elapsed();
-        if !model.is_live() || model.is_catching_up() {
+        if !model.cluster.is_live() || model.cluster.is_catching_up() {
             return Claim { at, ..Claim::default() };
         }
-        let verdict = model.verdict();
-        let named = model.raft.leader_id().filter(|_| model.raft.has_leader());
+        let verdict = model.cluster.verdict();
+        let named = model.cluster.raft.leader_id().filter(|_| model.cluster.raft.has_leader());
         let leader = named.map(|id| self.cluster.ids.iter().position(|known| known == id).expect("a server's ID"));
         let spare = match verdict {
             // A server that is not seen, or is behind, may count.

@@ -138,7 +138,7 @@ impl Definition {
 
     /// Why the agent in use cannot take this action, if it cannot.
     pub(crate) fn route_refusal(&self, model: &Model) -> Option<&'static str> {
-        let Some(agent) = model.agent() else {
+        let Some(agent) = model.cluster.agent() else {
             return Some(t!("no cluster: --addr compares with one, and restores into it"));
         };
         let is_too_far = agent.is_remote() && self.needs_local_agent;
@@ -180,7 +180,7 @@ pub(crate) struct Delivery {
 impl Plan {
     /// One request to the agent in use.
     pub(crate) fn request(model: &Model, request: ChangeRequest) -> Self {
-        let to = Destination { agent: model.active, address: None };
+        let to = Destination { agent: model.cluster.active, address: None };
         Self::Send(Delivery { to, node: None, requests: vec![request] })
     }
 }
@@ -263,13 +263,13 @@ pub(crate) trait DialogAction {
 
     /// The confirmation that the current state of the cluster requires. The default is the rule of the web view too.
     fn confirmation(&self, model: &Model) -> Confirmation {
-        let member = model.members.find(Pool::Lan, self.subject());
+        let member = model.cluster.members.find(Pool::Lan, self.subject());
         let impact = self.impact(model);
         let target = Target {
             name: self.subject(),
             is_server: member.is_some_and(|member| member.is_server()),
             impact: impact.as_ref(),
-            has_leader: model.raft.has_leader(),
+            has_leader: model.cluster.raft.has_leader(),
         };
         Confirmation::required(self.kind(), target)
     }
@@ -280,7 +280,7 @@ pub(crate) trait DialogAction {
     /// The shell command that does the same.
     fn command(&self, model: &Model) -> Option<String> {
         let Plan::Send(delivery) = self.plan(model)? else { return None };
-        Some(delivery.requests.first()?.shell(model.program(), agent_address(model)))
+        Some(delivery.requests.first()?.shell(model.cluster.program(), agent_address(model)))
     }
 
     /// The work to do; `None` if something that it needs is missing.

@@ -6,7 +6,7 @@ use shared_cluster::mark::Mark;
 use shared_events::Pool;
 use shared_text::t;
 
-use crate::actions::{Delivery, Plan};
+use super::{Delivery, Plan};
 use crate::change_request::{AddressProbe, ProbeResult, proxy_refusal};
 use crate::connection::{AgentKind, Destination, Identity, Route};
 use crate::model::Model;
@@ -30,7 +30,7 @@ impl OwnAgent {
         let (address, identity) = node_agent_address(model, &node);
         Self {
             node,
-            datacenter: model.datacenter.clone(),
+            datacenter: model.cluster.datacenter.clone(),
             address: TextField::short(address),
             probe_result: identity.map(ProbeResult::Agent),
         }
@@ -55,7 +55,7 @@ impl OwnAgent {
 
     pub(crate) fn plan(&self, model: &Model, request: ChangeRequest) -> Plan {
         let address = Some(self.address.value().to_owned()).filter(|address| *address != agent_address(model));
-        let to = Destination { agent: model.active, address };
+        let to = Destination { agent: model.cluster.active, address };
         Plan::Send(Delivery { to, node: Some(self.node.clone()), requests: vec![request] })
     }
 
@@ -106,10 +106,10 @@ impl OwnAgent {
 
 /// The shell command for a request. It checks nothing, so it has only an address that cannot lead to another agent.
 pub(crate) fn command_at(model: &Model, node: &str, given: &str, is_refuted: bool, request: &ChangeRequest) -> String {
-    let shell = |address: &str| request.shell(model.program(), address);
-    let host = model.members.find(Pool::Lan, node).map_or("HOST", |member| member.state.address.as_str());
+    let shell = |address: &str| request.shell(model.cluster.program(), address);
+    let host = model.cluster.members.find(Pool::Lan, node).map_or("HOST", |member| member.state.address.as_str());
     let is_usable = !is_refuted && !address::is_ssh(given);
-    match model.agents.iter().find(|agent| agent.address == given) {
+    match model.cluster.agents.iter().find(|agent| agent.address == given) {
         Some(agent) if is_usable && agent.route == Route::Direct => shell(given),
         Some(agent) if is_usable && agent.kind == Some(AgentKind::Quorate) => shell(&address::with_node(given, node)),
         None if is_usable && given == node_agent_address(model, node).0 => shell(given),
@@ -119,21 +119,21 @@ pub(crate) fn command_at(model: &Model, node: &str, given: &str, is_refuted: boo
 
 /// HTTP address of the active agent, as entered.
 pub(crate) fn agent_address(model: &Model) -> &str {
-    model.agent().map_or("", |agent| agent.address.as_str())
+    model.cluster.agent().map_or("", |agent| agent.address.as_str())
 }
 
 /// Expected HTTP address of a node's agent: that of a connected agent, of a balancer before it, or else the node's
 /// address with the port of the active agent. With the identity, if the agent is known to listen there itself.
 pub(crate) fn node_agent_address(model: &Model, node: &str) -> (String, Option<Identity>) {
-    let own = model.agents.iter().filter(|agent| agent.is_node(node) && agent.can_be_used());
+    let own = model.cluster.agents.iter().filter(|agent| agent.is_node(node) && agent.can_be_used());
     if let Some(agent) = own.min_by_key(|agent| agent.route != Route::Direct) {
         return (agent.address.clone(), agent.identity.clone().filter(|_| agent.route == Route::Direct));
     }
-    let member = model.members.find(Pool::Lan, node);
-    let is_server = |node: &str| model.members.find(Pool::Lan, node).is_some_and(|member| member.is_server());
+    let member = model.cluster.members.find(Pool::Lan, node);
+    let is_server = |node: &str| model.cluster.members.find(Pool::Lan, node).is_some_and(|member| member.is_server());
     // The samples may have missed one of the servers.
     let is_like = |other: &String| other == node || (is_server(other) && is_server(node));
-    if let Some(Route::Balancer(nodes)) = model.agent().map(|agent| &agent.route)
+    if let Some(Route::Balancer(nodes)) = model.cluster.agent().map(|agent| &agent.route)
         && nodes.iter().any(is_like)
     {
         return (agent_address(model).to_owned(), None);

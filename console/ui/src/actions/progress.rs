@@ -18,7 +18,8 @@ pub(crate) fn expire(model: &Model, operation: &mut Operation, has_seat: bool) {
     if now.micros_since(operation.started) < FOLLOW_US {
         return;
     }
-    let status = model.members.find(Pool::Lan, &operation.subject).map(|member| status_word(member.state.status));
+    let status =
+        model.cluster.members.find(Pool::Lan, &operation.subject).map(|member| status_word(member.state.status));
     let asked = asked(operation);
     let name = &operation.subject;
     let text = match status {

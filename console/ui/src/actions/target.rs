@@ -15,7 +15,7 @@ use crate::subjects::raft::kind::{SERVERS, selected_row};
 /// The selected member, if it is one of the LAN pool to which the action applies.
 pub(crate) fn lan_member(model: &Model, kind: OperationKind) -> Result<String, String> {
     let name = model.selected_node().ok_or(t!("no member is selected"))?;
-    if model.members.pool == Pool::Wan && model.focused() == &MEMBERS {
+    if model.cluster.members.pool == Pool::Wan && model.focused() == &MEMBERS {
         return Err(t!("this works in the LAN pool only: press tab").to_owned());
     }
     unavailable_reason(model, kind, &name).map_or(Ok(name), Err)
@@ -23,7 +23,7 @@ pub(crate) fn lan_member(model: &Model, kind: OperationKind) -> Result<String, S
 
 /// Why an operation is unavailable for this member, if it is.
 pub(crate) fn unavailable_reason(model: &Model, kind: OperationKind, name: &str) -> Option<String> {
-    let Some(member) = model.members.find(Pool::Lan, name) else {
+    let Some(member) = model.cluster.members.find(Pool::Lan, name) else {
         return Some(t!("{name} is not a member", name));
     };
     let status = member.state.status;
@@ -55,7 +55,7 @@ pub(crate) fn member_status(model: &Model, node: &str) -> Title {
             (None, _) => status.to_owned(),
         }
     };
-    let member = model.members.find(Pool::Lan, node);
+    let member = model.cluster.members.find(Pool::Lan, node);
     let is = member.map_or(t!("no longer listed").to_owned(), since);
     Title { target: node.to_owned(), rest: t!(": {is}", is) }
 }
@@ -67,13 +67,13 @@ pub(crate) fn selected_server(model: &Model) -> Option<&ServerRow> {
         return selected_row(model);
     }
     let node = model.selected_node()?;
-    model.servers.iter().find(|row| row.node == node)
+    model.cluster.servers.iter().find(|row| row.node == node)
 }
 
 pub(crate) fn find_server<'m>(model: &'m Model, id: &str) -> Option<&'m ServerRow> {
-    model.servers.iter().find(|row| row.in_raft && row.id == id)
+    model.cluster.servers.iter().find(|row| row.in_raft && row.id == id)
 }
 
 pub(crate) fn selected_key(model: &Model) -> Result<String, &'static str> {
-    model.keys.selected().map(str::to_owned).ok_or(t!("no key or folder is selected"))
+    model.cluster.keys.selected().map(str::to_owned).ok_or(t!("no key or folder is selected"))
 }

@@ -125,7 +125,7 @@ impl Command {
 
     /// The shell command that does or shows the same.
     pub fn shell(&self, model: &Model) -> Option<String> {
-        let program = model.program();
+        let program = model.cluster.program();
         let command = match self.run {
             Run::Action(Action::OpenDialog(kind)) => {
                 return (actions::definition(kind).usage)(program, self.argument.as_deref());
@@ -306,7 +306,7 @@ fn takes(action: Action) -> Argument {
 
 /// The screen on which a key works: the current one if possible.
 pub fn screen_for(model: &Model, binding: &Binding) -> Option<Screen> {
-    let current = screens::row(model.screen);
+    let current = screens::row(model.place.screen);
     let mut rows = std::iter::once(current).chain(SCREENS);
     rows.find(|row| binding.is_valid_on(model, row)).map(|row| row.screen)
 }
@@ -373,7 +373,7 @@ fn with_arguments(model: &Model, command: &Command, text: &str) -> Vec<Command> 
         Argument::None | Argument::Address | Argument::Filter => return vec![with(text.to_owned())],
         Argument::Datacenter => {
             // A silent datacenter delays the list, so a name can be typed without it.
-            let all = match &model.lookup {
+            let all = match &model.cluster.lookup {
                 Some((Lookup::Datacenters, Some(all))) if !all.is_empty() => all,
                 _ => return vec![if text.is_empty() { command.clone() } else { with(text.to_owned()) }],
             };
@@ -396,14 +396,14 @@ fn with_arguments(model: &Model, command: &Command, text: &str) -> Vec<Command> 
 fn nodes(model: &Model, run: Run) -> impl Iterator<Item = String> {
     let applies = move |name: &str| match run {
         Run::Action(Action::OpenDialog(kind @ (OperationKind::Transfer | OperationKind::RemovePeer))) => {
-            let is_leader = model.raft.leader_name() == Some(name);
-            let mut servers = model.servers.iter();
+            let is_leader = model.cluster.raft.leader_name() == Some(name);
+            let mut servers = model.cluster.servers.iter();
             servers.any(|row| row.node == name && row.in_raft && !(is_leader && kind == OperationKind::Transfer))
         }
         Run::Action(Action::OpenDialog(kind)) => target::unavailable_reason(model, kind, name).is_none(),
         _ => true,
     };
-    model.members.lan().map(|member| member.state.name.clone()).filter(move |name| applies(name))
+    model.cluster.members.lan().map(|member| member.state.name.clone()).filter(move |name| applies(name))
 }
 
 /// Statuses other than alive.
@@ -411,13 +411,17 @@ pub const STATUSES: [MemberStatus; 4] =
     [MemberStatus::Failed, MemberStatus::Suspect, MemberStatus::Leaving, MemberStatus::Left];
 
 fn targets(model: &Model) -> impl Iterator<Item = String> {
-    let has = |status: &MemberStatus| model.members.lan().any(|member| member.state.status == *status);
+    let has = |status: &MemberStatus| model.cluster.members.lan().any(|member| member.state.status == *status);
     let statuses = STATUSES.into_iter().filter(has).map(|status| status_word(status).to_owned());
-    let leader = model.raft.leader_name().map(|_| "leader".to_owned());
-    let nodes = model.members.lan().map(|member| member.state.name.clone());
-    let keys =
-        model.lookup.iter().filter(|(lookup, _)| *lookup == Lookup::Keys).flat_map(|(_, found)| found.iter().flatten());
+    let leader = model.cluster.raft.leader_name().map(|_| "leader".to_owned());
+    let nodes = model.cluster.members.lan().map(|member| member.state.name.clone());
+    let keys = model
+        .cluster
+        .lookup
+        .iter()
+        .filter(|(lookup, _)| *lookup == Lookup::Keys)
+        .flat_map(|(_, found)| found.iter().flatten());
     // The slash tells a key from a node or service of the same name.
     let keys = keys.map(|key| format!("/{}", key.value));
-    statuses.chain(leader).chain(nodes).chain(model.services.names().map(str::to_owned)).chain(keys)
+    statuses.chain(leader).chain(nodes).chain(model.cluster.services.names().map(str::to_owned)).chain(keys)
 }

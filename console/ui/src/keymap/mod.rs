@@ -12,9 +12,10 @@ use std::borrow::Cow;
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use crate::actions;
+use crate::model::Model;
 use crate::model::panes::Layout;
+use crate::model::place::Overlay;
 use crate::model::screens::{self, KeySet, ScreenRow};
-use crate::model::{Model, Overlay};
 use crate::msg::{Action, DialogKey, Motion, PaletteKey, Screen};
 use crate::subjects::raft::recovery;
 use crate::text_field::Edit;
@@ -31,7 +32,7 @@ impl Binding {
     pub fn is_offered(&self, model: &Model) -> bool {
         let applies = match self.valid {
             Valid::Change(kind, _) => actions::definition(kind).is_offered(model),
-            Valid::Backup => model.screen != Screen::Backup,
+            Valid::Backup => model.place.screen != Screen::Backup,
             _ => true,
         };
         self.is_valid(model) && applies
@@ -49,28 +50,29 @@ impl Binding {
     }
 
     pub fn is_valid(&self, model: &Model) -> bool {
-        self.is_valid_on(model, screens::row(model.screen))
+        self.is_valid_on(model, screens::row(model.place.screen))
     }
 
     /// Whether the key would work on this screen.
     pub fn is_valid_on(&self, model: &Model, screen: &ScreenRow) -> bool {
         let has = |keys| screen.has(keys);
-        let is_open = || model.overlay == Overlay::Recovery;
+        let is_open = || model.place.overlay == Overlay::Recovery;
         match self.valid {
             Valid::Always => true,
             Valid::On(keys) => has(keys),
             Valid::Without(keys) => !has(keys),
             Valid::SeveralAgents => {
-                model.moment.is_none() && (model.has_other_agent() || !model.setup.preferences.contexts.is_empty())
+                model.moment.is_none()
+                    && (model.cluster.has_other_agent() || !model.setup.preferences.contexts.is_empty())
             }
             Valid::Present => model.moment.is_none(),
             Valid::Past => model.moment.is_some(),
             Valid::Moving => model.moment.is_none() && !has(KeySet::EventLog),
             Valid::Following => model.moment.is_none() && has(KeySet::EventLog),
             Valid::Recovery => model.layout() != Layout::Tiny && (recovery::state::is_due(model) || is_open()),
-            Valid::Notice => model.moment.is_none() && model.raft.lost_voters.is_some(),
+            Valid::Notice => model.moment.is_none() && model.cluster.raft.lost_voters.is_some(),
             Valid::Timeline => has(KeySet::Timeline) && !model.is_single(),
-            Valid::Backup => model.keys.browser.backup.is_some(),
+            Valid::Backup => model.cluster.keys.browser.backup.is_some(),
             Valid::Saving => model.moment.is_none() && is_open(),
             Valid::Demo => {
                 model.moment.is_none() && model.setup.demo && model.layout() != Layout::Tiny && has(KeySet::Nodes)
@@ -91,8 +93,8 @@ pub fn action(model: &Model, key: KeyEvent) -> Option<Action> {
     }
     let modifiers = modifiers(key);
     if model.is_typing() {
-        let action = match model.overlay {
-            _ if model.dialog.is_some() => dialog_key(key.code, modifiers),
+        let action = match model.place.overlay {
+            _ if model.place.dialog.is_some() => dialog_key(key.code, modifiers),
             Overlay::Palette => palette_key(key.code, modifiers),
             _ => filter_key(key.code, modifiers),
         };
@@ -100,7 +102,7 @@ pub fn action(model: &Model, key: KeyEvent) -> Option<Action> {
         let is_visible = model.layout() != Layout::Tiny;
         return action.filter(|action| is_visible || matches!(action, Action::Back | Action::Close | Action::Suspend));
     }
-    match (model.overlay, key.code, modifiers) {
+    match (model.place.overlay, key.code, modifiers) {
         (Overlay::Columns, KeyCode::Char(' '), NONE) => return Some(Action::Open),
         (Overlay::Export, KeyCode::Char(' ') | KeyCode::Enter, NONE) => return Some(Action::Save),
         _ => {}
@@ -205,11 +207,12 @@ fn edit_key(code: KeyCode, modifiers: KeyModifiers) -> Option<Edit> {
 mod tests {
     use super::*;
     use crate::model::Setup;
+    use crate::model::place::Place;
     use crate::model::screens::SCREENS;
 
     fn model(screen: Screen) -> Model {
         let setup = Setup { addresses: vec!["127.0.0.1:8500".into()], ..Setup::default() };
-        Model { screen, width: 120, height: 36, ..Model::new(setup) }
+        Model { place: Place { screen, ..Place::default() }, width: 120, height: 36, ..Model::new(setup) }
     }
 
     fn press(model: &Model, code: KeyCode) -> Option<Action> {
@@ -220,7 +223,7 @@ mod tests {
     fn each_key_has_one_action_per_screen() {
         for row in SCREENS.iter().chain(screens::INNER_SCREENS) {
             let mut model = model(row.screen);
-            model.agents.push(model.agents[0].clone());
+            model.cluster.agents.push(model.cluster.agents[0].clone());
             let valid = TABLE.iter().filter(|binding| binding.is_valid(&model));
             let mut seen = Vec::new();
             for (code, with, _) in valid.flat_map(|binding| binding.presses) {

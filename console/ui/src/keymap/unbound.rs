@@ -63,7 +63,7 @@ pub fn reason(model: &Model, binding: &Binding) -> String {
         Valid::Moving => t!("does not work on this screen").to_owned(),
         Valid::Following if in_past => t!("has no effect in the past").to_owned(),
         Valid::Following => works_on(KeySet::EventLog),
-        Valid::Timeline if model.zoomed => t!("needs the timeline: z shows all panes again").to_owned(),
+        Valid::Timeline if model.place.zoomed => t!("needs the timeline: z shows all panes again").to_owned(),
         Valid::Timeline => works_on(KeySet::Timeline),
         Valid::Demo if model.setup.demo => works_on(KeySet::Nodes),
         Valid::Demo => t!("works in `console demo` only").to_owned(),

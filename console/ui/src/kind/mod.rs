@@ -149,7 +149,7 @@ impl ObjectKind {
 
     /// Whether it has a request that this cluster can answer.
     pub fn can_be_requested(&self, model: &Model) -> bool {
-        self.request.is_some_and(|request| !request.needs_acls || model.has_access_control())
+        self.request.is_some_and(|request| !request.needs_acls || model.cluster.has_access_control())
     }
 
     /// Whether the responses of this endpoint are its data.

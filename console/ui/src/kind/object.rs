@@ -31,7 +31,7 @@ pub struct ObjectRef {
 }
 
 /// A link that was followed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hop {
     pub from: ObjectRef,
     pub to: ObjectRef,

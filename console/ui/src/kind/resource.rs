@@ -197,19 +197,19 @@ impl<R: Resource> Rows for ResourceRows<R> {
     const SORT: Option<usize> = Some(0);
 
     fn table(model: &Model) -> &TableState<String> {
-        &model.resources.0[R::kind()].table
+        &model.cluster.resources.0[R::kind()].table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<String> {
-        &mut model.resources.0.entry(R::kind()).or_default().table
+        &mut model.cluster.resources.0.entry(R::kind()).or_default().table
     }
 
     fn count(model: &Model) -> usize {
-        model.resources.rows::<R>().len()
+        model.cluster.resources.rows::<R>().len()
     }
 
     fn row(model: &Model, at: usize) -> Option<&R> {
-        model.resources.rows().get(at)
+        model.cluster.resources.rows().get(at)
     }
 
     fn key(row: &R) -> String {

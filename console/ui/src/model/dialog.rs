@@ -6,9 +6,9 @@ use shared_cluster::operation::{Confirmation, OperationKind};
 use shared_text::t;
 use shared_time::WallTime;
 
+use super::Model;
 use crate::actions::AnyAction;
 use crate::change_request::AddressProbe;
-use crate::model::Model;
 use crate::text_field::{Edit, TextField};
 
 /// Confirmations within this time after a change of the dialog are ignored, because the user cannot have read it.
@@ -20,7 +20,7 @@ pub enum Dialog {
     Asking(Box<Form>),
     /// Shows the operations with these IDs: one for each request.
     Sent(Range<u64>),
-    /// Shows the steps of [`Model::task`].
+    /// Shows the steps of [`Cluster::task`].
     Running {
         subject: String,
     },
@@ -29,11 +29,11 @@ pub enum Dialog {
 impl Model {
     /// The open dialog, until it is confirmed.
     pub fn form(&self) -> Option<&Form> {
-        if let Some(Dialog::Asking(form)) = &self.dialog { Some(form) } else { None }
+        if let Some(Dialog::Asking(form)) = &self.place.dialog { Some(form) } else { None }
     }
 
     pub fn form_mut(&mut self) -> Option<&mut Form> {
-        if let Some(Dialog::Asking(form)) = &mut self.dialog { Some(form) } else { None }
+        if let Some(Dialog::Asking(form)) = &mut self.place.dialog { Some(form) } else { None }
     }
 }
 
@@ -87,7 +87,7 @@ impl Form {
     pub fn new(model: &Model, action: AnyAction) -> Self {
         Self {
             unread_since: model.now,
-            datacenter: model.datacenter.clone(),
+            datacenter: model.cluster.datacenter.clone(),
             blocked_reason: action.get().blocked_reason(model),
             typed_confirmation: TextField::short(""),
             focus: action.get().first_focus(),
@@ -119,7 +119,7 @@ impl Form {
 
     /// Why a confirmation should be rejected once, although the dialog is unlocked.
     pub fn rejection(&self, model: &Model) -> Option<String> {
-        if let Some(dc) = self.datacenter.as_ref().filter(|dc| model.datacenter.as_ref() != Some(dc)) {
+        if let Some(dc) = self.datacenter.as_ref().filter(|dc| model.cluster.datacenter.as_ref() != Some(dc)) {
             let text = t!("this dialog was opened in {dc}, but the active agent is now in another datacenter", dc);
             return Some(text);
         }

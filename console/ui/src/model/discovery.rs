@@ -7,7 +7,8 @@ use shared_api::address;
 use shared_events::MemberStatus;
 use shared_time::WallTime;
 
-use super::{Agent, Model};
+use super::Model;
+use super::agent::Agent;
 use crate::connection::{AgentId, ConnectionError, ConnectionState, Route};
 use crate::msg::ListedServer;
 
@@ -22,7 +23,7 @@ pub enum Discover {
 }
 
 /// How an agent of the member list is connected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Discovered {
     /// The agent whose settings are used.
     pub like: AgentId,
@@ -32,7 +33,7 @@ pub struct Discovered {
     pub is_requested: bool,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Discovery {
     /// The last attempt to reach each server that is not connected, by node name.
     pub attempts: BTreeMap<String, Attempt>,
@@ -44,7 +45,7 @@ pub struct Discovery {
     pub is_probing: bool,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Attempt {
     pub at: WallTime,
     pub is_running: bool,
@@ -70,17 +71,21 @@ pub fn undiscovered(model: &Model) -> Vec<ListedServer> {
         None => agent.route == Route::Direct && address::host(&agent.address) == server.host,
     };
     let mut servers = listed(model, |_| true);
-    servers.retain(|server| !model.agents.iter().any(|agent| is_at(agent, server)));
+    servers.retain(|server| !model.cluster.agents.iter().any(|agent| is_at(agent, server)));
     servers
 }
 
 fn listed(model: &Model, counts: impl Fn(&Agent) -> bool) -> Vec<ListedServer> {
-    let is_known = |node: &str| model.agents.iter().any(|agent| counts(agent) && agent.is_node(node));
-    let members = model.members.lan().filter(|it| it.is_server() && it.state.status != MemberStatus::Left);
+    let is_known = |node: &str| model.cluster.agents.iter().any(|agent| counts(agent) && agent.is_node(node));
+    let members = model.cluster.members.lan().filter(|it| it.is_server() && it.state.status != MemberStatus::Left);
     let mut hosts: BTreeMap<&String, &str> = members.map(|it| (&it.state.name, it.state.address.as_str())).collect();
     // The token may hide members.
-    for peer in
-        model.raft.peers.iter().filter(|peer| model.members.find(shared_events::Pool::Lan, &peer.node).is_none())
+    for peer in model
+        .cluster
+        .raft
+        .peers
+        .iter()
+        .filter(|peer| model.cluster.members.find(shared_events::Pool::Lan, &peer.node).is_none())
     {
         if let Some((host, _)) = peer.address.rsplit_once(':').filter(|_| !peer.node.is_empty()) {
             hosts.insert(&peer.node, host.trim_matches(['[', ']']));
@@ -92,7 +97,8 @@ fn listed(model: &Model, counts: impl Fn(&Agent) -> bool) -> Vec<ListedServer> {
 
 /// Names of the servers that refused the console without a token, joined.
 pub fn needing_token(model: &Model) -> Option<String> {
-    let refusing = model.discovery.attempts.iter().filter(|(_, it)| it.error == Some(ConnectionError::Forbidden));
+    let refusing =
+        model.cluster.discovery.attempts.iter().filter(|(_, it)| it.error == Some(ConnectionError::Forbidden));
     let names: Vec<&str> = refusing.map(|(node, _)| node.as_str()).collect();
     (!names.is_empty() && model.setup.discover != Discover::WithToken).then(|| names.join(", "))
 }

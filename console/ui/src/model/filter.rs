@@ -2,21 +2,18 @@
 
 use std::ops::Deref;
 
-use serde::{Deserialize, Serialize};
 use shared_text::row_filter::{RowFilter, TEXT_MAX};
 
 use crate::text_field::{Cursor, Edit};
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     /// The parsed text. `Filter` dereferences to it.
     rows: RowFilter,
-    #[serde(default)]
     pub cursor: Cursor,
     /// The input line is open.
     pub open: bool,
     /// Rows that do not match stay visible: the text is searched, not filtered.
-    #[serde(default)]
     pub keeps_rows: bool,
 }
 

@@ -23,19 +23,16 @@ const MODEL_INTERVAL: u64 = 1_000;
 const STEPS_MAX: usize = 10_000;
 
 /// The displayed moment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
     pub at: WallTime,
     /// Number of steps between it and the present.
     pub back: usize,
     /// Sequence number of the last message applied.
-    #[serde(default)]
     pub seq: u64,
     /// It comes from a recording on disk.
-    #[serde(default)]
     pub is_recorded: bool,
     /// Speed at which time passes; 0 while it stands still.
-    #[serde(default)]
     pub speed: u32,
 }
 
@@ -168,11 +165,11 @@ impl History {
     }
 
     pub fn store_model(&mut self, model: Model) {
-        let rows = model.members.count(shared_events::Pool::Lan)
-            + model.event_log.len()
-            + model.checks.rows().len()
-            + model.services.count()
-            + model.instances.count()
+        let rows = model.cluster.members.count(shared_events::Pool::Lan)
+            + model.cluster.event_log.len()
+            + model.cluster.checks.rows().len()
+            + model.cluster.services.count()
+            + model.cluster.instances.count()
             + 1;
         self.models.push_back((self.next(), Box::new(model)));
         self.recent_weight = 0;

@@ -3,12 +3,10 @@
 //! The selection is a row key, so it survives new data, sorting and resizing. Until the user moves, there is no key
 //! and the selection stays at the top while rows arrive.
 
-use serde::{Deserialize, Serialize};
-
 use crate::msg::Motion;
 
 /// How the selection reacts when rows appear, move and disappear.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SelectionMode {
     /// Stays at the top until the user moves. If the selected row disappears, the row at its index is selected.
     #[default]
@@ -20,7 +18,7 @@ pub enum SelectionMode {
     Held,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListState<K> {
     pub selected: Option<K>,
     /// Index of the selected row, as of the last call of [`Self::reconcile`].

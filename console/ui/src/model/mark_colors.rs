@@ -1,10 +1,9 @@
 //! Colours that the configuration file sets for marks.
 
-use serde::{Deserialize, Serialize};
 use shared_cluster::mark::Mark;
 
 /// Colours that replace the theme's, as numbers of the 256 colours of terminals.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MarkColors([Option<u8>; 8]);
 
 impl MarkColors {

@@ -4,7 +4,6 @@
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
-use serde::{Deserialize, Serialize};
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
@@ -17,7 +16,7 @@ use crate::actions::AnyAction;
 const KEPT_MAX: usize = 32;
 const STEPS_MAX: usize = 16;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     pub at: WallTime,
     pub mark: Mark,

@@ -1,7 +1,5 @@
 //! State of the command palette: its text, the selected match and the texts that were run before.
 
-use serde::{Deserialize, Serialize};
-
 use crate::text_field::{Cursor, Edit};
 
 /// Maximum length of the text in bytes; further input is ignored.
@@ -9,10 +7,9 @@ const TEXT_MAX: usize = 200;
 /// Texts kept for `↑`.
 const HISTORY_MAX: usize = 50;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Palette {
     pub text: String,
-    #[serde(default)]
     pub cursor: Cursor,
     /// Index of the selected match.
     pub at: usize,

@@ -75,7 +75,7 @@ pub fn overview(body: u16, layout: Layout, needs: RowCounts) -> Overview {
 
 /// Number of services that are down or degraded in one line of the Overview.
 pub fn services_across(model: &Model) -> usize {
-    let name = model.services.troubled().map(|row| crate::text_width::of(&row.name)).max().unwrap_or(0);
+    let name = model.cluster.services.troubled().map(|row| crate::text_width::of(&row.name)).max().unwrap_or(0);
     (usize::from(model.width.saturating_sub(2)) / (name + SERVICE_FIGURES_WIDTH)).max(1)
 }
 

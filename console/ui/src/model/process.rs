@@ -2,12 +2,11 @@
 //!
 //! A lost connection or a failed health check is no such sign: the old process may still run, and stop later.
 
-use serde::{Deserialize, Serialize};
-
-use super::{Agent, Model};
+use super::Model;
+use super::agent::Agent;
 use crate::connection::{AgentId, AgentKind, Route};
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Process {
     /// The boot ID in the events of one of Quorate's agents.
     Boot(String),
@@ -18,7 +17,7 @@ pub enum Process {
 impl Process {
     /// The running process of this node, if it is known.
     pub fn of(model: &Model, node: &str) -> Option<Self> {
-        model.agents.iter().filter(|agent| shows_process_of(agent, node)).find_map(|agent| {
+        model.cluster.agents.iter().filter(|agent| shows_process_of(agent, node)).find_map(|agent| {
             if agent.kind == Some(AgentKind::HashiCorp) {
                 return agent.allocations.map(Self::Allocations);
             }
@@ -43,14 +42,14 @@ fn shows_process_of(agent: &Agent, node: &str) -> bool {
 
 /// Whether a restart of this node can be seen.
 pub fn is_in_sight(model: &Model, node: &str) -> bool {
-    model.agents.iter().any(|agent| shows_process_of(agent, node))
+    model.cluster.agents.iter().any(|agent| shows_process_of(agent, node))
 }
 
 /// The agents whose allocations must be polled: one for each server, since two polls may overtake each other.
 pub fn polled_agents(model: &Model) -> Vec<AgentId> {
     let agent_of = |node: &str| {
         let is_it = |agent: &Agent| agent.kind == Some(AgentKind::HashiCorp) && shows_process_of(agent, node);
-        u8::try_from(model.agents.iter().position(is_it)?).ok().map(AgentId)
+        u8::try_from(model.cluster.agents.iter().position(is_it)?).ok().map(AgentId)
     };
-    model.servers.iter().filter_map(|row| agent_of(&row.node)).collect()
+    model.cluster.servers.iter().filter_map(|row| agent_of(&row.node)).collect()
 }

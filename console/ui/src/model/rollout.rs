@@ -1,14 +1,14 @@
 //! The decisions of a rolling restart: which server is next, when it may go, and what is a reason to stop.
 
-use serde::{Deserialize, Serialize};
 use shared_cluster::diagnosis::names;
 use shared_cluster::quorum::{Quorum, Verdict};
 use shared_cluster::server::ServerRow;
 use shared_text::{format, t};
 use shared_time::WallTime;
 
+use super::Model;
+use super::agent::Agent;
 use super::process::{self, Process};
-use super::{Agent, Model};
 use crate::subjects::raft::actions::transfer::version_without_transfer;
 
 /// Another server is down, not only late with a report, after this time.
@@ -17,7 +17,7 @@ const TROUBLE_US: u64 = 3_000_000;
 const UNCHANGED_US: u64 = 30_000_000;
 
 /// The values of `--exec`, `--timeout` and `--trust-command`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestartOptions {
     /// Without a command, the operator restarts each server by hand.
     pub command: Option<String>,
@@ -27,7 +27,7 @@ pub struct RestartOptions {
     pub trusts_command: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rollout {
     /// The servers that have not been restarted, each with whether it must have a vote.
     pending: Vec<(String, bool)>,
@@ -55,7 +55,7 @@ pub struct Rollout {
     trouble_since: Option<WallTime>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RollCall {
     Complete,
     /// For this reason.
@@ -119,24 +119,24 @@ fn host(row: &ServerRow) -> Option<String> {
 impl Rollout {
     /// For these servers, or for all if there are none.
     pub fn plan(model: &Model, nodes: &[String], options: RestartOptions) -> Result<Self, PlanError> {
-        if model.agent().is_some_and(Agent::is_remote) {
+        if model.cluster.agent().is_some_and(Agent::is_remote) {
             return Err(PlanError::OtherDatacenter);
         }
-        let peers = || model.servers.iter().filter(|row| row.in_raft);
-        if peers().next().is_none() || !model.are_votes_known() {
+        let peers = || model.cluster.servers.iter().filter(|row| row.in_raft);
+        if peers().next().is_none() || !model.cluster.are_votes_known() {
             return Err(PlanError::VotersUnknown);
         }
         if let Some(unknown) = nodes.iter().find(|node| peers().all(|row| row.node != **node)) {
             return Err(PlanError::NoServer(unknown.clone()));
         }
-        if Quorum::of(&model.servers).voters < 3 {
+        if Quorum::of(&model.cluster.servers).voters < 3 {
             return Err(PlanError::TooFewVoters);
         }
         let mut chosen: Vec<&ServerRow> = peers().filter(|row| nodes.is_empty() || nodes.contains(&row.node)).collect();
         if let Some(row) = chosen.iter().find(|row| !is_plain(&row.node) || host(row).is_none()) {
             return Err(PlanError::UnsafeName(row.name().to_owned()));
         }
-        chosen.sort_by_key(|row| model.raft.leader_id() == Some(&row.id));
+        chosen.sort_by_key(|row| model.cluster.raft.leader_id() == Some(&row.id));
         // A server that is down may come into sight while the restart waits for it.
         let is_unseen = |row: &&&ServerRow| {
             !process::is_in_sight(model, &row.node) && (options.trusts_command || row.up != Some(false))
@@ -146,7 +146,7 @@ impl Rollout {
         if !trusted.is_empty() && !options.trusts_command {
             return Err(PlanError::OutOfSight(trusted.join(", ")));
         }
-        let has_leader = chosen.iter().any(|row| model.raft.leader_id() == Some(&row.id));
+        let has_leader = chosen.iter().any(|row| model.cluster.raft.leader_id() == Some(&row.id));
         Ok(Self {
             needs_authorization: has_leader && version_without_transfer(model).is_none(),
             pending: chosen.into_iter().map(|row| (row.node.clone(), row.vote == Some(true))).collect(),
@@ -251,21 +251,21 @@ impl Rollout {
     }
 
     fn begin_next(&mut self, model: &Model) -> Move {
-        let leader = model.raft.leader_name().unwrap_or_default();
+        let leader = model.cluster.raft.leader_name().unwrap_or_default();
         let Some(next) = self.pending.iter().min_by_key(|(node, _)| node == leader).cloned() else { return Move::Done };
         let is_leading = next.0 == leader;
         if is_leading && version_without_transfer(model).is_none() {
             let is_fit = |row: &&ServerRow| row.node != leader && row.vote == Some(true) && is_healthy(row);
-            let successor = model.servers.iter().filter(is_fit).min_by_key(|row| row.behind);
+            let successor = model.cluster.servers.iter().filter(is_fit).min_by_key(|row| row.behind);
             return match successor.filter(|_| !std::mem::replace(&mut self.has_transferred, true)) {
                 Some(row) => Move::Transfer { to: row.name().to_owned(), id: row.id.clone() },
                 None => Move::Stop(t!("{leader} has kept the leadership", leader)),
             };
         }
-        let Some(address) = model.servers.iter().find(|row| row.node == next.0).and_then(host) else {
+        let Some(address) = model.cluster.servers.iter().find(|row| row.node == next.0).and_then(host) else {
             return Move::Stop(PlanError::UnsafeName(next.0).to_string());
         };
-        let others = model.servers.iter().filter(|row| row.node != next.0 && row.up == Some(true));
+        let others = model.cluster.servers.iter().filter(|row| row.node != next.0 && row.up == Some(true));
         self.bystanders = others.map(|row| row.node.clone()).collect();
         self.leader = Some(leader.to_owned()).filter(|_| !is_leading);
         self.process = Process::of(model, &next.0);
@@ -276,8 +276,9 @@ impl Rollout {
 
     /// Something that the restart of the current server does not explain.
     fn surprise(&mut self, model: &Model) -> Option<String> {
-        let (current, _) = self.current.as_ref().filter(|_| model.is_live() && !model.is_catching_up())?;
-        let leader = model.raft.leader_name().filter(|_| model.raft.has_leader());
+        let (current, _) =
+            self.current.as_ref().filter(|_| model.cluster.is_live() && !model.cluster.is_catching_up())?;
+        let leader = model.cluster.raft.leader_name().filter(|_| model.cluster.raft.has_leader());
         if let Some((before, now)) = self.leader.as_deref().zip(leader).filter(|(before, now)| before != now) {
             return Some(t!(
                 "the leadership went from {before} to {now} during the restart of {current}",
@@ -286,7 +287,8 @@ impl Rollout {
                 current
             ));
         }
-        let is_down = |node: &&String| model.servers.iter().any(|row| row.node == **node && row.up == Some(false));
+        let is_down =
+            |node: &&String| model.cluster.servers.iter().any(|row| row.node == **node && row.up == Some(false));
         let down = names(self.bystanders.iter().filter(is_down).map(String::as_str));
         self.trouble_since = self.trouble_since.or(Some(model.now)).filter(|_| !down.is_empty());
         let is_lasting = self.trouble_since.is_some_and(|since| model.now.micros_since(since) >= TROUBLE_US);
@@ -295,21 +297,21 @@ impl Rollout {
 
     /// Why no server may go now.
     fn obstacle(&self, model: &Model) -> Option<String> {
-        let is_back = |(node, votes): &&(String, bool)| {
-            model
-                .servers
-                .iter()
-                .any(|row| row.node == *node && row.in_raft && is_healthy(row) && (!votes || row.vote == Some(true)))
-        };
+        let is_back =
+            |(node, votes): &&(String, bool)| {
+                model.cluster.servers.iter().any(|row| {
+                    row.node == *node && row.in_raft && is_healthy(row) && (!votes || row.vote == Some(true))
+                })
+            };
         let missing =
             self.current.iter().chain(&self.pending).find(|server| !is_back(server)).map(|(node, _)| node.as_str());
         // Also one that an earlier run has left behind.
-        let missing =
-            missing.or_else(|| model.servers.iter().find(|row| row.in_raft && !is_healthy(row)).map(ServerRow::name));
+        let missing = missing
+            .or_else(|| model.cluster.servers.iter().find(|row| row.in_raft && !is_healthy(row)).map(ServerRow::name));
         let mut pending = self.pending.iter().map(|(node, _)| node);
         let unseen = pending.find(|node| !self.options.trusts_command && Process::of(model, node).is_none());
-        match (model.verdict(), missing) {
-            _ if !model.is_live() => Some(t!("no agent answers").to_owned()),
+        match (model.cluster.verdict(), missing) {
+            _ if !model.cluster.is_live() => Some(t!("no agent answers").to_owned()),
             (verdict, _) if verdict.has_writes() != Some(true) => Some(t!("there is no leader").to_owned()),
             (_, Some(node)) => Some(t!("{node} is not a healthy server yet", node)),
             _ if let Some(node) = unseen => Some(t!("the process of {node} is not known yet", node)),

@@ -2,14 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
-
 use super::filter::Filter;
 use super::list::ListState;
 use crate::msg::Motion;
 
 /// Settings that the user chose for a table. Columns are named by their index.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct TableSettings {
     pub filter: Filter,
     /// `None` for the list's own order.
@@ -18,11 +16,10 @@ pub struct TableSettings {
     /// Columns that the user hid, and optional ones that the user chose.
     pub toggled: BTreeSet<usize>,
     /// Long texts take several lines.
-    #[serde(default)]
     pub wraps: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct TableState<K> {
     pub settings: TableSettings,
     pub list: ListState<K>,
@@ -30,7 +27,6 @@ pub struct TableState<K> {
     order: Vec<usize>,
     is_outdated: bool,
     /// The settings that made `order`.
-    #[serde(skip)]
     arranged_by: Option<TableSettings>,
 }
 

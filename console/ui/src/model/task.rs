@@ -1,6 +1,5 @@
 //! The task that runs or has run last, with its steps. There is one at a time.
 
-use serde::{Deserialize, Serialize};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::Task;
 use shared_time::WallTime;
@@ -12,7 +11,7 @@ use crate::job::Job;
 /// Far above the steps of the longest task: a deregistration has one for each instance.
 const STEPS_MAX: usize = 2_000;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskState {
     /// The client runs this job.
     Running(Job),
@@ -33,7 +32,7 @@ pub enum TaskState {
     },
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskRun {
     pub task: Task,
     pub state: TaskState,

@@ -3,7 +3,6 @@
 //! A step names one key and one node. It counts when that node has the fault and the cluster has reacted to it. After
 //! any other fault the guide waits until the operator has removed it.
 
-use serde::{Deserialize, Serialize};
 use shared_cluster::quorum::Verdict;
 use shared_text::t;
 use shared_time::WallTime;
@@ -14,7 +13,7 @@ use crate::msg::{DemoFault, FaultKind};
 /// How long the last line stays.
 const FAREWELL_US: u64 = 60_000_000;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Tour {
     #[default]
     AwaitCluster,
@@ -44,9 +43,9 @@ struct Instruction {
 impl Tour {
     /// The next step, once the event of this one has happened.
     pub fn next(&self, model: &Model) -> Option<Self> {
-        let has = |node: &str, kind| model.demo_faults.iter().any(|fault| fault.node == node && fault.kind == kind);
+        let has = |node: &str, kind| model.demo.faults.iter().any(|fault| fault.node == node && fault.kind == kind);
         let leader = leader_of_whole_cluster(model).map(str::to_owned);
-        let still_leads = |node: &str| model.demo_faults.is_empty() && model.raft.leader_name() == Some(node);
+        let still_leads = |node: &str| model.demo.faults.is_empty() && model.cluster.raft.leader_name() == Some(node);
         let next = match self {
             Self::KillLeader(node) if has(node, FaultKind::Killed) => Self::AwaitElection(node.clone()),
             Self::CutLeaderOff(node) if has(node, FaultKind::Isolated) => Self::AwaitSuccessor(node.clone()),
@@ -127,7 +126,8 @@ impl Tour {
             },
             Self::RestoreQuorum => {
                 // A server that the leader has removed from Raft does not count for the quorum.
-                let is_removed = |node: &&str| !model.servers.iter().any(|row| row.node == *node && row.in_raft);
+                let is_removed =
+                    |node: &&str| !model.cluster.servers.iter().any(|row| row.node == *node && row.in_raft);
                 let remark = match killed_servers(model).count() {
                     1 => t!("one server is still missing"),
                     _ => t!("no quorum, o shows the way back without them"),
@@ -149,7 +149,7 @@ impl Tour {
             (Self::RestoreQuorum, FaultKind::Killed) => is_server(model, &fault.node),
             _ => false,
         };
-        model.demo_faults.iter().find(|fault| !is_asked(fault))
+        model.demo.faults.iter().find(|fault| !is_asked(fault))
     }
 }
 
@@ -170,31 +170,31 @@ fn removal(fault: &DemoFault) -> (String, String) {
 
 /// The leader, if no node has a fault and a voter may fail.
 fn leader_of_whole_cluster(model: &Model) -> Option<&str> {
-    let has_spare = matches!(model.verdict(), Verdict::Ok(quorum) if quorum.spare() > 0);
-    model.raft.leader_name().filter(|_| has_spare && model.is_live() && model.demo_faults.is_empty())
+    let has_spare = matches!(model.cluster.verdict(), Verdict::Ok(quorum) if quorum.spare() > 0);
+    model.cluster.raft.leader_name().filter(|_| has_spare && model.cluster.is_live() && model.demo.faults.is_empty())
 }
 
 /// The server that leads instead of this one.
 fn successor<'a>(model: &'a Model, node: &str) -> Option<&'a str> {
-    model.raft.leader_name().filter(|leader| *leader != node && model.raft.has_leader())
+    model.cluster.raft.leader_name().filter(|leader| *leader != node && model.cluster.raft.has_leader())
 }
 
 fn has_lost_quorum(model: &Model) -> bool {
-    matches!(model.verdict(), Verdict::NoQuorum { .. })
+    matches!(model.cluster.verdict(), Verdict::NoQuorum { .. })
 }
 
 fn is_server(model: &Model, node: &str) -> bool {
-    model.members.lan().any(|member| member.state.name == node && member.is_server())
+    model.cluster.members.lan().any(|member| member.state.name == node && member.is_server())
 }
 
 fn killed_servers(model: &Model) -> impl Iterator<Item = &str> {
-    let killed = model.demo_faults.iter().filter(|fault| fault.kind == FaultKind::Killed);
+    let killed = model.demo.faults.iter().filter(|fault| fault.kind == FaultKind::Killed);
     killed.map(|fault| fault.node.as_str()).filter(|node| is_server(model, node))
 }
 
 /// A running server. The one in use is spared, so that the console stays connected.
 fn next_victim(model: &Model) -> Option<&str> {
     let is_running = |node: &&str| killed_servers(model).all(|killed| killed != *node);
-    let servers = model.servers.iter().map(|row| row.node.as_str());
-    servers.filter(is_running).filter(|node| *node != model.agent_node()).min()
+    let servers = model.cluster.servers.iter().map(|row| row.node.as_str());
+    servers.filter(is_running).filter(|node| *node != model.cluster.agent_node()).min()
 }

@@ -7,10 +7,11 @@ use super::{clipboard, dialog, discovery, navigation, palette, selection};
 use crate::connection::AgentId;
 use crate::kind::ObjectKind;
 use crate::kind::lists::List;
+use crate::model::Model;
 use crate::model::export::{self, Format};
 use crate::model::list::scrolled;
 use crate::model::panes::Layout;
-use crate::model::{Model, Overlay, StatusMessage};
+use crate::model::place::{Overlay, StatusMessage};
 use crate::msg::{Action, CopyFormat, Effect, Motion, Screen, Zoom};
 use crate::subjects::keys::restore;
 use crate::subjects::raft::recovery;
@@ -19,8 +20,8 @@ use crate::text_field::Edit;
 
 pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     model.dirty = true;
-    model.status_message = None;
-    model.attention.gathered_in.take_if(|_| !only_browses(action));
+    model.place.status_message = None;
+    model.cluster.attention.gathered_in.take_if(|_| !only_browses(action));
     match action {
         Action::Show(screen) => navigation::show_screen(model, screen),
         Action::ShowCompare => {
@@ -31,8 +32,8 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::PreviousPane => move_focus(model, -1),
         Action::Move(motion) => go(model, motion),
         Action::SelectRow { kind, at } => select_row(model, kind, at),
-        Action::Open if model.overlay == Overlay::Columns => return change_list(model, action),
-        Action::Save if model.overlay == Overlay::Export => return save_list(model),
+        Action::Open if model.place.overlay == Overlay::Columns => return change_list(model, action),
+        Action::Save if model.place.overlay == Overlay::Export => return save_list(model),
         Action::Open => return (model.focused().open)(model),
         Action::Left | Action::Right => move_sideways(model, action),
         Action::FilterOpen
@@ -47,29 +48,29 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         | Action::Columns
         | Action::Export => return change_list(model, action),
         Action::Copy(format) => return copy(model, format),
-        Action::Freeze if model.event_log.follow => model.event_log.freeze(),
-        Action::Freeze | Action::Follow => model.event_log.follow(),
+        Action::Freeze if model.cluster.event_log.follow => model.cluster.event_log.freeze(),
+        Action::Freeze | Action::Follow => model.cluster.event_log.follow(),
         Action::NextLevel => return events::kind::next_level(model),
         Action::NextKind => {
-            model.event_log.kinds = model.event_log.kinds.next();
-            model.event_log.apply_filters();
+            model.cluster.event_log.kinds = model.cluster.event_log.kinds.next();
+            model.cluster.event_log.apply_filters();
         }
-        Action::ZoomPane => model.zoomed = !model.zoomed,
-        Action::NextValueFormat => model.keys.format = model.keys.format.next(),
+        Action::ZoomPane => model.place.zoomed = !model.place.zoomed,
+        Action::NextValueFormat => model.cluster.keys.format = model.cluster.keys.format.next(),
         Action::FolderHistory => restore::update::open_folder_history(model),
         Action::Versions => restore::update::open_selected_history(model),
         Action::NextList => return restore::update::next_list(model),
-        Action::PollNow if model.screen == Screen::Doctor => model.doctor.is_wanted = true,
+        Action::PollNow if model.place.screen == Screen::Doctor => model.cluster.doctor.is_wanted = true,
         Action::PollNow => {
-            model.keys.reading = None;
-            return vec![Effect::PollNow(model.active)];
+            model.cluster.keys.reading = None;
+            return vec![Effect::PollNow(model.cluster.active)];
         }
         Action::OtherAgent => return next_agent(model),
         Action::Datacenter => palette::open(model, "datacenter "),
         Action::Compare => return compare::update::choose(model),
         Action::Discover { with_token } => return discovery::begin(model, with_token),
         Action::Token => {
-            model.keys.reading = None;
+            model.cluster.keys.reading = None;
             return vec![Effect::AskToken];
         }
         Action::OpenDialog(kind) => return dialog::open(model, kind),
@@ -79,11 +80,11 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::TimeTravel(_) | Action::Play(_) | Action::Back | Action::Quit => {}
         Action::Impact => toggle(model, Overlay::Impact),
         Action::Recovery => toggle(model, Overlay::Recovery),
-        Action::DismissNotice => model.raft.lost_voters = None,
+        Action::DismissNotice => model.cluster.raft.lost_voters = None,
         Action::Save => return recovery::update::save(model),
         Action::ZoomTimeline(zoom) => {
-            let all = model.raft.timeline.span_us(model.now);
-            model.span.zoom(zoom == Zoom::In, all);
+            let all = model.cluster.raft.timeline.span_us(model.now);
+            model.place.span.zoom(zoom == Zoom::In, all);
         }
         Action::Demo(action) => return dialog::demo(model, action),
         Action::Palette => palette::open(model, ""),
@@ -106,11 +107,11 @@ fn change_list(model: &mut Model, action: Action) -> Vec<Effect> {
     match action {
         Action::Columns if focused_list(model).is_none() => {}
         Action::Columns | Action::Export => {
-            model.choice = 0;
+            model.place.choice = 0;
             toggle(model, if action == Action::Columns { Overlay::Columns } else { Overlay::Export });
         }
         Action::FindNext | Action::FindPrevious => {
-            model.pinned_node = None;
+            model.place.pinned_node = None;
             return find(model, action == Action::FindNext);
         }
         Action::NextSort | Action::ReverseSort => sort(model, action),
@@ -122,7 +123,7 @@ fn change_list(model: &mut Model, action: Action) -> Vec<Effect> {
         }
         Action::Open => {
             if let Some(list) = focused_list(model)
-                && let Some(column) = list.choices(model).get(model.choice)
+                && let Some(column) = list.choices(model).get(model.place.choice)
             {
                 list.toggle(model, *column);
             }
@@ -133,32 +134,32 @@ fn change_list(model: &mut Model, action: Action) -> Vec<Effect> {
 }
 
 fn show(model: &mut Model, overlay: Overlay) {
-    model.overlay = overlay;
-    model.overlay_top = 0;
+    model.place.overlay = overlay;
+    model.place.overlay_top = 0;
 }
 
 fn toggle(model: &mut Model, overlay: Overlay) {
-    show(model, if model.overlay == overlay { Overlay::None } else { overlay });
+    show(model, if model.place.overlay == overlay { Overlay::None } else { overlay });
 }
 
 fn move_focus(model: &mut Model, by: isize) {
-    model.pinned_node = None;
+    model.place.pinned_node = None;
     // Members has one pane, which shows the LAN or the WAN pool.
-    if model.screen == Screen::Members {
-        return model.members.switch_pool();
+    if model.place.screen == Screen::Members {
+        return model.cluster.members.switch_pool();
     }
-    let kinds: Vec<_> = ObjectKind::on(model.screen).collect();
+    let kinds: Vec<_> = ObjectKind::on(model.place.screen).collect();
     let at = (focus_position(model) + kinds.len()).saturating_add_signed(by) % kinds.len();
     navigation::focus(model, kinds[at]);
 }
 
 fn focus_position(model: &Model) -> usize {
-    ObjectKind::on(model.screen).position(|kind| kind == model.focused()).unwrap_or(0)
+    ObjectKind::on(model.place.screen).position(|kind| kind == model.focused()).unwrap_or(0)
 }
 
 fn select_row(model: &mut Model, kind: &'static ObjectKind, at: usize) {
     navigation::focus(model, kind);
-    model.pinned_node = None;
+    model.place.pinned_node = None;
     if let Some(list) = model.focused().list {
         list.select(model, at);
     }
@@ -166,51 +167,51 @@ fn select_row(model: &mut Model, kind: &'static ObjectKind, at: usize) {
 
 /// Moves the focus without starting again at the other end.
 fn move_sideways(model: &mut Model, action: Action) {
-    let count = ObjectKind::on(model.screen).count();
+    let count = ObjectKind::on(model.place.screen).count();
     let at = focus_position(model);
     let text = match action {
-        Action::Left if model.overlay != Overlay::None => return show(model, Overlay::None),
-        _ if model.overlay != Overlay::None => t!("j and k scroll, esc closes this"),
+        Action::Left if model.place.overlay != Overlay::None => return show(model, Overlay::None),
+        _ if model.place.overlay != Overlay::None => t!("j and k scroll, esc closes this"),
         Action::Left if at > 0 => return move_focus(model, -1),
         Action::Right if at + 1 < count => return move_focus(model, 1),
         _ if count == 1 => t!("this screen has one pane: numbers open the other screens"),
         Action::Left => t!("this is the first pane: l goes to the next one"),
         _ => t!("this is the last pane: h goes to the one before"),
     };
-    model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text: text.to_owned() });
+    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text: text.to_owned() });
 }
 
 /// Scrolls the open overlay, or moves the selection of the focused pane.
 fn go(model: &mut Model, motion: Motion) {
-    if model.overlay == Overlay::None {
+    if model.place.overlay == Overlay::None {
         return selection::select(model, motion);
     }
     let page = usize::from(model.body_height().max(2)) / 2;
-    let choices = match model.overlay {
+    let choices = match model.place.overlay {
         Overlay::Columns => model.focused().list.map(|list| list.choices(model).len()),
         Overlay::Export => Some(Format::ALL.len()),
         _ => None,
     };
-    let at = if choices.is_some() { model.choice } else { model.overlay_top };
+    let at = if choices.is_some() { model.place.choice } else { model.place.overlay_top };
     let to = scrolled(at, motion, page);
     match choices {
-        Some(choices) => model.choice = to.min(choices.saturating_sub(1)),
-        None => model.overlay_top = to,
+        Some(choices) => model.place.choice = to.min(choices.saturating_sub(1)),
+        None => model.place.overlay_top = to,
     }
 }
 
 /// Undoes one level: the dialog or overlay, the filter, the zoom, the inner pane, the link that was followed. Returns
 /// whether there was one.
 pub(super) fn back(model: &mut Model) -> bool {
-    if model.dialog.is_some() {
+    if model.place.dialog.is_some() {
         dialog::close(model);
-    } else if model.overlay != Overlay::None {
+    } else if model.place.overlay != Overlay::None {
         show(model, Overlay::None);
     } else if let Some(filter) = model.filter_mut().filter(|filter| filter.open || !filter.text.is_empty()) {
         filter.open = false;
         filter.wipe();
-    } else if model.zoomed && model.layout() != Layout::Single {
-        model.zoomed = false;
+    } else if model.place.zoomed && model.layout() != Layout::Single {
+        model.place.zoomed = false;
     } else {
         return navigation::back(model);
     }
@@ -224,7 +225,7 @@ fn filter(model: &mut Model, action: Action) {
         navigation::focus(model, original);
     }
     // The operator looks for another row.
-    model.pinned_node = None;
+    model.place.pinned_node = None;
     // A time is gone to, not filtered by.
     let is_time = model.focused().list.is_some_and(|list| list.sought_time(model).is_some());
     let Some(filter) = model.filter_mut() else { return };
@@ -267,7 +268,7 @@ fn find(model: &mut Model, is_forward: bool) -> Vec<Effect> {
             message = t!("match {at} of {count}", at = next + 1, count = found.len());
         }
     }
-    model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text: message });
+    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text: message });
     effects
 }
 
@@ -276,7 +277,7 @@ fn focused_list(model: &mut Model) -> Option<&'static dyn List> {
     let list = model.focused().list;
     if list.is_none() {
         let text = t!("this pane has no list with columns: tab goes to the next one").to_owned();
-        model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
+        model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
     }
     list
 }
@@ -292,13 +293,13 @@ fn sort(model: &mut Model, action: Action) {
 
 /// Writes the focused list in the selected format.
 fn save_list(model: &mut Model) -> Vec<Effect> {
-    let format = Format::ALL[model.choice.min(Format::ALL.len() - 1)];
+    let format = Format::ALL[model.place.choice.min(Format::ALL.len() - 1)];
     show(model, Overlay::None);
     match export::text(model, format) {
         Some(text) => vec![Effect::Save { name: export::file_name(model, format), text }],
         None => {
             let text = t!("nothing to export yet").to_owned();
-            model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
+            model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
             Vec::new()
         }
     }
@@ -315,20 +316,21 @@ fn copy(model: &mut Model, format: CopyFormat) -> Vec<Effect> {
         Some(text) => (Mark::Good, t!("copied: {text}", text)),
         None => (Mark::Unknown, t!("nothing to copy from this row").to_owned()),
     };
-    model.status_message = Some(StatusMessage { at: model.now, mark, text: message });
+    model.place.status_message = Some(StatusMessage { at: model.now, mark, text: message });
     text.map(Effect::Copy).into_iter().collect()
 }
 
 fn next_agent(model: &mut Model) -> Vec<Effect> {
-    let count = model.agents.len();
-    let can_be_used = |at: &usize| model.agents[*at].can_be_used();
-    let Some(next) = (1..count).map(|step| (usize::from(model.active.0) + step) % count).find(can_be_used) else {
+    let count = model.cluster.agents.len();
+    let can_be_used = |at: &usize| model.cluster.agents[*at].can_be_used();
+    let Some(next) = (1..count).map(|step| (usize::from(model.cluster.active.0) + step) % count).find(can_be_used)
+    else {
         palette::open(model, "context ");
         return Vec::new();
     };
-    model.active = AgentId(u8::try_from(next).unwrap_or(0));
-    model.is_loading_snapshot = false;
-    model.poll_errors.clear();
-    model.keys.reading = None;
-    vec![Effect::Attach(model.active)]
+    model.cluster.active = AgentId(u8::try_from(next).unwrap_or(0));
+    model.cluster.is_loading_snapshot = false;
+    model.cluster.poll_errors.clear();
+    model.cluster.keys.reading = None;
+    vec![Effect::Attach(model.cluster.active)]
 }

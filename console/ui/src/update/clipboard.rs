@@ -18,7 +18,7 @@ pub(super) fn text(model: &Model, format: CopyFormat) -> Option<String> {
         CopyFormat::Command if let Some(report) = (kind.report)(model) => Some(report),
         CopyFormat::Command => {
             let (subcommand, flags) = (kind.command)(model)?;
-            let program = model.program();
+            let program = model.cluster.program();
             let address = quoted(own_agent::agent_address(model));
             Some(format!("{program} {subcommand} -http-addr={address}{flags}"))
         }

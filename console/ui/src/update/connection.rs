@@ -6,14 +6,15 @@ use shared_text::t;
 use shared_time::WallTime;
 
 use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Route};
-use crate::model::{Agent, Model};
+use crate::model::Model;
+use crate::model::agent::Agent;
 use crate::subjects::events::log_entries;
 use crate::subjects::events::state::{Kind, NewEntry};
 
 /// Handles a new connection state. Returns whether the screen changed.
 pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state: ConnectionState) -> bool {
     model.now = model.now.max(at);
-    let Some(agent) = model.agent_mut(id) else { return false };
+    let Some(agent) = model.cluster.agent_mut(id) else { return false };
     let was_live = matches!(agent.connection, ConnectionState::Live { .. });
     let was_lost = agent.lost_at.is_some();
     let had_contact = agent.last_contact.is_some();
@@ -55,28 +56,28 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
         }
         _ => None,
     };
-    if was_live && !matches!(state, ConnectionState::Live { .. }) && id == model.active {
-        model.checks.gaps.begin(at);
+    if was_live && !matches!(state, ConnectionState::Live { .. }) && id == model.cluster.active {
+        model.cluster.checks.gaps.begin(at);
     }
-    let Some(agent) = model.agent_mut(id) else { return false };
+    let Some(agent) = model.cluster.agent_mut(id) else { return false };
     let goes_live = matches!(state, ConnectionState::Live { .. });
     let was_source = is_source(agent, at);
     update_witness(agent, at, &state);
     agent.connection = state;
-    if was_source && !model.agents.iter().any(|agent| is_source(agent, at)) {
-        model.raft.connection_lost(at);
+    if was_source && !model.cluster.agents.iter().any(|agent| is_source(agent, at)) {
+        model.cluster.raft.connection_lost(at);
     }
     if let Some((level, mark, text)) = message {
-        model.event_log.push(NewEntry { at, node: "console".into(), kind: Kind::Console, level, mark, text });
+        model.cluster.event_log.push(NewEntry { at, node: "console".into(), kind: Kind::Console, level, mark, text });
     }
     if goes_live && !was_live {
-        if id != model.active && !model.is_live() {
-            model.active = id;
+        if id != model.cluster.active && !model.cluster.is_live() {
+            model.cluster.active = id;
             log_entries::console(model, at, Mark::Good, t!("now connected to {address}", address));
         }
-        if id == model.active {
-            model.poll_errors.clear();
-            model.is_loading_snapshot = false;
+        if id == model.cluster.active {
+            model.cluster.poll_errors.clear();
+            model.cluster.is_loading_snapshot = false;
         }
     }
     true
@@ -111,14 +112,14 @@ fn update_witness(agent: &mut Agent, at: WallTime, state: &ConnectionState) {
 }
 
 pub(super) fn route_found(model: &mut Model, id: AgentId, route: Route) -> bool {
-    let Some(agent) = model.agent_mut(id) else { return false };
+    let Some(agent) = model.cluster.agent_mut(id) else { return false };
     agent.route = route;
     true
 }
 
 pub(super) fn contact(model: &mut Model, id: AgentId, at: WallTime, rtt_us: Option<u64>) -> bool {
     model.now = model.now.max(at);
-    let Some(agent) = model.agent_mut(id) else { return false };
+    let Some(agent) = model.cluster.agent_mut(id) else { return false };
     agent.last_contact = Some(at);
     // The header shows the new value with the next tick.
     agent.rtt_us = rtt_us.or(agent.rtt_us);

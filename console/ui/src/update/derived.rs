@@ -11,9 +11,10 @@ use shared_text::t;
 
 use super::{dialog, discovery, lookup, operation, selection, task, tour};
 use crate::kind::ObjectKind;
+use crate::model::Model;
 use crate::model::list::SelectionMode;
 use crate::model::panes::Layout;
-use crate::model::{Model, Overlay};
+use crate::model::place::Overlay;
 use crate::msg::Effect;
 use crate::subjects::events::log_entries;
 use crate::subjects::keys::restore;
@@ -26,31 +27,31 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     if let Some(past) = &mut model.past {
         refresh_derived(past);
     }
-    let members = model.members.lan().map(|member| LanMember { state: &member.state, since: member.since });
-    let rows = server::rows(&model.raft, &model.raft.elections, members);
+    let members = model.cluster.members.lan().map(|member| LanMember { state: &member.state, since: member.since });
+    let rows = server::rows(&model.cluster.raft, &model.cluster.raft.elections, members);
     let roles = |rows: &[ServerRow]| rows.iter().map(|row| (row.id.clone(), row.role)).collect::<Vec<_>>();
-    if roles(&rows) != roles(&model.servers) {
+    if roles(&rows) != roles(&model.cluster.servers) {
         // Members can be sorted and filtered by role.
-        model.members.table.invalidate();
+        model.cluster.members.table.invalidate();
     }
-    model.servers = rows;
-    model.impacts = impact::impacts(&model.servers);
-    if model.raft.unobserved_since.is_none() && !model.raft.reports.is_empty() {
+    model.cluster.servers = rows;
+    model.cluster.impacts = impact::impacts(&model.cluster.servers);
+    if model.cluster.raft.unobserved_since.is_none() && !model.cluster.raft.reports.is_empty() {
         timeline(model);
     }
     catalog::expire_registrations(model);
     let second = model.second();
-    if model.attention.gathered_in.replace(second) != Some(second) {
-        model.members.find_late(model.now);
-        model.attention.rows = attention::gather(model);
+    if model.cluster.attention.gathered_in.replace(second) != Some(second) {
+        model.cluster.members.find_late(model.now);
+        model.cluster.attention.rows = attention::gather(model);
     }
     refresh_panes(model);
     // Operations and dialogs always refer to the present.
     if model.moment.is_none() {
         if model.setup.demo
-            && let Some(next) = model.tour.next(model)
+            && let Some(next) = model.demo.tour.next(model)
         {
-            model.tour = next;
+            model.demo.tour = next;
         }
         tour::select_target(model);
         operation::advance(model);
@@ -62,11 +63,11 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
         effects.extend(lookup::effects(model));
         effects.extend(restore::update::effects(model));
         if let Some(past) = &mut model.past {
-            past.lookup.clone_from(&model.lookup);
+            past.cluster.lookup.clone_from(&model.cluster.lookup);
         }
         effects.extend(compare::update::watch(model));
         effects.extend(catalog::watch(model));
-        if model.is_refused() && !std::mem::replace(&mut model.was_token_asked, true) {
+        if model.cluster.is_refused() && !std::mem::replace(&mut model.cluster.was_token_asked, true) {
             effects.push(Effect::AskToken);
         }
         return effects;
@@ -75,7 +76,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
 }
 
 fn refresh_panes(model: &mut Model) {
-    let screen = model.screen;
+    let screen = model.place.screen;
     // Two panes with one list must not both scroll it.
     let is_mirrored = |kind| ObjectKind::on(screen).any(|it| it.mirrors == Some(kind) && it.list.is_some());
     let always = ObjectKind::all().filter(|kind| kind.pane.is_refreshed_while_hidden && !is_mirrored(kind));
@@ -87,8 +88,8 @@ fn refresh_panes(model: &mut Model) {
 
 /// Protects the selection of a row that is shown elsewhere or about to be changed.
 fn selection_mode(model: &Model, kind: &'static ObjectKind) -> SelectionMode {
-    let is_pinned = model.pinned_node.is_some() && kind.lists_nodes;
-    let shows_detail = model.focused() == kind && model.overlay == Overlay::Detail;
+    let is_pinned = model.place.pinned_node.is_some() && kind.lists_nodes;
+    let shows_detail = model.focused() == kind && model.place.overlay == Overlay::Detail;
     if is_pinned || shows_detail { SelectionMode::Held } else { (kind.pane.selection_mode)(model) }
 }
 
@@ -104,18 +105,18 @@ pub(super) fn page(model: &Model, kind: &'static ObjectKind) -> usize {
 /// Records the current role of each server on the timeline. More precise records from events are kept.
 fn timeline(model: &mut Model) {
     let now = model.now;
-    let has_leader = model.raft.has_leader();
+    let has_leader = model.cluster.raft.has_leader();
     // Polling reports the term after the leader's name.
-    if let Some((term, since)) = model.raft.leader_info().and_then(|info| info.term.zip(info.since)) {
-        model.raft.timeline.terms.entry(term).or_insert(since);
+    if let Some((term, since)) = model.cluster.raft.leader_info().and_then(|info| info.term.zip(info.since)) {
+        model.cluster.raft.timeline.terms.entry(term).or_insert(since);
     }
-    let is_unseen = matches!(model.raft.leader, Leader::Unseen { .. });
+    let is_unseen = matches!(model.cluster.raft.leader, Leader::Unseen { .. });
     let mut changes = Vec::new();
-    for row in &model.servers {
+    for row in &model.cluster.servers {
         if row.node != row.id && !row.node.is_empty() {
-            model.raft.timeline.rename(&row.id, &row.node);
+            model.cluster.raft.timeline.rename(&row.id, &row.node);
         }
-        let before = model.raft.timeline.at(&row.node, now);
+        let before = model.cluster.raft.timeline.at(&row.node, now);
         let phase = match row.role {
             // A server may respond until the moment it leaves.
             _ if row.status == Some(MemberStatus::Left) => Phase::Down,
@@ -131,8 +132,8 @@ fn timeline(model: &mut Model) {
         };
         if phase == Phase::CutOff {
             let since = row.down_since.unwrap_or(now);
-            model.network.overturn(&row.node, since);
-            if model.raft.timeline.record_cut_off(&row.node, since, now) {
+            model.cluster.network.overturn(&row.node, since);
+            if model.cluster.raft.timeline.record_cut_off(&row.node, since, now) {
                 changes.push((Mark::Warning, t!("{name} is cut off", name = row.node)));
             }
             continue;
@@ -140,7 +141,7 @@ fn timeline(model: &mut Model) {
         if before == Some(Phase::CutOff) && matches!(phase, Phase::Follower | Phase::Leader) {
             changes.push((Mark::Good, t!("{name} has contact with the other servers again", name = row.node)));
         }
-        model.raft.timeline.record(&row.node, now, phase);
+        model.cluster.raft.timeline.record(&row.node, now, phase);
     }
     for (mark, text) in changes {
         log_entries::raft(model, now, "console", mark, text);

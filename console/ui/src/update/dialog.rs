@@ -9,10 +9,11 @@ use shared_time::WallTime;
 use super::{operation, selection, task};
 use crate::actions::{self, AnyAction, Opening, Plan};
 use crate::change_request::{AddressProbe, ProbeResult};
+use crate::model::Model;
 use crate::model::dialog::{Dialog, Field, Form, InsertResult};
 use crate::model::operation::Operation;
+use crate::model::place::{Overlay, StatusMessage};
 use crate::model::task::{TaskRun, TaskState};
-use crate::model::{Model, Overlay, StatusMessage};
 use crate::msg::{DemoAction, DemoFault, DialogKey, Effect};
 use crate::subjects::events::state::{Kind, NewEntry};
 use crate::subjects::keys::editor;
@@ -25,7 +26,7 @@ pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
         return reject(model, why.to_owned());
     }
     // There is one task at a time.
-    let is_busy = model.task.as_ref().is_some_and(|run| !run.has_ended());
+    let is_busy = model.cluster.task.as_ref().is_some_and(|run| !run.has_ended());
     if is_busy && matches!(kind, OperationKind::Task(_)) {
         set(model, Some(Dialog::Running { subject: String::new() }));
         return Vec::new();
@@ -52,23 +53,23 @@ pub(crate) fn show(model: &mut Model, action: AnyAction) {
 }
 
 fn set(model: &mut Model, dialog: Option<Dialog>) {
-    model.overlay = if dialog.is_some() { Overlay::Dialog } else { Overlay::None };
-    model.overlay_top = 0;
-    model.dialog = dialog;
+    model.place.overlay = if dialog.is_some() { Overlay::Dialog } else { Overlay::None };
+    model.place.overlay_top = 0;
+    model.place.dialog = dialog;
 }
 
 pub(crate) fn reject(model: &mut Model, text: String) -> Vec<Effect> {
-    model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
+    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
     Vec::new()
 }
 
 fn probe_effect(model: &Model, probe: Option<AddressProbe>) -> Vec<Effect> {
-    probe.map(|probe| Effect::Probe { agent: model.active, probe }).into_iter().collect()
+    probe.map(|probe| Effect::Probe { agent: model.cluster.active, probe }).into_iter().collect()
 }
 
 /// Handles a key in the open dialog.
 pub(super) fn key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
-    match &model.dialog {
+    match &model.place.dialog {
         Some(Dialog::Asking(_)) => return form_key(model, key),
         Some(Dialog::Running { .. }) => return task_key(model, key),
         Some(Dialog::Sent(_)) if key == DialogKey::Confirm => close(model),
@@ -79,7 +80,7 @@ pub(super) fn key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
 
 /// Handles a key in a dialog that shows the steps of a task.
 fn task_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
-    match (key, model.task.as_ref().map(|run| &run.state)) {
+    match (key, model.cluster.task.as_ref().map(|run| &run.state)) {
         (DialogKey::Char('y'), Some(TaskState::Asking { .. } | TaskState::Planned)) => return task::proceed(model),
         (DialogKey::Char('s'), _) => return task::stop(model),
         (DialogKey::Confirm, Some(TaskState::Ended { .. })) => close(model),
@@ -146,9 +147,9 @@ fn next_choice(model: &mut Model) -> Vec<Effect> {
 
 /// Changes the open form, with the rest of the model at hand.
 fn with_form<T>(model: &mut Model, change: impl FnOnce(&mut Form, &Model) -> T) -> Option<T> {
-    let mut dialog = model.dialog.take();
+    let mut dialog = model.place.dialog.take();
     let result = if let Some(Dialog::Asking(form)) = &mut dialog { Some(change(form, model)) } else { None };
-    model.dialog = dialog;
+    model.place.dialog = dialog;
     result
 }
 
@@ -187,14 +188,14 @@ fn confirm(model: &mut Model) -> Vec<Effect> {
 }
 
 pub(super) fn close(model: &mut Model) {
-    match model.dialog.take() {
+    match model.place.dialog.take() {
         Some(Dialog::Asking(form)) => form.action.get().cancel(model),
         Some(Dialog::Sent(ids)) => {
             let is_unanswered = |operation: &&Operation| operation.finished.is_none() && operation.accepted.is_none();
-            if let Some(operation) = ids.filter_map(|id| model.operations.find(id)).find(is_unanswered) {
+            if let Some(operation) = ids.filter_map(|id| model.cluster.operations.find(id)).find(is_unanswered) {
                 let title = operation.title();
                 let text = t!("{title}: stopped waiting, the change may still happen", title);
-                model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
+                model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
             }
         }
         Some(Dialog::Running { .. }) | None => {}
@@ -213,15 +214,15 @@ fn send(model: &mut Model) -> Vec<Effect> {
     let mut action = form.action.clone();
     action.get_mut().begin(model);
     if let OperationKind::Task(task) = action.get().kind() {
-        model.task = Some(TaskRun::new(task, None));
+        model.cluster.task = Some(TaskRun::new(task, None));
         set(model, Some(Dialog::Running { subject: action.get().subject().to_owned() }));
     }
     match plan {
         Plan::Send(delivery) => {
-            let first = model.operations.next_id();
+            let first = model.cluster.operations.next_id();
             let effects =
                 delivery.requests.iter().map(|request| operation::begin(model, &action, &delivery, request)).collect();
-            set(model, Some(Dialog::Sent(first..model.operations.next_id())));
+            set(model, Some(Dialog::Sent(first..model.cluster.operations.next_id())));
             effects
         }
         Plan::Run(job) => task::run(model, job),
@@ -270,13 +271,13 @@ pub(super) fn demo_done(
     faults: Vec<DemoFault>,
 ) -> bool {
     model.now = model.now.max(at);
-    model.demo_faults = faults;
+    model.demo.faults = faults;
     let (mark, level, text) = match result {
         Ok(text) => (Mark::Warning, Level::Warn, text),
         Err(text) => (Mark::Unknown, Level::Info, text),
     };
     let text = format!("{node} {text}");
-    model.status_message = Some(StatusMessage { at, mark, text: text.clone() });
-    model.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text });
+    model.place.status_message = Some(StatusMessage { at, mark, text: text.clone() });
+    model.cluster.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text });
     true
 }

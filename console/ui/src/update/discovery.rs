@@ -8,8 +8,10 @@ use shared_text::t;
 use shared_time::WallTime;
 
 use crate::connection::{AgentId, ConnectionError};
+use crate::model::Model;
+use crate::model::agent::Agent;
 use crate::model::discovery::{self, Attempt, Discover, Discovered};
-use crate::model::{Agent, Model, StatusMessage};
+use crate::model::place::StatusMessage;
 use crate::msg::{DiscoveredServer, Effect, RaftPort};
 use crate::subjects::events::log_entries;
 
@@ -24,28 +26,29 @@ const SERVERS_MAX: usize = 32;
 pub(super) fn begin(model: &mut Model, with_token: bool) -> Vec<Effect> {
     let servers = discovery::without_own_connection(model);
     let text = match servers.as_slice() {
-        _ if !model.members.known => t!("no member list yet").to_owned(),
+        _ if !model.cluster.members.known => t!("no member list yet").to_owned(),
         [] => t!("all running servers are connected").to_owned(),
         servers => t!("asking {names}", names = names(servers.iter().map(|server| &server.node))),
     };
-    model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
+    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
     if servers.is_empty() {
         return Vec::new();
     }
-    model.discovery.asked = servers.iter().map(|server| server.node.clone()).collect();
+    model.cluster.discovery.asked = servers.iter().map(|server| server.node.clone()).collect();
     vec![Effect::Discover { agent: given_agent(model), servers, with_token }]
 }
 
 /// The agent that was given at the start and whose port, certificates and token the others share.
 pub(super) fn given_agent(model: &Model) -> AgentId {
-    model.agent().and_then(|agent| agent.discovered).map_or(model.active, |discovered| discovered.like)
+    model.cluster.agent().and_then(|agent| agent.discovered).map_or(model.cluster.active, |discovered| discovered.like)
 }
 
 /// The requests that are due without a key.
 pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
     let mut effects = connect(model);
-    let is_ready = model.setup.discover != Discover::Off && model.is_live() && !model.is_loading_snapshot;
-    let Some(agent) = model.agent().filter(|agent| is_ready && !agent.is_remote()) else { return effects };
+    let is_ready =
+        model.setup.discover != Discover::Off && model.cluster.is_live() && !model.cluster.is_loading_snapshot;
+    let Some(agent) = model.cluster.agent().filter(|agent| is_ready && !agent.is_remote()) else { return effects };
     // Behind ssh, the addresses of the servers mean other hosts here, or none.
     let is_same_network = !address::is_ssh(&agent.address);
     effects.extend(search(model));
@@ -56,24 +59,24 @@ pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
 }
 
 fn is_due(model: &Model, last: WallTime, (with_leader, without): (u64, u64)) -> bool {
-    model.now.micros_since(last) >= if model.raft.has_leader() { with_leader } else { without }
+    model.now.micros_since(last) >= if model.cluster.raft.has_leader() { with_leader } else { without }
 }
 
 /// One request for each server, so that one that hangs does not delay the others.
 fn search(model: &mut Model) -> Vec<Effect> {
     let servers = discovery::undiscovered(model);
-    model.discovery.attempts.retain(|node, _| servers.iter().any(|server| server.node == *node));
+    model.cluster.discovery.attempts.retain(|node, _| servers.iter().any(|server| server.node == *node));
     let agent = given_agent(model);
     let with_token = model.setup.discover == Discover::WithToken;
     let mut effects = Vec::new();
     for server in servers.into_iter().take(SERVERS_MAX) {
-        let last = model.discovery.attempts.get(&server.node);
+        let last = model.cluster.discovery.attempts.get(&server.node);
         // A server that has just joined or returned opens its HTTP port a moment later.
-        let member = model.members.find(shared_events::Pool::Lan, &server.node);
+        let member = model.cluster.members.find(shared_events::Pool::Lan, &server.node);
         let is_new = member.and_then(|it| it.since).is_some_and(|at| model.now.micros_since(at) < SEARCH_PAUSE_US.0);
         let pauses = if is_new { (SEARCH_PAUSE_US.1, SEARCH_PAUSE_US.1) } else { SEARCH_PAUSE_US };
         if last.is_none_or(|last| !last.is_running && is_due(model, last.at, pauses)) {
-            let attempt = model.discovery.attempts.entry(server.node.clone()).or_default();
+            let attempt = model.cluster.discovery.attempts.entry(server.node.clone()).or_default();
             (attempt.at, attempt.is_running) = (model.now, true);
             effects.push(Effect::Discover { agent, servers: vec![server], with_token });
         }
@@ -83,16 +86,17 @@ fn search(model: &mut Model) -> Vec<Effect> {
 
 /// A closed Raft port tells a stopped server from one behind a partition.
 fn probe(model: &mut Model) -> Option<Effect> {
-    let raft = &model.raft;
+    let raft = &model.cluster.raft;
     let is_wanted = |peer: &&Peer| {
         let is_lost = !raft.has_leader() && raft.leader != Leader::Unknown;
-        let is_suspect = raft.stopped.contains_key(&peer.id) || model.discovery.raft_ports.contains_key(&peer.id);
+        let is_suspect =
+            raft.stopped.contains_key(&peer.id) || model.cluster.discovery.raft_ports.contains_key(&peer.id);
         raft.report_of(peer).is_none() && (is_lost || is_suspect)
     };
     let wanted = raft.peers.iter().filter(is_wanted).take(SERVERS_MAX);
     let ports: Vec<RaftPort> = wanted.map(|it| RaftPort { id: it.id.clone(), address: it.address.clone() }).collect();
-    let is_due = model.discovery.probed_at.is_none_or(|at| is_due(model, at, PROBE_PAUSE_US));
-    let discovery = &mut model.discovery;
+    let is_due = model.cluster.discovery.probed_at.is_none_or(|at| is_due(model, at, PROBE_PAUSE_US));
+    let discovery = &mut model.cluster.discovery;
     discovery.raft_ports.retain(|id, _| ports.iter().any(|port| port.id == *id));
     if ports.is_empty() || discovery.is_probing || !is_due {
         return None;
@@ -104,29 +108,32 @@ fn probe(model: &mut Model) -> Option<Effect> {
 /// Applies the result of a probe. Ports in neither list did not answer.
 pub(super) fn probed(model: &mut Model, at: WallTime, open: Vec<String>, closed: Vec<String>) -> bool {
     model.now = model.now.max(at);
-    let before = std::mem::take(&mut model.discovery.raft_ports);
+    let before = std::mem::take(&mut model.cluster.discovery.raft_ports);
     let closed = closed.into_iter().map(|id| (id.clone(), before.get(&id).copied().flatten().or(Some(at))));
     // An open port matters only against a refusal at the HTTP port.
     let refuses = |id: &String| {
         let is_it = |agent: &&Agent| agent.identity.as_ref().is_some_and(|identity| identity.node_id == *id);
-        model.agents.iter().filter(is_it).any(|agent| agent.refused_since.is_some())
+        model.cluster.agents.iter().filter(is_it).any(|agent| agent.refused_since.is_some())
     };
-    model.discovery.raft_ports = open.into_iter().filter(refuses).map(|id| (id, None)).chain(closed).collect();
-    model.discovery.is_probing = false;
-    model.discovery.raft_ports != before
+    model.cluster.discovery.raft_ports = open.into_iter().filter(refuses).map(|id| (id, None)).chain(closed).collect();
+    model.cluster.discovery.is_probing = false;
+    model.cluster.discovery.raft_ports != before
 }
 
 /// Adds the servers that answered, and reports the others.
 pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: Vec<DiscoveredServer>) -> bool {
     model.now = model.now.max(at);
     let like = given_agent(model);
-    let is_asked = servers.iter().filter(|server| model.discovery.asked.remove(&server.node)).count() > 0;
+    let is_asked = servers.iter().filter(|server| model.cluster.discovery.asked.remove(&server.node)).count() > 0;
     let mut connected = Vec::new();
     let mut refused = Vec::new();
     let mut failed = Vec::new();
     for DiscoveredServer { node, address, error } in servers {
-        let before =
-            model.discovery.attempts.insert(node.clone(), Attempt { at, is_running: false, error: error.clone() });
+        let before = model
+            .cluster
+            .discovery
+            .attempts
+            .insert(node.clone(), Attempt { at, is_running: false, error: error.clone() });
         if error.is_none() {
             add(model, &address, Discovered { like, with_token, is_requested: false });
         }
@@ -153,22 +160,26 @@ pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: 
         log_entries::console(model, at, mark, text.clone());
     }
     if is_asked {
-        model.status_message = Some(StatusMessage { at, mark, text: texts.join("; ") });
+        model.place.status_message = Some(StatusMessage { at, mark, text: texts.join("; ") });
     }
     true
 }
 
 fn add(model: &mut Model, address: &str, discovered: Discovered) {
-    let is_full = model.agents.len() >= usize::from(u8::MAX);
-    if !is_full && !model.agents.iter().any(|agent| agent.address == address) {
-        model.agents.push(Agent { address: address.to_owned(), discovered: Some(discovered), ..Agent::default() });
+    let is_full = model.cluster.agents.len() >= usize::from(u8::MAX);
+    if !is_full && !model.cluster.agents.iter().any(|agent| agent.address == address) {
+        model.cluster.agents.push(Agent {
+            address: address.to_owned(),
+            discovered: Some(discovered),
+            ..Agent::default()
+        });
     }
 }
 
 /// The requests to connect to agents that were added since the last call.
 fn connect(model: &mut Model) -> Vec<Effect> {
     let mut effects = Vec::new();
-    for (id, agent) in (0..=u8::MAX).zip(&mut model.agents) {
+    for (id, agent) in (0..=u8::MAX).zip(&mut model.cluster.agents) {
         if let Some(Discovered { like, with_token, is_requested }) = &mut agent.discovered
             && !std::mem::replace(is_requested, true)
         {

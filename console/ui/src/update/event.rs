@@ -35,31 +35,31 @@ pub(super) fn frame(model: &mut Model, at: WallTime, frame: StreamFrame) -> bool
     match frame {
         StreamFrame::SnapshotBegin => {
             begin_snapshot(model);
-            model.reset_reason = None;
+            model.cluster.reset_reason = None;
         }
         StreamFrame::SnapshotEnd => {
-            let was_loading = std::mem::take(&mut model.is_loading_snapshot);
+            let was_loading = std::mem::take(&mut model.cluster.is_loading_snapshot);
             if was_loading {
-                model.members.end_snapshot();
+                model.cluster.members.end_snapshot();
             }
             leadership::settle(model);
-            model.is_loading_snapshot = was_loading;
-            for event in std::mem::take(&mut model.deferred_events) {
+            model.cluster.is_loading_snapshot = was_loading;
+            for event in std::mem::take(&mut model.cluster.deferred_events) {
                 apply(model, at, event, false);
             }
-            model.is_loading_snapshot = false;
+            model.cluster.is_loading_snapshot = false;
             apply_other_agents_events(model, at);
-            if let Some(reason) = model.reset_reason.take() {
+            if let Some(reason) = model.cluster.reset_reason.take() {
                 log_entries::console(model, at, Mark::Warning, t!("the agent sends a new snapshot: {reason}", reason));
             }
         }
         StreamFrame::Reset { reason } => {
             begin_snapshot(model);
             // Logged when the agent is known: it may have been restarted.
-            model.reset_reason = Some(reason);
+            model.cluster.reset_reason = Some(reason);
         }
         StreamFrame::Lagged { missed } => {
-            model.event_log.missed = model.event_log.missed.saturating_add(missed);
+            model.cluster.event_log.missed = model.cluster.event_log.missed.saturating_add(missed);
             log_entries::console(
                 model,
                 at,
@@ -72,9 +72,9 @@ pub(super) fn frame(model: &mut Model, at: WallTime, frame: StreamFrame) -> bool
 }
 
 fn begin_snapshot(model: &mut Model) {
-    model.is_loading_snapshot = true;
-    model.deferred_events.clear();
-    model.members.begin_snapshot(None);
+    model.cluster.is_loading_snapshot = true;
+    model.cluster.deferred_events.clear();
+    model.cluster.members.begin_snapshot(None);
 }
 
 /// Applies an event of the active agent. State is always applied; log entries are made once per event.
@@ -85,13 +85,13 @@ pub(super) fn event(model: &mut Model, agent: AgentId, at: WallTime, event: Even
         return other_agent_event(model, agent, at, event);
     }
     witness(model, agent, at, &event);
-    let is_duplicate = !model.is_loading_snapshot && is_duplicate(model, &event);
+    let is_duplicate = !model.cluster.is_loading_snapshot && is_duplicate(model, &event);
     let waits = matches!(event.body, Body::Election(_) | Body::Replication(_));
     if let Body::Agent(body) = event.body {
         agent_event(model, agent, at, event.time, &event.node, body);
-    } else if model.is_loading_snapshot && waits && model.deferred_events.len() < HELD_MAX {
+    } else if model.cluster.is_loading_snapshot && waits && model.cluster.deferred_events.len() < HELD_MAX {
         // The Raft state that identifies the cluster may arrive after these events.
-        model.deferred_events.push(event);
+        model.cluster.deferred_events.push(event);
     } else {
         apply(model, at, event, is_duplicate);
     }
@@ -109,7 +109,7 @@ pub(super) fn other_agent_event(model: &mut Model, agent: AgentId, at: WallTime,
 /// A state that a server relays may be old, since the relay fails in silence. A client has no other, so it reports the
 /// state of the server that it heard last.
 fn witness(model: &mut Model, agent: AgentId, at: WallTime, event: &Event) -> bool {
-    let Some(from) = model.agent_mut(agent) else { return false };
+    let Some(from) = model.cluster.agent_mut(agent) else { return false };
     let is_own =
         event.origin.boot == event.id.boot && from.identity.as_ref().is_none_or(|it| it.node == event.origin.node);
     let is_client = from.identity.as_ref().is_some_and(|identity| !identity.server);
@@ -141,25 +141,26 @@ fn witness(model: &mut Model, agent: AgentId, at: WallTime, event: &Event) -> bo
 /// Holds an event of another agent back until the displayed cluster is known.
 fn apply_or_hold(model: &mut Model, at: WallTime, event: Event) -> bool {
     // A client has no Raft state, so any server may provide it.
-    let is_client = model.identity().is_some_and(|identity| !identity.server);
-    if model.is_loading_snapshot || !(model.raft.peers_known || is_client) {
-        if model.other_agents_events.len() < HELD_MAX {
-            model.other_agents_events.push(event);
+    let is_client = model.cluster.identity().is_some_and(|identity| !identity.server);
+    if model.cluster.is_loading_snapshot || !(model.cluster.raft.peers_known || is_client) {
+        if model.cluster.other_agents_events.len() < HELD_MAX {
+            model.cluster.other_agents_events.push(event);
         }
         return false;
     }
-    let is_peer = model.raft.peers.iter().any(|peer| peer.node == event.origin.node);
-    if !is_peer && model.members.find(Pool::Lan, &event.origin.node).is_none() {
+    let is_peer = model.cluster.raft.peers.iter().any(|peer| peer.node == event.origin.node);
+    if !is_peer && model.cluster.members.find(Pool::Lan, &event.origin.node).is_none() {
         return false;
     }
     match &event.body {
         Body::Raft(_) if is_client => {}
         Body::Raft(RaftEvent::State(state)) => {
-            model.raft.observe_term(state.term);
-            model.raft.record_server(event.time, &event.node, state);
+            model.cluster.raft.observe_term(state.term);
+            model.cluster.raft.record_server(event.time, &event.node, state);
             return true;
         }
-        Body::Replication(ReplicationEvent::Progress(progress)) if model.raft.peer(&progress.server_id).is_some() => {}
+        Body::Replication(ReplicationEvent::Progress(progress))
+            if model.cluster.raft.peer(&progress.server_id).is_some() => {}
         Body::Election(_) | Body::Raft(RaftEvent::LeaderElected { .. }) => {}
         _ => return false,
     }
@@ -171,8 +172,8 @@ fn apply_or_hold(model: &mut Model, at: WallTime, event: Event) -> bool {
 
 /// Applies the events that were held back.
 pub(super) fn apply_other_agents_events(model: &mut Model, at: WallTime) {
-    if !model.is_loading_snapshot {
-        for event in std::mem::take(&mut model.other_agents_events) {
+    if !model.cluster.is_loading_snapshot {
+        for event in std::mem::take(&mut model.cluster.other_agents_events) {
             apply_or_hold(model, at, event);
         }
     }
@@ -190,7 +191,7 @@ fn apply(model: &mut Model, at: WallTime, event: Event, is_duplicate: bool) {
             election(model, time, &node, server_names::resolve_in_event(model, body));
         }
         Body::Replication(ReplicationEvent::Progress(progress)) => {
-            model.raft.record_progress(at, &progress);
+            model.cluster.raft.record_progress(at, &progress);
         }
         Body::Service(_) if is_duplicate => {}
         Body::Service(body) => log_entries::service_event(model, time, &node, &body),
@@ -198,7 +199,7 @@ fn apply(model: &mut Model, at: WallTime, event: Event, is_duplicate: bool) {
         Body::Check(body) => catalog::check_event(model, &node, &body),
         Body::Session(_) | Body::Lock(_) if is_duplicate => {}
         Body::Session(_) | Body::Lock(_) => {
-            model.keys.locks.record(time, &node, &body);
+            model.cluster.keys.locks.record(time, &node, &body);
             log_entries::lock_event(model, time, &node, &body);
         }
         Body::User(_) if is_duplicate => {}
@@ -219,10 +220,10 @@ fn apply(model: &mut Model, at: WallTime, event: Event, is_duplicate: bool) {
 fn is_duplicate(model: &mut Model, event: &Event) -> bool {
     let origin = &event.origin;
     let key = (origin.node.clone(), origin.boot.clone());
-    if model.last_seqs.len() >= ORIGINS_MAX && !model.last_seqs.contains_key(&key) {
-        model.last_seqs.clear();
+    if model.cluster.last_seqs.len() >= ORIGINS_MAX && !model.cluster.last_seqs.contains_key(&key) {
+        model.cluster.last_seqs.clear();
     }
-    let highest = model.last_seqs.entry(key).or_insert(0);
+    let highest = model.cluster.last_seqs.entry(key).or_insert(0);
     let is_duplicate = origin.seq <= *highest;
     *highest = origin.seq.max(*highest);
     is_duplicate
@@ -230,20 +231,20 @@ fn is_duplicate(model: &mut Model, event: &Event) -> bool {
 
 fn agent_event(model: &mut Model, agent: AgentId, at: WallTime, time: WallTime, node: &str, event: AgentEvent) {
     if let AgentEvent::Running { node_id, datacenter, server, version, api, address, started } = event {
-        let before = model.agent().and_then(|agent| agent.started).filter(|before| *before != started);
-        if before.is_some() && model.agent_node() == node {
-            model.reset_reason = None;
-            model.raft.agent_restarted();
+        let before = model.cluster.agent().and_then(|agent| agent.started).filter(|before| *before != started);
+        if before.is_some() && model.cluster.agent_node() == node {
+            model.cluster.reset_reason = None;
+            model.cluster.raft.agent_restarted();
             log_entries::console(model, at, Mark::Warning, t!("{node}'s agent was restarted", node));
         }
         let identity = Identity { node: node.to_owned(), node_id, datacenter, server, version: api, address };
-        if let Some(agent) = model.agent_mut(agent) {
+        if let Some(agent) = model.cluster.agent_mut(agent) {
             agent.version = Some(version);
             agent.started = Some(started);
         }
         return polled::identity(model, agent, identity);
     }
-    if let Some(agent) = model.agent_mut(agent) {
+    if let Some(agent) = model.cluster.agent_mut(agent) {
         match &event {
             AgentEvent::Protection(protection) => agent.protection = Some(*protection),
             AgentEvent::Certificates { certificates } => agent.certificates.clone_from(certificates),
@@ -252,28 +253,31 @@ fn agent_event(model: &mut Model, agent: AgentId, at: WallTime, time: WallTime, 
     }
     let Some((mark, text)) = event_text::agent(&event) else { return };
     let level = shared_events::Level::Info;
-    model.event_log.push(NewEntry { at: time, node: node.into(), kind: Kind::Agent, level, mark, text });
+    model.cluster.event_log.push(NewEntry { at: time, node: node.into(), kind: Kind::Agent, level, mark, text });
 }
 
 /// Whether the server's own log and configuration are displayed: it is the active agent, or the active agent
 /// is a client.
 fn is_authoritative(model: &Model, node: &str) -> bool {
-    model.identity().is_none_or(|identity| identity.node == node || !identity.server)
+    model.cluster.identity().is_none_or(|identity| identity.node == node || !identity.server)
 }
 
 fn raft(model: &mut Model, time: WallTime, node: &str, event: RaftEvent, is_duplicate: bool) {
     match event {
         RaftEvent::State(state) => raft_state(model, time, node, state),
         RaftEvent::LeaderLost { term, leader_id, cause } => {
-            if is_authoritative(model, node) && model.raft.term.is_none_or(|known| known <= term) && !is_duplicate {
+            if is_authoritative(model, node)
+                && model.cluster.raft.term.is_none_or(|known| known <= term)
+                && !is_duplicate
+            {
                 let leader = server_names::resolve(model, leader_id);
                 log_entries::leader_lost(model, time, node, &leader, &cause);
             }
         }
         RaftEvent::LeaderElected { term, leader, .. } => {
             log_entries::new_leader(model, time, node, &leader, term);
-            if model.raft.elections.find(term, &leader).is_some() {
-                let election = model.raft.elections.entry(term, &leader, time);
+            if model.cluster.raft.elections.find(term, &leader).is_some() {
+                let election = model.cluster.raft.elections.entry(term, &leader, time);
                 // A new leader implies a won election, even without events from the candidate.
                 if election.outcome == Outcome::Open {
                     election.outcome = Outcome::Won;
@@ -289,7 +293,7 @@ fn raft(model: &mut Model, time: WallTime, node: &str, event: RaftEvent, is_dupl
         }
         RaftEvent::MembershipChanged { peers } => {
             let text = event_text::membership(&peers);
-            if is_authoritative(model, node) && !model.raft.is_configured_remotely {
+            if is_authoritative(model, node) && !model.cluster.raft.is_configured_remotely {
                 raft_configuration::configure(model, time, convert(peers));
             }
             log_entries::raft(model, time, node, Mark::Good, text);
@@ -310,16 +314,16 @@ fn convert(peers: Vec<RaftPeer>) -> Vec<Peer> {
 fn raft_state(model: &mut Model, time: WallTime, node: &str, state: RaftState) {
     let peers = convert(state.peers.clone());
     // A live event may be older than the known state. In a snapshot, a lower term means that data was lost.
-    let has_lost_data = model.is_loading_snapshot && model.raft.has_term_regressed(node, state.term);
-    if is_authoritative(model, node) && (has_lost_data || model.raft.is_other_cluster(&peers)) {
+    let has_lost_data = model.cluster.is_loading_snapshot && model.cluster.raft.has_term_regressed(node, state.term);
+    if is_authoritative(model, node) && (has_lost_data || model.cluster.raft.is_other_cluster(&peers)) {
         log_entries::other_cluster(model, time, &peers);
     }
-    model.raft.record_server(time, node, &state);
+    model.cluster.raft.record_server(time, node, &state);
     if !is_authoritative(model, node) {
         return;
     }
-    model.raft.observe_term(state.term);
-    let local = &mut model.raft.local;
+    model.cluster.raft.observe_term(state.term);
+    let local = &mut model.cluster.raft.local;
     (local.node, local.term) = (node.to_owned(), Some(state.term));
     local.role = Some(state.role);
     local.last_log = Some(state.last_log);
@@ -327,8 +331,8 @@ fn raft_state(model: &mut Model, time: WallTime, node: &str, state: RaftState) {
     local.applied = Some(state.applied);
     local.snapshot = Some(state.snapshot);
     // A server that waits for others knows less than the one whose state a client has relayed before.
-    let is_behind = peers.is_empty() && !model.raft.peers.is_empty() && model.agent_node() != node;
-    if !model.raft.is_configured_remotely && !is_behind {
+    let is_behind = peers.is_empty() && !model.cluster.raft.peers.is_empty() && model.cluster.agent_node() != node;
+    if !model.cluster.raft.is_configured_remotely && !is_behind {
         raft_configuration::configure(model, time, peers);
     }
 }
@@ -336,7 +340,7 @@ fn raft_state(model: &mut Model, time: WallTime, node: &str, state: RaftState) {
 fn election(model: &mut Model, time: WallTime, node: &str, event: ElectionEvent) {
     match event {
         ElectionEvent::Past(record) => {
-            let news = model.raft.elections.find(record.term, &record.candidate).is_none();
+            let news = model.cluster.raft.elections.find(record.term, &record.candidate).is_none();
             let tell = if news { log_entries::LogMode::Past } else { log_entries::LogMode::Skip };
             log_entries::election_ended(model, record.at, &record.candidate, &record, tell);
             if record.result == ElectionResult::Won {
@@ -353,11 +357,11 @@ fn election(model: &mut Model, time: WallTime, node: &str, event: ElectionEvent)
         }
         ElectionEvent::Started { term, candidate, cause, need, voters, pre_vote } => {
             let text = election_text::candidacy(&candidate, term, (need, voters), pre_vote, &cause);
-            let election = model.raft.elections.start(time, (term, &candidate), &cause, need, pre_vote);
+            let election = model.cluster.raft.elections.start(time, (term, &candidate), &cause, need, pre_vote);
             election.step(time, node, text.clone());
             if !pre_vote {
-                model.raft.observe_term(term);
-                model.raft.timeline.record(&candidate, time, Phase::Candidate);
+                model.cluster.raft.observe_term(term);
+                model.cluster.raft.timeline.record(&candidate, time, Phase::Candidate);
             }
             log_entries::election_step(model, time, node, Mark::Candidate, text);
         }
@@ -375,7 +379,7 @@ fn election(model: &mut Model, time: WallTime, node: &str, event: ElectionEvent)
 fn first_commit(model: &mut Model, time: WallTime, node: &str, record: &ElectionRecord) {
     log_entries::first_commit(model, time, record);
     let text = election_text::first_commit(record);
-    model.raft.elections.entry(record.term, &record.candidate, time).step(time, node, text.clone());
+    model.cluster.raft.elections.entry(record.term, &record.candidate, time).step(time, node, text.clone());
     log_entries::election_step(model, time, node, Mark::Leader, text);
     log_entries::election_outage(model, time, node, record);
 }

@@ -14,7 +14,8 @@ use shared_time::WallTime;
 
 use crate::kind::ObjectKind;
 use crate::model::history::{Chapter, History, Moment, Retention, Step, StepFilter};
-use crate::model::{Model, Overlay, Recording, StatusMessage};
+use crate::model::place::{Overlay, Place, StatusMessage};
+use crate::model::{Model, Recording};
 use crate::msg::{Effect, Msg, PlaySpeed, Seek, SeekTo, TimeStep};
 use crate::polled::{InstanceEntry, Polled};
 use crate::subjects::events::state::Kind;
@@ -35,39 +36,41 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
         // Copies of the model contain neither the displayed past, nor the history, nor keys and values.
         let past = model.past.take();
         let chapter = model.chapter.take();
-        let keys = std::mem::take(&mut model.keys);
-        let private = (model.lookup.take(), model.task.take(), model.dialog.take());
+        let keys = std::mem::take(&mut model.cluster.keys);
+        let private = (model.cluster.lookup.take(), model.cluster.task.take(), model.place.dialog.take());
         let mut copy = model.clone();
-        copy.resources.forget_confidential();
-        copy.trail.clear();
+        copy.cluster.resources.forget_confidential();
+        copy.place.trail.clear();
         history.store_model(copy);
-        (model.lookup, model.task, model.dialog) = private;
-        (model.past, model.chapter, model.keys) = (past, chapter, keys);
+        (model.cluster.lookup, model.cluster.task, model.place.dialog) = private;
+        (model.past, model.chapter, model.cluster.keys) = (past, chapter, keys);
     }
     let seq = match &msg {
         Msg::Polled { agent, at, polled: Polled::CheckRows(rows) }
-            if *agent == model.active && model.checks.known && history.retention() != Retention::Steps =>
+            if *agent == model.cluster.active
+                && model.cluster.checks.known
+                && history.retention() != Retention::Steps =>
         {
-            let (changed, removed) = model.checks.diff(rows);
+            let (changed, removed) = model.cluster.checks.diff(rows);
             let polled = Polled::CheckDiff { changed, removed, total: rows.len() };
             history.store(&Msg::Polled { agent: *agent, at: *at, polled })
         }
         msg => history.store(msg),
     };
-    let told = model.event_log.next_seq();
-    let led = model.raft.leader_id().map(str::to_owned);
+    let told = model.cluster.event_log.next_seq();
+    let led = model.cluster.raft.leader_id().map(str::to_owned);
     let repetition = last_repetition(model);
-    let is_opening = model.is_loading_snapshot && model.raft.leader == Leader::Unknown;
+    let is_opening = model.cluster.is_loading_snapshot && model.cluster.raft.leader == Leader::Unknown;
     super::apply(model, msg);
     let is_logged =
-        model.event_log.next_seq() > told || last_repetition(model).is_some_and(|it| Some(it) != repetition);
-    let newest = model.event_log.newest().next().filter(|_| is_logged);
-    let is_leader_change = !is_opening && model.raft.leader_id() != led.as_deref();
+        model.cluster.event_log.next_seq() > told || last_repetition(model).is_some_and(|it| Some(it) != repetition);
+    let newest = model.cluster.event_log.newest().next().filter(|_| is_logged);
+    let is_leader_change = !is_opening && model.cluster.raft.leader_id() != led.as_deref();
     // A HashiCorp agent logs a debug line for each of its services at every sync.
     let newest = newest.filter(|entry| entry.level >= Level::Info || !entry.is_detail || entry.kind == Kind::Raft);
     let kind = newest.map(|entry| entry.kind).filter(|kind| !matches!(kind, Kind::Log | Kind::Console));
     // Events of the opening snapshot happened before the console connected.
-    if !model.is_loading_snapshot && (kind.is_some() || is_leader_change) {
+    if !model.cluster.is_loading_snapshot && (kind.is_some() || is_leader_change) {
         history.store_step(Step { seq, at: model.now, kind: kind.unwrap_or(Kind::Raft), is_leader_change });
     }
     model.history = history;
@@ -75,7 +78,7 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
 
 /// Time and count of the newest event. One that happens again, such as a second failure, takes no new position in the log.
 fn last_repetition(model: &Model) -> Option<(WallTime, u32)> {
-    model.event_log.newest().next().filter(|entry| !entry.is_detail).map(|entry| (entry.at, entry.times))
+    model.cluster.event_log.newest().next().filter(|entry| !entry.is_detail).map(|entry| (entry.at, entry.times))
 }
 
 /// Gives a list the form that it has in the model, so that the history keeps no more of it.
@@ -83,8 +86,8 @@ fn reduce(model: &Model, msg: Msg) -> Msg {
     let Msg::Polled { agent, at, polled } = msg else { return msg };
     let polled = match polled {
         Polled::Checks(checks) => Polled::check_rows(checks),
-        Polled::Instances { service, mut entries } if service != model.instances.service => {
-            if model.services.has_room_for(&service, entries.len()) {
+        Polled::Instances { service, mut entries } if service != model.cluster.instances.service => {
+            if model.cluster.services.has_room_for(&service, entries.len()) {
                 // The list of all checks has the outputs.
                 let checks = entries.iter_mut().flat_map(|entry| entry.checks.iter_mut().flatten());
                 checks.for_each(|check| check.output = String::new());
@@ -104,7 +107,7 @@ fn reduce(model: &Model, msg: Msg) -> Msg {
 /// Whether the history can do without this message: a past moment then lacks a count or has older round trips.
 fn is_dispensable(model: &Model, msg: &Msg) -> bool {
     match msg {
-        Msg::Polled { agent, .. } if *agent != model.active => true,
+        Msg::Polled { agent, .. } if *agent != model.cluster.active => true,
         Msg::Polled { polled: Polled::InstanceKeys { .. } | Polled::Coordinates(_), .. } => true,
         _ => false,
     }
@@ -122,7 +125,7 @@ fn moment(model: &Model) -> Option<Moment> {
 pub(super) fn travel(model: &mut Model, to: TimeStep) -> Vec<Effect> {
     model.dirty = true;
     let leaders = matches!(to, TimeStep::PreviousLeader | TimeStep::NextLeader);
-    let steps = StepFilter::new(model.shown().screen, leaders);
+    let steps = StepFilter::new(model.shown().place.screen, leaders);
     let seq = moment(model).map_or(u64::MAX, |moment| moment.seq);
     let history = shown_history(model);
     match to {
@@ -164,7 +167,7 @@ fn seek_later(model: &mut Model, leaders: bool) -> Vec<Effect> {
     let live_start = model.history.started_at().filter(|_| model.setup.recording != Recording::Replay);
     match chapter.next {
         Some(next) if live_start.is_none_or(|start| next < start) => seek(model, SeekTo::After(end), leaders),
-        _ => leave_recording(model, end, StepFilter::new(model.shown().screen, leaders)),
+        _ => leave_recording(model, end, StepFilter::new(model.shown().place.screen, leaders)),
     }
 }
 
@@ -186,7 +189,7 @@ fn leave_recording(model: &mut Model, end: WallTime, steps: StepFilter) -> Vec<E
 }
 
 fn seek(model: &mut Model, to: SeekTo, leaders: bool) -> Vec<Effect> {
-    let seek = Seek { to, screen: model.shown().screen, leaders };
+    let seek = Seek { to, screen: model.shown().place.screen, leaders };
     model.seeking = Some(seek);
     report(model, t!("reading the recording"));
     vec![Effect::Seek(seek)]
@@ -206,7 +209,7 @@ pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<Chapter>, impl E
         (Err(_), SeekTo::After(end)) => return leave_recording(model, end, seek.into()),
         (Err(error), _) => return report(model, &error.to_string()),
     };
-    if model.setup.recording == Recording::Beside && model.raft.is_other_cluster(&chapter.peers) {
+    if model.setup.recording == Recording::Beside && model.cluster.raft.is_other_cluster(&chapter.peers) {
         return report(model, t!("the recording on this machine is of another cluster"));
     }
     let history = &chapter.history;
@@ -368,8 +371,8 @@ fn return_to_present(model: &mut Model) -> Vec<Effect> {
 fn report(model: &mut Model, text: &str) -> Vec<Effect> {
     let message = Some(StatusMessage { at: model.shown().now, mark: Mark::Unknown, text: text.to_owned() });
     match &mut model.past {
-        Some(past) => past.status_message = message,
-        None => model.status_message = message,
+        Some(past) => past.place.status_message = message,
+        None => model.place.status_message = message,
     }
     Vec::new()
 }
@@ -378,21 +381,15 @@ fn report(model: &mut Model, text: &str) -> Vec<Effect> {
 fn copy_view(to: &mut Model, from: &Model) {
     (to.width, to.height) = (from.width, from.height);
     to.setup = from.setup.clone();
-    to.pinned_node = from.pinned_node.clone();
-    to.screen = from.screen;
-    to.trail = from.trail.clone();
-    to.focus = from.focus.clone();
-    to.overlay = if from.overlay == Overlay::Dialog { Overlay::None } else { from.overlay };
-    to.overlay_top = from.overlay_top;
-    to.palette = from.palette.clone();
-    to.zoomed = from.zoomed;
-    to.span = from.span;
-    to.members.pool = from.members.pool;
-    to.instances.select_service(&from.instances.service);
-    to.network.copy_view(&from.network);
+    to.place = Place { dialog: None, status_message: None, ..from.place.clone() };
+    if to.place.overlay == Overlay::Dialog {
+        to.place.overlay = Overlay::None;
+    }
+    to.cluster.members.pool = from.cluster.members.pool;
+    to.cluster.instances.select_service(&from.cluster.instances.service);
+    to.cluster.network.copy_view(&from.cluster.network);
     for list in ObjectKind::all().filter(|kind| !kind.is_confidential).filter_map(|kind| kind.list) {
         list.copy_view(to, from);
     }
-    (to.dialog, to.status_message) = (None, None);
     to.dirty = true;
 }

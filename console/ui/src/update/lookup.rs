@@ -3,7 +3,8 @@
 use crate::job::Lookup;
 use crate::keymap::commands;
 use crate::kind::detail::Field;
-use crate::model::{Model, Overlay};
+use crate::model::Model;
+use crate::model::place::Overlay;
 use crate::msg::Effect;
 
 /// The names of all keys can be many, so the palette asks for them only from this length of its text on.
@@ -11,17 +12,17 @@ const PALETTE_CHARS_MIN: usize = 3;
 
 fn wanted(model: &Model) -> Option<Lookup> {
     let shown = model.shown();
-    let is_present = model.past.is_none() && model.is_live();
-    match shown.overlay {
+    let is_present = model.past.is_none() && model.cluster.is_live();
+    match shown.place.overlay {
         Overlay::Detail => {
             // Only a recording knows the past.
             (shown.focused().lookup)(shown).filter(|lookup| is_present || matches!(lookup, Lookup::CheckHistory { .. }))
         }
         _ if !is_present => None,
-        Overlay::Palette if commands::asks_for_datacenter(&model.palette.text) => Some(Lookup::Datacenters),
+        Overlay::Palette if commands::asks_for_datacenter(&model.place.palette.text) => Some(Lookup::Datacenters),
         Overlay::Palette => {
-            let is_asked = matches!(model.lookup, Some((Lookup::Keys, _)));
-            (is_asked || model.palette.text.len() >= PALETTE_CHARS_MIN).then_some(Lookup::Keys)
+            let is_asked = matches!(model.cluster.lookup, Some((Lookup::Keys, _)));
+            (is_asked || model.place.palette.text.len() >= PALETTE_CHARS_MIN).then_some(Lookup::Keys)
         }
         _ => None,
     }
@@ -29,15 +30,15 @@ fn wanted(model: &Model) -> Option<Lookup> {
 
 pub(super) fn effects(model: &mut Model) -> Option<Effect> {
     let wanted = wanted(model);
-    if wanted.as_ref() == model.lookup.as_ref().map(|(lookup, _)| lookup) {
+    if wanted.as_ref() == model.cluster.lookup.as_ref().map(|(lookup, _)| lookup) {
         return None;
     }
-    model.lookup = wanted.clone().map(|lookup| (lookup, None));
-    Some(Effect::Lookup { agent: model.active, lookup: wanted? })
+    model.cluster.lookup = wanted.clone().map(|lookup| (lookup, None));
+    Some(Effect::Lookup { agent: model.cluster.active, lookup: wanted? })
 }
 
 pub(super) fn found(model: &mut Model, lookup: &Lookup, details: Vec<Field>) -> bool {
-    let Some((_, result)) = model.lookup.as_mut().filter(|(wanted, _)| wanted == lookup) else { return false };
+    let Some((_, result)) = model.cluster.lookup.as_mut().filter(|(wanted, _)| wanted == lookup) else { return false };
     *result = Some(details);
     true
 }

@@ -32,7 +32,8 @@ use shared_text::t;
 use shared_time::WallTime;
 
 use crate::connection::AgentId;
-use crate::model::{Model, Recording, StatusMessage};
+use crate::model::place::StatusMessage;
+use crate::model::{Model, Recording};
 use crate::msg::{Action, Effect, Msg, PaletteKey, TimeStep};
 use crate::subjects::doctor;
 use crate::subjects::elections::election_cause;
@@ -74,14 +75,14 @@ pub fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
         },
         Msg::ConfigurationFault { at, text } => {
             log_entries::console(model, at, Mark::Warning, text.clone());
-            model.status_message = Some(StatusMessage { at, mark: Mark::Warning, text });
+            model.place.status_message = Some(StatusMessage { at, mark: Mark::Warning, text });
             model.dirty = true;
             Vec::new()
         }
         Msg::Unbound { text } => {
             model.dirty = true;
             let model = model.shown_mut();
-            model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
+            model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
             Vec::new()
         }
         Msg::Burst(action) => paste::burst(model, action),
@@ -106,7 +107,7 @@ pub fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
 fn back(model: &mut Model, action: Action) -> Vec<Effect> {
     model.dirty = true;
     let shown = model.shown_mut();
-    shown.status_message = None;
+    shown.place.status_message = None;
     if action::back(shown) {
         return Vec::new();
     }
@@ -119,14 +120,15 @@ fn back(model: &mut Model, action: Action) -> Vec<Effect> {
     }
     let text = t!("this is the top level: q closes the console").to_owned();
     let model = model.shown_mut();
-    model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
+    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
     Vec::new()
 }
 
 /// Applies a message that came from outside.
 fn apply(model: &mut Model, msg: Msg) {
     // A tick precedes every key, and must not make it wait for the rules.
-    let is_only_time = matches!(msg, Msg::Tick { .. } | Msg::Contact { .. }) && model.other_agents_events.is_empty();
+    let is_only_time =
+        matches!(msg, Msg::Tick { .. } | Msg::Contact { .. }) && model.cluster.other_agents_events.is_empty();
     model.dirty |= match msg {
         Msg::Tick { now } => tick(model, now),
         Msg::Action(_)
@@ -172,7 +174,7 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::Edited { at, result } => editor::edited(model, at, result),
         Msg::NotSuspended { at } => {
             let text = t!("C-z ignored: no shell could resume this console").to_owned();
-            model.status_message = Some(StatusMessage { at, mark: Mark::Warning, text });
+            model.place.status_message = Some(StatusMessage { at, mark: Mark::Warning, text });
             true
         }
         Msg::Probed { at, probe, result } => {
@@ -180,29 +182,29 @@ fn apply(model: &mut Model, msg: Msg) {
             dialog::probed(model, &probe, result)
         }
     };
-    let leader = model.raft.leader.clone();
+    let leader = model.cluster.raft.leader.clone();
     leadership::settle(model);
-    model.dirty |= model.raft.leader != leader;
-    model.attention.gathered_in.take_if(|_| !is_only_time || model.raft.leader != leader);
+    model.dirty |= model.cluster.raft.leader != leader;
+    model.cluster.attention.gathered_in.take_if(|_| !is_only_time || model.cluster.raft.leader != leader);
     election_cause::update(model);
 }
 
 /// Records contact with an agent. Returns whether it is the active one, whose data is on screen.
 fn is_from_active_agent(model: &mut Model, agent: AgentId, at: WallTime) -> bool {
     model.now = model.now.max(at);
-    if let Some(agent) = model.agent_mut(agent) {
+    if let Some(agent) = model.cluster.agent_mut(agent) {
         agent.last_contact = Some(at);
     }
-    agent == model.active
+    agent == model.cluster.active
 }
 
 /// Returns whether the displayed clock changed. Nothing on screen changes more often.
 fn tick(model: &mut Model, now: WallTime) -> bool {
     let before = model.second();
     model.now = now;
-    model.raft.sample(now);
-    if model.is_live() {
-        model.raft.contacts.sample(now, server::longest_contact_ms(&model.servers));
+    model.cluster.raft.sample(now);
+    if model.cluster.is_live() {
+        model.cluster.raft.contacts.sample(now, server::longest_contact_ms(&model.cluster.servers));
     }
     event::apply_other_agents_events(model, now);
     before != model.second()

@@ -3,30 +3,31 @@
 use super::refresh_derived;
 use crate::kind::ObjectKind;
 use crate::kind::object::{Hop, ObjectRef};
-use crate::model::{Model, Overlay};
+use crate::model::Model;
+use crate::model::place::Overlay;
 use crate::msg::{Effect, Screen};
 
 /// Opens a screen as its key does, which ends the trail.
 pub(crate) fn show_screen(model: &mut Model, screen: Screen) {
-    model.screen = screen;
+    model.place.screen = screen;
     ObjectKind::on(screen).for_each(|kind| (kind.pane.opened)(model));
-    model.dialog = None;
-    model.overlay = Overlay::None;
-    model.zoomed = false;
-    model.trail.clear();
+    model.place.dialog = None;
+    model.place.overlay = Overlay::None;
+    model.place.zoomed = false;
+    model.place.trail.clear();
     unpin_elsewhere(model);
 }
 
 /// Gives the pane of a kind the focus, on its screen.
 pub(crate) fn focus(model: &mut Model, kind: &'static ObjectKind) {
-    model.screen = kind.screen;
-    model.focus.insert(kind.screen, kind);
+    model.place.screen = kind.screen;
+    model.place.focus.insert(kind.screen, kind);
     unpin_elsewhere(model);
 }
 
 /// Handles `esc` in a pane that belongs to the first one of its screen.
 pub(crate) fn focus_first(model: &mut Model) -> bool {
-    model.focus.remove(&model.screen);
+    model.place.focus.remove(&model.place.screen);
     unpin_elsewhere(model);
     true
 }
@@ -40,25 +41,26 @@ pub(crate) fn jump(model: &mut Model, target: &ObjectRef) -> Vec<Effect> {
 /// Selects an object, so that `esc` returns to the one that is selected now.
 pub fn follow(model: &mut Model, target: &ObjectRef) -> Vec<Effect> {
     push(model, target);
-    model.zoomed = false;
+    model.place.zoomed = false;
     reveal(model, target)
 }
 
 /// Remembers the selected object before another list is opened.
 pub(crate) fn push(model: &mut Model, target: &ObjectRef) {
     let from = model.focused().selected(model);
-    model.trail.push(Hop { from, to: target.clone() });
-    model.overlay = Overlay::None;
+    model.place.trail.push(Hop { from, to: target.clone() });
+    model.place.overlay = Overlay::None;
 }
 
 /// Goes up to the list that the last link has opened, and from there to its origin. Returns whether it has moved.
 pub(crate) fn back(model: &mut Model) -> bool {
     let kind = model.focused();
-    let is_at_target = model.trail.last().is_some_and(|hop| hop.to.kind == kind && hop.to.scope == (kind.scope)(model));
+    let is_at_target =
+        model.place.trail.last().is_some_and(|hop| hop.to.kind == kind && hop.to.scope == (kind.scope)(model));
     if !is_at_target && (kind.up)(model) {
         return true;
     }
-    let Some(hop) = model.trail.pop() else { return false };
+    let Some(hop) = model.place.trail.pop() else { return false };
     select(model, &hop.from);
     true
 }
@@ -66,15 +68,15 @@ pub(crate) fn back(model: &mut Model) -> bool {
 /// Shows the details of the selected row, if it has any.
 pub(crate) fn open_detail(model: &mut Model) -> Vec<Effect> {
     if (model.focused().detail)(model).is_some() {
-        model.overlay = Overlay::Detail;
-        model.overlay_top = 0;
+        model.place.overlay = Overlay::Detail;
+        model.place.overlay_top = 0;
     }
     Vec::new()
 }
 
 /// Selects an object, and clears a filter that hides it.
 fn reveal(model: &mut Model, target: &ObjectRef) -> Vec<Effect> {
-    model.pinned_node = None;
+    model.place.pinned_node = None;
     select(model, target);
     let mut effects = refresh_derived(model);
     let is_missing = target.id.is_some() && target.kind.selected(model) != *target;
@@ -99,6 +101,6 @@ fn select(model: &mut Model, ObjectRef { kind, scope, id }: &ObjectRef) {
 /// Forgets the node of the last operation in a pane where it is not selected: keys must not refer to it there.
 fn unpin_elsewhere(model: &mut Model) {
     if !model.focused().lists_nodes {
-        model.pinned_node = None;
+        model.place.pinned_node = None;
     }
 }

@@ -20,7 +20,7 @@ use crate::subjects::events::state::{Kind, NewEntry};
 
 /// Starts tracking a request, and returns the effect that sends it.
 pub(super) fn begin(model: &mut Model, action: &AnyAction, delivery: &Delivery, request: &ChangeRequest) -> Effect {
-    let id = model.operations.next_id();
+    let id = model.cluster.operations.next_id();
     let name = if let ChangeRequest::Join { address, .. } = request { address } else { action.get().subject() };
     let address = delivery.to.address.clone().unwrap_or_else(|| agent_address(model).to_owned());
     let mut operation = Operation {
@@ -35,7 +35,7 @@ pub(super) fn begin(model: &mut Model, action: &AnyAction, delivery: &Delivery, 
         finished: None,
     };
     operation.step(model.now, Mark::Candidate, t!("sent to {address}: {line}", address, line = request.line()));
-    model.operations.begin(operation);
+    model.cluster.operations.begin(operation);
     Effect::Send { id, to: delivery.to.clone(), node: delivery.node.clone(), request: request.clone() }
 }
 
@@ -43,7 +43,7 @@ pub(super) fn begin(model: &mut Model, action: &AnyAction, delivery: &Delivery, 
 pub(super) fn answered(model: &mut Model, id: u64, at: WallTime, took_us: u64, response: &Response) -> bool {
     model.now = model.now.max(at);
     let took = format::rtt(took_us);
-    let Some(operation) = model.operations.find_mut(id) else { return false };
+    let Some(operation) = model.cluster.operations.find_mut(id) else { return false };
     let line = operation.request.line();
     let address = operation.agent_address.clone();
     let conflict = operation.action.get().refusal(&operation.request, response);
@@ -89,16 +89,16 @@ pub(super) fn answered(model: &mut Model, id: u64, at: WallTime, took_us: u64, r
             (Level::Warn, Mark::Warning, text)
         }
     };
-    model.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text: told });
+    model.cluster.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text: told });
     advance(model);
     true
 }
 
 /// Updates all unfinished operations from the current state.
 pub(super) fn advance(model: &mut Model) {
-    let open: Vec<u64> = model.operations.open().collect();
+    let open: Vec<u64> = model.cluster.operations.open().collect();
     for id in open {
-        let Some(mut operation) = model.operations.find(id).cloned() else { continue };
+        let Some(mut operation) = model.cluster.operations.find(id).cloned() else { continue };
         let mut action = operation.action.clone();
         action.get_mut().follow(model, &mut operation);
         operation.action = action;
@@ -109,9 +109,9 @@ pub(super) fn advance(model: &mut Model) {
             let text = format!("{}: {}", operation.title(), last.text);
             let level = if mark == Mark::Good { Level::Info } else { Level::Warn };
             let at = last.at;
-            model.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text });
+            model.cluster.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text });
         }
-        if let Some(kept) = model.operations.find_mut(id) {
+        if let Some(kept) = model.cluster.operations.find_mut(id) {
             *kept = operation;
         }
     }

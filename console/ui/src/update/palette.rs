@@ -9,7 +9,8 @@ use super::{dialog, navigation, update};
 use crate::actions::target;
 use crate::keymap::commands::{self, Command, Run, STATUSES};
 use crate::keymap::{self, TABLE};
-use crate::model::{Model, Overlay};
+use crate::model::Model;
+use crate::model::place::Overlay;
 use crate::msg::{Action, Effect, Msg, PaletteKey, Screen};
 use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::MEMBERS;
@@ -18,26 +19,26 @@ use crate::subjects::services::kind::SERVICES;
 use crate::text_field::Edit;
 
 pub(super) fn open(model: &mut Model, text: &str) {
-    model.palette.open();
-    model.palette.set(text.to_owned());
-    model.overlay = Overlay::Palette;
-    model.overlay_top = 0;
+    model.place.palette.open();
+    model.place.palette.set(text.to_owned());
+    model.place.overlay = Overlay::Palette;
+    model.place.overlay_top = 0;
 }
 
 /// Handles a key other than Enter.
 pub(super) fn key(model: &mut Model, key: PaletteKey) {
     match key {
         PaletteKey::Char(c) => {
-            model.palette.insert(c.encode_utf8(&mut [0; 4]));
+            model.place.palette.insert(c.encode_utf8(&mut [0; 4]));
         }
-        PaletteKey::Edit(Edit::Backspace) if model.palette.text.is_empty() => model.overlay = Overlay::None,
-        PaletteKey::Edit(Edit::Right) if model.palette.cursor.is_at_end() => complete(model),
-        PaletteKey::Edit(edit) => model.palette.edit(edit),
+        PaletteKey::Edit(Edit::Backspace) if model.place.palette.text.is_empty() => model.place.overlay = Overlay::None,
+        PaletteKey::Edit(Edit::Right) if model.place.palette.cursor.is_at_end() => complete(model),
+        PaletteKey::Edit(edit) => model.place.palette.edit(edit),
         PaletteKey::Next => {
-            let matches = commands::find(model, &model.palette.text).len();
-            model.palette.next(matches);
+            let matches = commands::find(model, &model.place.palette.text).len();
+            model.place.palette.next(matches);
         }
-        PaletteKey::Previous => model.palette.previous(),
+        PaletteKey::Previous => model.place.palette.previous(),
         PaletteKey::Complete => complete(model),
         // Handled by `run`, which needs the present model.
         PaletteKey::Run => {}
@@ -46,12 +47,12 @@ pub(super) fn key(model: &mut Model, key: PaletteKey) {
 
 fn complete(model: &mut Model) {
     if let Some(command) = selected(model) {
-        model.palette.set(command.completion());
+        model.place.palette.set(command.completion());
     }
 }
 
 fn selected(model: &Model) -> Option<Command> {
-    commands::find(model, &model.palette.text).into_iter().nth(model.palette.at)
+    commands::find(model, &model.place.palette.text).into_iter().nth(model.place.palette.at)
 }
 
 /// Runs the selected command. A command that works on another screen opens that screen first.
@@ -59,7 +60,7 @@ pub(super) fn run(model: &mut Model) -> Vec<Effect> {
     let shown = model.shown_mut();
     shown.dirty = true;
     let Some(command) = selected(shown) else {
-        let text = why_not(shown, shown.palette.text.trim());
+        let text = why_not(shown, shown.place.palette.text.trim());
         return dialog::reject(shown, text);
     };
     let works_here = match command.run {
@@ -68,19 +69,19 @@ pub(super) fn run(model: &mut Model) -> Vec<Effect> {
     };
     if !works_here && command.argument.is_none() && command.completion().ends_with(' ') {
         // Without a selected row, the command needs its argument.
-        shown.palette.set(command.completion());
+        shown.place.palette.set(command.completion());
         return Vec::new();
     }
-    shown.palette.remember(command.completion().trim());
-    shown.overlay = Overlay::None;
-    shown.status_message = None;
+    shown.place.palette.remember(command.completion().trim());
+    shown.place.overlay = Overlay::None;
+    shown.place.status_message = None;
     match (command.run, command.argument) {
         (Run::Context, argument) => vec![Effect::OpenContext(argument.unwrap_or_default())],
         (Run::Goto, argument) => goto(shown, &argument.unwrap_or_default()),
         (Run::Action(action), Some(argument)) => with_argument(model, action, &argument),
         (Run::Action(action), None) => {
             if !works_here && let Some(screen) = screen_for(shown, action) {
-                shown.screen = screen;
+                shown.place.screen = screen;
             }
             update(model, Msg::Action(action))
         }
@@ -88,7 +89,7 @@ pub(super) fn run(model: &mut Model) -> Vec<Effect> {
 }
 
 fn is_valid_here(model: &Model, action: Action) -> bool {
-    screen_for(model, action) == Some(model.screen)
+    screen_for(model, action) == Some(model.place.screen)
 }
 
 fn screen_for(model: &Model, action: Action) -> Option<Screen> {
@@ -138,7 +139,7 @@ fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effec
             let shown = model.shown_mut();
             let target = match action {
                 Action::OpenDialog(OperationKind::Transfer | OperationKind::RemovePeer) => {
-                    let server = shown.servers.iter().find(|row| row.node == argument);
+                    let server = shown.cluster.servers.iter().find(|row| row.node == argument);
                     server.map_or(REPLICATION.whole_list(), |server| REPLICATION.object(&server.id))
                 }
                 _ => MEMBERS.object(argument),
@@ -152,15 +153,16 @@ fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effec
 
 /// Shows a node, a service, or the first member with a status.
 fn goto(model: &mut Model, target: &str) -> Vec<Effect> {
-    if let Some(key) = target.strip_prefix('/').filter(|_| model.services.find(target).is_none()) {
+    if let Some(key) = target.strip_prefix('/').filter(|_| model.cluster.services.find(target).is_none()) {
         return navigation::jump(model, &key_ref(key));
     }
     let status = STATUSES.into_iter().find(|status| status_word(*status) == target);
-    let with_status = status.and_then(|status| model.members.lan().find(|member| member.state.status == status));
+    let with_status =
+        status.and_then(|status| model.cluster.members.lan().find(|member| member.state.status == status));
     let node = match with_status {
         Some(member) => Some(member.state.name.clone()),
-        None if target == "leader" => model.raft.leader_name().map(str::to_owned),
-        None => model.members.find(Pool::Lan, target).map(|member| member.state.name.clone()),
+        None if target == "leader" => model.cluster.raft.leader_name().map(str::to_owned),
+        None => model.cluster.members.find(Pool::Lan, target).map(|member| member.state.name.clone()),
     };
     let object = node.map_or_else(|| SERVICES.object(target), |node| MEMBERS.object(node));
     navigation::jump(model, &object)

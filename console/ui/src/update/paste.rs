@@ -6,29 +6,34 @@
 use shared_text::{format, t};
 
 use super::dialog;
+use crate::model::Model;
 use crate::model::panes::Layout;
-use crate::model::{Model, Overlay};
+use crate::model::place::Overlay;
 use crate::msg::{Action, DialogKey, Effect, Msg};
 
 pub(super) fn paste(model: &mut Model, text: &str) -> Vec<Effect> {
     model.dirty = true;
     let model = model.shown_mut();
-    model.status_message = None;
+    model.place.status_message = None;
     let text = one_line(text);
     // Ignore text when there is no room to display it.
     if text.is_empty() || model.layout() == Layout::Tiny {
         return Vec::new();
     }
-    if model.dialog.is_some() {
+    if model.place.dialog.is_some() {
         return dialog::paste(model, &text);
     }
-    if model.overlay == Overlay::Palette {
-        return if model.palette.insert(&text) { Vec::new() } else { dialog::reject(model, dialog::too_long(&text)) };
+    if model.place.overlay == Overlay::Palette {
+        return if model.place.palette.insert(&text) {
+            Vec::new()
+        } else {
+            dialog::reject(model, dialog::too_long(&text))
+        };
     }
-    let is_covered = model.overlay != Overlay::None;
+    let is_covered = model.place.overlay != Overlay::None;
     match model.filter_mut().filter(|filter| filter.open && !is_covered).map(|filter| filter.paste(&text)) {
         Some(true) => {
-            model.pinned_node = None;
+            model.place.pinned_node = None;
             Vec::new()
         }
         Some(false) => dialog::reject(model, dialog::too_long(&text)),

@@ -10,15 +10,15 @@ const PERIOD_US: u64 = 60_000_000;
 /// The request that is due. Only a screen needs it.
 pub fn request(model: &mut Model) -> Option<Effect> {
     let now = model.now;
-    let is_due = model.agent()?.authorized_at.is_none_or(|at| now.micros_since(at) >= PERIOD_US);
-    if !is_due || model.setup.read_only || !model.is_live() || !model.members.known {
+    let is_due = model.cluster.agent()?.authorized_at.is_none_or(|at| now.micros_since(at) >= PERIOD_US);
+    if !is_due || model.setup.read_only || !model.cluster.is_live() || !model.cluster.members.known {
         return None;
     }
-    let agent = model.active;
-    model.agent_mut(agent)?.authorized_at = Some(now);
-    model.has_access_control().then(|| Effect::Authorize { agent, node: model.agent_node().to_owned() })
+    let agent = model.cluster.active;
+    model.cluster.agent_mut(agent)?.authorized_at = Some(now);
+    model.cluster.has_access_control().then(|| Effect::Authorize { agent, node: model.cluster.agent_node().to_owned() })
 }
 
 pub(super) fn authorized(model: &mut Model, agent: AgentId, can_write: bool) -> bool {
-    model.agent_mut(agent).is_some_and(|agent| agent.can_write.replace(can_write) != Some(can_write))
+    model.cluster.agent_mut(agent).is_some_and(|agent| agent.can_write.replace(can_write) != Some(can_write))
 }

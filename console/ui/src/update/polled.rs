@@ -32,11 +32,11 @@ const SUSPICION_US: u64 = 6_000_000;
 const AUTOPILOT_REPEATS_US: u64 = 3_500_000;
 
 pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Polled) -> bool {
-    let had_failed = Source::of(&polled).is_some_and(|source| model.poll_errors.remove(&source).is_some());
+    let had_failed = Source::of(&polled).is_some_and(|source| model.cluster.poll_errors.remove(&source).is_some());
     match polled {
         Polled::Identity(it) => identity(model, agent, it),
         Polled::Leader(address) => leader(model, agent, at, address, had_failed),
-        Polled::Peers(_) | Polled::RaftConfiguration(_) if model.raft.is_configured_remotely => {}
+        Polled::Peers(_) | Polled::RaftConfiguration(_) if model.cluster.raft.is_configured_remotely => {}
         Polled::Peers(addresses) => peers(model, addresses),
         Polled::RaftConfiguration(configuration) => raft_configuration(model, agent, at, configuration),
         Polled::Autopilot(health) => autopilot(model, at, health),
@@ -57,39 +57,39 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
         Polled::Services(services) => catalog::services(model, services),
         Polled::Instances { service, entries } => catalog::instances(model, &service, catalog::instance_rows(entries)),
         Polled::InstanceRows { service, rows } => catalog::instances(model, &service, rows),
-        Polled::InstanceKeys { service, keys } => model.services.set_instances(&service, keys),
+        Polled::InstanceKeys { service, keys } => model.cluster.services.set_instances(&service, keys),
         Polled::Stats(stats) => server_stats::active(model, agent, at, &stats),
         Polled::MonitorLine(text) => return monitor_log::line(model, agent, at, &text),
         Polled::AutopilotConfiguration(it) => {
             let removes_dead = it.cleanup_dead_servers;
             let limits = |contact_ms| AutopilotLimits { contact_ms, trailing: it.max_trailing_logs, removes_dead };
-            model.raft.autopilot_limits = go_millis(&it.last_contact_threshold).map(limits);
+            model.cluster.raft.autopilot_limits = go_millis(&it.last_contact_threshold).map(limits);
         }
-        Polled::ElectionTimeout(ms) => model.raft.election_timeout_ms = Some(ms),
+        Polled::ElectionTimeout(ms) => model.cluster.raft.election_timeout_ms = Some(ms),
         Polled::RetryJoin(entries) => {
-            if let Some(agent) = model.agent_mut(agent) {
+            if let Some(agent) = model.cluster.agent_mut(agent) {
                 agent.retry_join = entries;
             }
         }
-        Polled::FilteredByAcls { list, is_filtered } => model.set_filtered(agent, list, is_filtered),
+        Polled::FilteredByAcls { list, is_filtered } => model.cluster.set_filtered(agent, list, is_filtered),
         Polled::PastEvents(events) => past_events::received(model, events),
         Polled::LogSyncTimes { mean_ms, max_ms } => {
-            model.raft.sync_times = Some(LogSyncTimes::new(at, mean_ms, max_ms))
+            model.cluster.raft.sync_times = Some(LogSyncTimes::new(at, mean_ms, max_ms))
         }
         Polled::Metrics(sample) => {
             let times = sample.sync_ms.zip(sample.sync_max_ms).map(|(mean, max)| LogSyncTimes::new(at, mean, max));
-            model.raft.sync_times = times.or(model.raft.sync_times);
+            model.cluster.raft.sync_times = times.or(model.cluster.raft.sync_times);
             metrics(model, agent, at, sample);
         }
-        Polled::List(response) => model.resources.set(response),
+        Polled::List(response) => model.cluster.resources.set(response),
         Polled::View(view) => return compare::update::reported(model, agent, at, *view),
         Polled::AgentChecks { node, checks } => catalog::agent_checks(model, &node, &checks),
-        Polled::Keys { folder, names } => model.keys.set_names(&folder, names),
-        Polled::KeyValue { key, pair } => model.keys.set_value(&key, pair),
+        Polled::Keys { folder, names } => model.cluster.keys.set_names(&folder, names),
+        Polled::KeyValue { key, pair } => model.cluster.keys.set_value(&key, pair),
         Polled::Session { id, entry } => {
-            model.keys.set_holder(id, entry.map(|SessionEntry { name, node }| Holder { name, node }));
+            model.cluster.keys.set_holder(id, entry.map(|SessionEntry { name, node }| Holder { name, node }));
         }
-        Polled::Unregistered(nodes) => model.members.set_unregistered(nodes.into_iter().map(|node| node.node)),
+        Polled::Unregistered(nodes) => model.cluster.members.set_unregistered(nodes.into_iter().map(|node| node.node)),
     }
     true
 }
@@ -104,8 +104,8 @@ fn raft_configuration(model: &mut Model, agent: AgentId, at: WallTime, configura
     };
     configure(model, at, configuration.servers.into_iter().map(peer).collect());
     // The configuration names the leader by ID, while `/v1/status/leader` gives only an address.
-    let peer = leader_id.and_then(|id| model.raft.peer(&id)).cloned();
-    let witness = model.agent_mut(agent).and_then(|agent| agent.witness.as_mut());
+    let peer = leader_id.and_then(|id| model.cluster.raft.peer(&id)).cloned();
+    let witness = model.cluster.agent_mut(agent).and_then(|agent| agent.witness.as_mut());
     if let Some((peer, leader)) = peer.zip(witness.and_then(|witness| witness.report.leader.as_mut()))
         && leader.address.as_ref() == Some(&peer.address)
     {
@@ -117,7 +117,7 @@ fn raft_configuration(model: &mut Model, agent: AgentId, at: WallTime, configura
 pub(super) fn other_agent_polled(model: &mut Model, id: AgentId, at: WallTime, polled: Polled) -> bool {
     match polled {
         Polled::Identity(identity) => {
-            if let Some(agent) = model.agent_mut(id) {
+            if let Some(agent) = model.cluster.agent_mut(id) {
                 agent.identity = Some(identity);
             }
             true
@@ -127,7 +127,7 @@ pub(super) fn other_agent_polled(model: &mut Model, id: AgentId, at: WallTime, p
         Polled::MonitorLine(text) => monitor_log::line(model, id, at, &text),
         Polled::View(view) => compare::update::reported(model, id, at, *view),
         Polled::FilteredByAcls { list, is_filtered } => {
-            model.set_filtered(id, list, is_filtered);
+            model.cluster.set_filtered(id, list, is_filtered);
             false
         }
         _ => false,
@@ -135,9 +135,9 @@ pub(super) fn other_agent_polled(model: &mut Model, id: AgentId, at: WallTime, p
 }
 
 fn metrics(model: &mut Model, agent: AgentId, at: WallTime, sample: Sample) -> bool {
-    let node = model.node_of(agent).to_owned();
-    if agent == model.active || model.knows_node(&node) {
-        model.metrics.add(node, at, sample);
+    let node = model.cluster.node_of(agent).to_owned();
+    if agent == model.cluster.active || model.cluster.knows_node(&node) {
+        model.cluster.metrics.add(node, at, sample);
     }
     true
 }
@@ -145,33 +145,34 @@ fn metrics(model: &mut Model, agent: AgentId, at: WallTime, sample: Sample) -> b
 /// Stores what an agent says about itself. An agent of another datacenter invalidates the displayed data.
 pub(super) fn identity(model: &mut Model, agent: AgentId, identity: Identity) {
     let datacenter = Some(identity.datacenter.clone()).filter(|dc| !dc.is_empty());
-    if datacenter.is_some() && model.datacenter.is_some() && model.datacenter != datacenter {
-        model.members.clear();
-        model.checks.clear();
-        model.services.clear();
-        model.instances.select_service("");
-        (model.metrics, model.resources) = Default::default();
-        model.raft = Default::default();
-        model.last_seqs.clear();
-        model.discovery = Default::default();
+    if datacenter.is_some() && model.cluster.datacenter.is_some() && model.cluster.datacenter != datacenter {
+        model.cluster.members.clear();
+        model.cluster.checks.clear();
+        model.cluster.services.clear();
+        model.cluster.instances.select_service("");
+        (model.cluster.metrics, model.cluster.resources) = Default::default();
+        model.cluster.raft = Default::default();
+        model.cluster.last_seqs.clear();
+        model.cluster.discovery = Default::default();
     }
-    model.datacenter = datacenter.or(model.datacenter.take());
-    if let Some(agent) = model.agent_mut(agent) {
+    model.cluster.datacenter = datacenter.or(model.cluster.datacenter.take());
+    if let Some(agent) = model.cluster.agent_mut(agent) {
         agent.identity = Some(identity);
     }
 }
 
 fn leader(model: &mut Model, agent: AgentId, at: WallTime, address: Option<String>, had_failed: bool) {
-    let known = model.agents.get(usize::from(agent.0)).and_then(|agent| agent.witness.as_ref()?.report.leader.clone());
+    let known =
+        model.cluster.agents.get(usize::from(agent.0)).and_then(|agent| agent.witness.as_ref()?.report.leader.clone());
     let leader = address.map(|address| leader_at(model, address));
     if !leadership::named(model, agent, at, leader.clone()) {
         return;
     }
-    let reporter = model.agent_node().to_owned();
-    let name = |leader: LeaderInfo| model.raft.completed(leader).name().map(str::to_owned);
+    let reporter = model.cluster.agent_node().to_owned();
+    let name = |leader: LeaderInfo| model.cluster.raft.completed(leader).name().map(str::to_owned);
     match (leader.and_then(name), known.and_then(name)) {
         // A failed request was no loss of the leader, and followers name a dead one for a while.
-        (Some(name), _) if had_failed && model.raft.elections.last_leader.as_ref() == Some(&name) => {}
+        (Some(name), _) if had_failed && model.cluster.raft.elections.last_leader.as_ref() == Some(&name) => {}
         (Some(name), _) => log_entries::raft(model, at, &reporter, Mark::Leader, t!("{name} leads now", name)),
         (None, Some(name)) => log_entries::leader_lost(model, at, &reporter, &name, ""),
         (None, None) => {}
@@ -180,8 +181,8 @@ fn leader(model: &mut Model, agent: AgentId, at: WallTime, address: Option<Strin
 
 /// Uses the plain address list while the configuration is inaccessible.
 fn peers(model: &mut Model, addresses: Vec<String>) {
-    let is_hidden = model.poll_errors.contains_key(&Source::RaftConfiguration);
-    if model.raft.peers_known && !is_hidden {
+    let is_hidden = model.cluster.poll_errors.contains_key(&Source::RaftConfiguration);
+    if model.cluster.raft.peers_known && !is_hidden {
         return;
     }
     let peers = addresses
@@ -196,18 +197,18 @@ fn peers(model: &mut Model, addresses: Vec<String>) {
             }
         })
         .collect();
-    model.raft.configure(peers);
+    model.cluster.raft.configure(peers);
 }
 
 /// Applies a configuration and logs its changes. Peers known by address alone, after a refusal, are no configuration to
 /// compare with.
 fn configure(model: &mut Model, at: WallTime, peers: Vec<Peer>) {
-    if model.raft.is_other_cluster(&peers) {
+    if model.cluster.raft.is_other_cluster(&peers) {
         log_entries::other_cluster(model, at, &peers);
     }
-    if model.raft.peers_known && model.raft.peers.iter().all(|peer| peer.id != peer.address) {
-        let before = std::mem::take(&mut model.raft.peers);
-        let reporter = model.agent_node().to_owned();
+    if model.cluster.raft.peers_known && model.cluster.raft.peers.iter().all(|peer| peer.id != peer.address) {
+        let before = std::mem::take(&mut model.cluster.raft.peers);
+        let reporter = model.cluster.agent_node().to_owned();
         for peer in peers.iter().filter(|peer| !before.iter().any(|old| old.id == peer.id)) {
             let role = if peer.voter == Some(true) { "voter" } else { "learner" };
             let Peer { node, id, .. } = peer;
@@ -223,14 +224,14 @@ fn configure(model: &mut Model, at: WallTime, peers: Vec<Peer>) {
             let text = t!("{node} left the Raft configuration", node = peer.node);
             log_entries::raft(model, at, &reporter, Mark::Quiet, text);
         }
-        model.raft.peers = before;
+        model.cluster.raft.peers = before;
     }
     raft_configuration::configure(model, at, peers);
 }
 
 fn autopilot(model: &mut Model, at: WallTime, health: OperatorHealth) {
     // The event stream of Quorate agents has newer and more complete log positions.
-    let is_pushed = model.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
+    let is_pushed = model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
     clear_health(model);
     // Consul: from 1.9 on, autopilot repeats the last figures of a server that it cannot ask.
     let repeats = health.servers.iter().any(|server| server.leader && !server.version.starts_with("1.8."));
@@ -238,8 +239,8 @@ fn autopilot(model: &mut Model, at: WallTime, health: OperatorHealth) {
         let ServerHealth {
             id, serf_status, leader, last_contact, last_term, last_index, healthy, stable_since, ..
         } = server;
-        let seen = model.raft.progress.get(&id).filter(|_| is_pushed).map_or(at, |known| known.seen);
-        let progress = model.raft.progress_mut(&id, seen);
+        let seen = model.cluster.raft.progress.get(&id).filter(|_| is_pushed).map_or(at, |known| known.seen);
+        let progress = model.cluster.raft.progress_mut(&id, seen);
         if !is_pushed {
             progress.term = Some(last_term).filter(|term| *term > 0);
             progress.last_log = Some(last_index).filter(|index| *index > 0);
@@ -280,29 +281,29 @@ fn autopilot_contact(progress: &mut ServerProgress, at: WallTime, text: String, 
 
 /// Clears health values of an earlier response.
 fn clear_health(model: &mut Model) {
-    for progress in model.raft.progress.values_mut() {
+    for progress in model.cluster.raft.progress.values_mut() {
         (progress.healthy, progress.stable_since) = (None, None);
     }
 }
 
 /// Estimates the round-trip time from the active agent to each node.
 fn coordinates(model: &mut Model, rows: &[CoordinateEntry]) {
-    let origin = rows.iter().find(|row| row.node == model.agent_node()).map(|row| &row.coord);
+    let origin = rows.iter().find(|row| row.node == model.cluster.agent_node()).map(|row| &row.coord);
     let rtt = |row: &CoordinateEntry| {
         let seconds = origin?.distance_to(&row.coord);
         Some((row.node.clone(), (seconds * 1e6).round() as u64))
     };
     let rtts_us = rows.iter().filter_map(rtt).collect();
-    model.members.set_rtts(rtts_us);
-    model.network.set_coordinates(rows.iter().map(|row| (row.node.clone(), row.coord)));
+    model.cluster.members.set_rtts(rtts_us);
+    model.cluster.network.set_coordinates(rows.iter().map(|row| (row.node.clone(), row.coord)));
 }
 
 fn take_members(model: &mut Model, at: WallTime, pool: Pool, members: Vec<AgentMember>) {
-    let was_known = model.members.known && (pool == Pool::Lan || model.members.count(pool) > 0);
-    model.members.begin_snapshot(Some(pool));
+    let was_known = model.cluster.members.known && (pool == Pool::Lan || model.cluster.members.count(pool) > 0);
+    model.cluster.members.begin_snapshot(Some(pool));
     for row in members {
         let Some(mut status) = serf_status(row.status) else { continue };
-        let known = model.members.find(pool, &row.name);
+        let known = model.cluster.members.find(pool, &row.name);
         if let Some(known) = known
             && known.state.status == MemberStatus::Suspect
             && status == MemberStatus::Alive
@@ -332,13 +333,13 @@ fn take_members(model: &mut Model, at: WallTime, pool: Pool, members: Vec<AgentM
         let before = known.map(|known| known.state.status);
         if was_known && before != Some(status) {
             let name = state.name.clone();
-            model.members.put(state, Some(at));
+            model.cluster.members.put(state, Some(at));
             members::update::status_polled(model, at, pool, &name, before);
         } else {
-            model.members.put(state, was_known.then_some(at));
+            model.cluster.members.put(state, was_known.then_some(at));
         }
     }
-    let gone = model.members.end_snapshot();
+    let gone = model.cluster.members.end_snapshot();
     if was_known {
         for old in gone {
             members::update::unlisted(model, at, &old);
@@ -350,15 +351,18 @@ fn take_members(model: &mut Model, at: WallTime, pool: Pool, members: Vec<AgentM
 pub(super) fn poll_failed(model: &mut Model, at: WallTime, source: Source, denial: PollError) -> bool {
     if source == Source::Leader {
         // A client fails when it reaches no server.
-        leadership::named(model, model.active, at, None);
+        leadership::named(model, model.cluster.active, at, None);
     }
-    if source == Source::RaftConfiguration && denial == PollError::Forbidden && !model.raft.is_configured_remotely {
+    if source == Source::RaftConfiguration
+        && denial == PollError::Forbidden
+        && !model.cluster.raft.is_configured_remotely
+    {
         // Votes may have changed since the configuration was last readable.
-        model.raft.peers.iter_mut().for_each(|peer| peer.voter = None);
-        model.raft.peers_known = true;
+        model.cluster.raft.peers.iter_mut().for_each(|peer| peer.voter = None);
+        model.cluster.raft.peers_known = true;
     }
     if source == Source::Autopilot {
         clear_health(model);
     }
-    model.poll_errors.insert(source, denial) != Some(denial)
+    model.cluster.poll_errors.insert(source, denial) != Some(denial)
 }

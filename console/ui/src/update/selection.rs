@@ -1,26 +1,27 @@
 //! Moves and refreshes the selection of a pane.
 
 use crate::kind::ObjectKind;
+use crate::model::Model;
 use crate::model::list::SelectionMode;
-use crate::model::{Model, Overlay};
+use crate::model::place::Overlay;
 use crate::msg::Motion;
 
 /// Keeps this node selected on all screens, because an operation was started on it.
 pub(super) fn pin(model: &mut Model, node: &str) {
-    if model.overlay == Overlay::None {
+    if model.place.overlay == Overlay::None {
         select(model, Motion::Stay);
     }
-    model.members.table.list.selected = Some(node.to_owned());
-    if let Some(row) = model.servers.iter().find(|row| row.node == node) {
-        model.raft.table.list.selected = Some(row.id.clone());
+    model.cluster.members.table.list.selected = Some(node.to_owned());
+    if let Some(row) = model.cluster.servers.iter().find(|row| row.node == node) {
+        model.cluster.raft.table.list.selected = Some(row.id.clone());
     }
-    model.pinned_node = Some(node.to_owned());
+    model.place.pinned_node = Some(node.to_owned());
 }
 
 /// Moves the selection of the focused pane.
 pub(crate) fn select(model: &mut Model, motion: Motion) {
     if motion != Motion::Stay {
-        model.pinned_node = None;
+        model.place.pinned_node = None;
     }
     match model.focused().list {
         Some(list) => list.go(model, motion),

@@ -19,7 +19,7 @@ use crate::subjects::events::state::{Kind, NewEntry};
 
 /// A rolling restart has no first job: [`advance`] looks at the cluster first.
 pub(super) fn restart(model: &mut Model, rollout: Rollout) -> Vec<Effect> {
-    if let Some(run) = &mut model.task {
+    if let Some(run) = &mut model.cluster.task {
         run.rollout = Some(rollout);
     }
     Vec::new()
@@ -37,27 +37,34 @@ pub(super) fn run(model: &mut Model, job: Job) -> Vec<Effect> {
 
 /// A server from the member list may lack the token.
 pub(crate) fn agent_with_token(model: &Model) -> AgentId {
-    if model.has_access_control() { discovery::given_agent(model) } else { model.active }
+    if model.cluster.has_access_control() { discovery::given_agent(model) } else { model.cluster.active }
 }
 
 fn set_state(model: &mut Model, state: TaskState) {
-    if let Some(run) = &mut model.task {
+    if let Some(run) = &mut model.cluster.task {
         run.state = state;
     }
 }
 
 fn step(model: &mut Model, mark: Mark, text: String) {
-    let (at, Some(run)) = (model.now, &mut model.task) else { return };
+    let (at, Some(run)) = (model.now, &mut model.cluster.task) else { return };
     let level = if matches!(mark, Mark::Failed | Mark::Warning) { Level::Warn } else { Level::Info };
     if actions::definition(OperationKind::Task(run.task)).logs_steps {
-        model.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text: text.clone() });
+        model.cluster.event_log.push(NewEntry {
+            at,
+            node: "you".into(),
+            kind: Kind::Action,
+            level,
+            mark,
+            text: text.clone(),
+        });
     }
     run.step(at, mark, text);
     model.dirty = true;
 }
 
 fn end(model: &mut Model, has_failed: bool) {
-    let remaining = model.task.as_ref().and_then(|run| run.rollout.as_ref()).map(|it| it.remaining().join(" "));
+    let remaining = model.cluster.task.as_ref().and_then(|run| run.rollout.as_ref()).map(|it| it.remaining().join(" "));
     if let Some(remaining) = remaining.filter(|remaining| !remaining.is_empty()) {
         step(model, Mark::Warning, t!("stopped; not restarted: {remaining}", remaining));
     }
@@ -66,7 +73,7 @@ fn end(model: &mut Model, has_failed: bool) {
 
 pub(super) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> bool {
     model.now = model.now.max(at);
-    let state = model.task.as_ref().map(|run| run.state.clone());
+    let state = model.cluster.task.as_ref().map(|run| run.state.clone());
     if state == Some(TaskState::Running(Job::RollCall)) {
         let result = outcome.into_iter().next().map_or(RollCall::Complete, |(_, why)| RollCall::Incomplete(why));
         resume(model, |rollout| rollout.roll_called(result));
@@ -85,7 +92,7 @@ pub(super) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> boo
         Some(TaskState::Running(Job::Transfer { .. })) => set_state(model, TaskState::Waiting),
         Some(TaskState::Running(Job::Exec { .. })) => resume(model, Rollout::restarted),
         Some(TaskState::Running(Job::Undo(_))) => {
-            model.keys.undo = None;
+            model.cluster.keys.undo = None;
             end(model, false);
         }
         _ => end(model, false),
@@ -105,7 +112,7 @@ pub(super) fn migration_event(model: &mut Model, at: WallTime, event: MigrationE
 
 /// Gives the result of a step to the rolling restart, which then decides the next one.
 fn resume(model: &mut Model, apply: impl FnOnce(&mut Rollout)) {
-    if let Some(rollout) = model.task.as_mut().and_then(|run| run.rollout.as_mut()) {
+    if let Some(rollout) = model.cluster.task.as_mut().and_then(|run| run.rollout.as_mut()) {
         apply(rollout);
     }
     set_state(model, TaskState::Waiting);
@@ -113,7 +120,7 @@ fn resume(model: &mut Model, apply: impl FnOnce(&mut Rollout)) {
 
 /// The operator answers the question of the task.
 pub fn proceed(model: &mut Model) -> Vec<Effect> {
-    match model.task.as_ref().map(|run| run.state.clone()) {
+    match model.cluster.task.as_ref().map(|run| run.state.clone()) {
         Some(TaskState::Asking { job: Some(job), .. }) => return run(model, job),
         Some(TaskState::Asking { job: None, .. }) => resume(model, Rollout::restarted),
         Some(TaskState::Planned) => {
@@ -127,7 +134,7 @@ pub fn proceed(model: &mut Model) -> Vec<Effect> {
 
 /// Ends the task, at once or after the running job: that may be in the middle of an upgrade.
 pub fn stop(model: &mut Model) -> Vec<Effect> {
-    let Some(run) = &mut model.task else { return Vec::new() };
+    let Some(run) = &mut model.cluster.task else { return Vec::new() };
     run.is_stopping = true;
     match run.state {
         TaskState::Waiting | TaskState::Asking { .. } => {
@@ -142,45 +149,45 @@ pub fn stop(model: &mut Model) -> Vec<Effect> {
 
 /// Polls the processes of HashiCorp's servers during a rolling restart, and no longer.
 pub(super) fn watch_processes(model: &mut Model) -> Option<Effect> {
-    let is_rolling = model.task.as_ref().is_some_and(|run| run.rollout.is_some() && !run.has_ended());
+    let is_rolling = model.cluster.task.as_ref().is_some_and(|run| run.rollout.is_some() && !run.has_ended());
     let wanted = if is_rolling { process::polled_agents(model) } else { Vec::new() };
-    if wanted == model.process_watch {
+    if wanted == model.cluster.process_watch {
         return None;
     }
-    model.agents.iter_mut().for_each(|agent| agent.allocations = None);
-    model.process_watch.clone_from(&wanted);
+    model.cluster.agents.iter_mut().for_each(|agent| agent.allocations = None);
+    model.cluster.process_watch.clone_from(&wanted);
     Some(Effect::WatchProcesses(wanted))
 }
 
 /// The port of a tunnel can close while the server runs.
 pub(super) fn port_closed(model: &mut Model, agent: AgentId) -> bool {
-    let is_own_port = model.agent_mut(agent).is_some_and(|agent| agent.route == Route::Direct);
-    let node = model.node_of(agent).to_owned();
-    if is_own_port && let Some(rollout) = model.task.as_mut().and_then(|run| run.rollout.as_mut()) {
+    let is_own_port = model.cluster.agent_mut(agent).is_some_and(|agent| agent.route == Route::Direct);
+    let node = model.cluster.node_of(agent).to_owned();
+    if is_own_port && let Some(rollout) = model.cluster.task.as_mut().and_then(|run| run.rollout.as_mut()) {
         rollout.saw_stopped(&node);
     }
     false
 }
 
 pub(super) fn allocations(model: &mut Model, agent: AgentId, count: Option<u64>) -> bool {
-    model.agent_mut(agent).is_some_and(|agent| std::mem::replace(&mut agent.allocations, count) != count)
+    model.cluster.agent_mut(agent).is_some_and(|agent| std::mem::replace(&mut agent.allocations, count) != count)
 }
 
 /// Lets a rolling restart go on.
 pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
-    if let Some(mut run) = model.task.take() {
+    if let Some(mut run) = model.cluster.task.take() {
         run.rollout.iter_mut().for_each(|rollout| rollout.observe(model));
-        model.task = Some(run);
+        model.cluster.task = Some(run);
     }
-    if model.task.as_ref().is_some_and(|run| run.is_stopping) {
+    if model.cluster.task.as_ref().is_some_and(|run| run.is_stopping) {
         stop(model);
     }
-    let waiting = model.task.as_ref().filter(|run| run.state == TaskState::Waiting);
+    let waiting = model.cluster.task.as_ref().filter(|run| run.state == TaskState::Waiting);
     let Some(mut rollout) = waiting.and_then(|run| run.rollout.clone()) else { return Vec::new() };
     let next = rollout.next(model);
     let RestartOptions { command, limit_us, .. } = rollout.options.clone();
     let is_attached = rollout.is_attached;
-    let Some(task) = &mut model.task else { return Vec::new() };
+    let Some(task) = &mut model.cluster.task else { return Vec::new() };
     task.rollout = Some(rollout);
     match next {
         Move::Wait(why) => {

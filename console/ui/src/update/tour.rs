@@ -1,20 +1,21 @@
 //! Selects the node that the guided demo names.
 
 use super::{derived, selection};
+use crate::model::Model;
 use crate::model::list::SelectionMode;
-use crate::model::{Model, Overlay};
+use crate::model::place::Overlay;
 
 /// Selects the node once for each step, so that the operator can still move to another one. Waits while the operator
 /// reads an overlay, filters the list or looks at something else than nodes.
 pub(super) fn select_target(model: &mut Model) {
-    let target = model.setup.demo.then(|| model.tour.target(model)).flatten();
+    let target = model.setup.demo.then(|| model.demo.tour.target(model)).flatten();
     let Some(node) = target else {
-        model.tour_selection = None;
+        model.demo.tour_selection = None;
         return;
     };
     let is_filtering = model.filter().is_some_and(|filter| filter.open || filter.is_active());
-    let is_busy = model.overlay != Overlay::None || is_filtering || !model.focused().lists_nodes;
-    if is_busy || model.tour_selection.as_ref() == Some(&node) {
+    let is_busy = model.place.overlay != Overlay::None || is_filtering || !model.focused().lists_nodes;
+    if is_busy || model.demo.tour_selection.as_ref() == Some(&node) {
         return;
     }
     selection::pin(model, &node);
@@ -22,5 +23,5 @@ pub(super) fn select_target(model: &mut Model) {
     let kind = model.focused();
     let page = derived::page(model, kind);
     selection::refresh(model, kind, page, SelectionMode::Held);
-    model.tour_selection = Some(node);
+    model.demo.tour_selection = Some(node);
 }

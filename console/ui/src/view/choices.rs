@@ -43,7 +43,7 @@ pub(super) fn export(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 fn draw(scene: Scene<'_>, title: &str, hint: &str, mut lines: Vec<Vec<Piece<'_>>>, area: Rect, buf: &mut Buffer) {
     let theme = scene.theme;
     let page = usize::from(area.height.saturating_sub(4)).max(1);
-    let at = scene.model.choice.min(lines.len().saturating_sub(1));
+    let at = scene.model.place.choice.min(lines.len().saturating_sub(1));
     if let Some(line) = lines.get_mut(at) {
         let width = line.iter().map(|(text, _)| text_width::of(text)).sum::<usize>();
         line.push(piece(" ".repeat(usize::from(WIDTH).saturating_sub(width + 4)), theme.part(Part::Text)));

@@ -6,7 +6,8 @@ use std::cell::{Cell, RefCell};
 use ratatui::buffer::Buffer;
 use ratatui::layout::{Position, Rect};
 
-use crate::model::{Model, Overlay};
+use crate::model::Model;
+use crate::model::place::Overlay;
 use crate::msg::Action;
 
 /// Places on screen and what a click on them does. Later places cover earlier ones.
@@ -15,7 +16,7 @@ pub(super) type Places = RefCell<Vec<(Rect, Action)>>;
 /// The action of a click at a column and row of the terminal.
 pub fn action(model: &Model, (column, row): (u16, u16)) -> Option<Action> {
     let model = model.shown();
-    if model.overlay != Overlay::None {
+    if model.place.overlay != Overlay::None {
         return None;
     }
     let places = Places::default();

@@ -18,7 +18,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let no_row = || Detail::new(t!("Detail"), vec![Field::new("", t!("this row no longer exists"))]);
     let Detail { title, mut sections, lookup_at } = (model.focused().detail)(model).unwrap_or_else(no_row);
-    if let Some((_, found)) = &model.lookup {
+    if let Some((_, found)) = &model.cluster.lookup {
         let found = found.clone().unwrap_or_else(|| vec![Field::new("", t!("reading more ..."))]);
         sections.insert(lookup_at.unwrap_or(sections.len()), found);
     }

@@ -10,7 +10,8 @@ use shared_time::WallTime;
 use super::{Scene, filter_line};
 use crate::connection::AgentKind;
 use crate::keymap::{Binding, Group, TABLE, commands};
-use crate::model::{Model, Overlay, Recording, discovery};
+use crate::model::place::Overlay;
+use crate::model::{Model, Recording, discovery};
 use crate::msg::{Action, DemoFault, FaultKind, Screen};
 use crate::subjects::keys::restore;
 use crate::subjects::members::state::Member;
@@ -30,7 +31,7 @@ pub(super) fn status(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
     let kind = model.focused();
-    if model.overlay == Overlay::None && !kind.pane.has_filter_line && model.filter().is_some_and(|it| it.open) {
+    if model.place.overlay == Overlay::None && !kind.pane.has_filter_line && model.filter().is_some_and(|it| it.open) {
         return filter_line::draw(scene, area, buf, kind, &[]);
     }
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
@@ -54,26 +55,28 @@ pub(super) fn tour(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 fn last_action(scene: Scene<'_>) -> Option<(Mark, String)> {
     let model = scene.model;
     let is_fresh = |at: WallTime, us: u64| model.now.micros_since(at) < us;
-    if let Some(remark) = model.status_message.as_ref().filter(|remark| is_fresh(remark.at, REMARK_US)) {
+    if let Some(remark) = model.place.status_message.as_ref().filter(|remark| is_fresh(remark.at, REMARK_US)) {
         return Some((remark.mark, remark.text.clone()));
     }
-    if let Some(run) = model.task.as_ref().filter(|run| !run.has_ended() && model.dialog.is_none()) {
+    if let Some(run) = model.cluster.task.as_ref().filter(|run| !run.has_ended() && model.place.dialog.is_none()) {
         let title = (actions::definition(OperationKind::Task(run.task)).name)();
         let name = commands::name(Action::OpenDialog(OperationKind::Task(run.task)));
         let last = run.steps.last().map_or("", |step| &step.text);
         return Some((Mark::Candidate, t!("{title} goes on, :{name} shows it: {last}", title, name, last)));
     }
     if let Some(last) = model
+        .cluster
         .task
         .as_ref()
         .filter(|run| !matches!(run.task, Task::ExplainToken | Task::Datacenters))
         .and_then(|run| run.steps.last())
         .filter(|last| is_fresh(last.at, ENDED_US))
-        && model.operations.newest().is_none_or(|operation| operation.started < last.at)
+        && model.cluster.operations.newest().is_none_or(|operation| operation.started < last.at)
     {
         return Some((last.mark, last.text.clone()));
     }
-    let operation = model.operations.newest().filter(|it| it.finished.is_none_or(|at| is_fresh(at, ENDED_US)))?;
+    let operation =
+        model.cluster.operations.newest().filter(|it| it.finished.is_none_or(|at| is_fresh(at, ENDED_US)))?;
     let last = operation.last()?;
     let age = match operation.finished {
         None => format!(", {}", format::age_whole(model.now.micros_since(operation.started))),
@@ -85,18 +88,18 @@ fn last_action(scene: Scene<'_>) -> Option<(Mark, String)> {
 /// A note about the data on this screen.
 fn note(scene: Scene<'_>) -> String {
     let model = scene.model;
-    let hashicorp = model.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
-    let faults: Vec<String> = model.demo_faults.iter().filter_map(hidden_fault).collect();
+    let hashicorp = model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
+    let faults: Vec<String> = model.demo.faults.iter().filter_map(hidden_fault).collect();
     if !faults.is_empty() {
         return t!("In this demo: {faults}", faults = faults.join(t!(", ")));
     }
-    if model.is_live() && model.is_outside_raft() {
+    if model.cluster.is_live() && model.cluster.is_outside_raft() {
         return t!("The leader adds this server again within a minute; L (leave) removes it for good.").to_owned();
     }
     if let Some(note) = reach(model) {
         return note;
     }
-    match model.screen {
+    match model.place.screen {
         Screen::KeyHistory => restore::view::history_note(model),
         Screen::Backup => restore::view::backup_note(model),
         Screen::Members => slow_member(scene).unwrap_or_default(),
@@ -122,22 +125,23 @@ fn hidden_fault(DemoFault { node, kind }: &DemoFault) -> Option<String> {
 
 /// Says what the console cannot know about the servers or through the agent in use, and the key that changes it.
 fn reach(model: &Model) -> Option<String> {
-    let is_on_servers = matches!(model.screen, Screen::Overview | Screen::Raft);
-    let is_blind = !model.is_live() && model.has_data();
-    if model.moment.is_some() && !model.raft.is_view_partial() {
+    let is_on_servers = matches!(model.place.screen, Screen::Overview | Screen::Raft);
+    let is_blind = !model.cluster.is_live() && model.cluster.has_data();
+    if model.moment.is_some() && !model.cluster.raft.is_view_partial() {
         return None;
     }
     match discovery::needing_token(model) {
         Some(names) if is_on_servers || is_blind => {
             Some(t!("Without a token, the state and the votes of {names} are unknown: D sends this console's.", names))
         }
-        _ if is_blind && !model.has_other_agent() && !discovery::unconnected(model).is_empty() => {
+        _ if is_blind && !model.cluster.has_other_agent() && !discovery::unconnected(model).is_empty() => {
             Some(t!("d connects to the other servers, D with this console's token.").to_owned())
         }
-        _ if is_blind || !model.raft.is_view_partial() => None,
-        _ if model.raft.has_leader() => {
-            Some(t!("Members and catalog are as {here} sees them: a uses another agent.", here = model.agent_node()))
-        }
+        _ if is_blind || !model.cluster.raft.is_view_partial() => None,
+        _ if model.cluster.raft.has_leader() => Some(t!(
+            "Members and catalog are as {here} sees them: a uses another agent.",
+            here = model.cluster.agent_node()
+        )),
         _ => Some(
             t!("The other servers are out of reach and may be running: recovery (o) could split the cluster.")
                 .to_owned(),
@@ -149,7 +153,7 @@ fn reach(model: &Model) -> Option<String> {
 fn slow_member(scene: Scene<'_>) -> Option<String> {
     let model = scene.model;
     let is_slow = |member: &&Member| member.refutations(model.now, FLAPPING_US) >= FLAPS;
-    let member = model.members.lan().find(is_slow)?;
+    let member = model.cluster.members.lan().find(is_slow)?;
     let name = &member.state.name;
     let count = member.refutations(model.now, FLAPPING_US);
     let port = member.state.port;
@@ -166,15 +170,15 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let theme = scene.theme;
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
     let mut keys: Vec<(&str, &str)> = match () {
-        () if model.dialog.is_some() => vec![("tab", t!("next")), ("enter", t!("select")), ("esc", t!("cancel"))],
-        () if model.overlay == Overlay::Palette => {
+        () if model.place.dialog.is_some() => vec![("tab", t!("next")), ("enter", t!("select")), ("esc", t!("cancel"))],
+        () if model.place.overlay == Overlay::Palette => {
             let up = if theme.is_ascii() { "up" } else { "↑" };
             vec![("enter", t!("run")), ("tab", t!("complete")), (up, t!("history")), ("esc", t!("close"))]
         }
-        () if matches!(model.overlay, Overlay::Columns | Overlay::Export) => {
+        () if matches!(model.place.overlay, Overlay::Columns | Overlay::Export) => {
             vec![("j k", t!("move")), ("enter", t!("select")), ("esc", t!("close"))]
         }
-        () if model.overlay != Overlay::None => vec![("j k", t!("scroll")), ("esc", t!("close"))],
+        () if model.place.overlay != Overlay::None => vec![("j k", t!("scroll")), ("esc", t!("close"))],
         () if model.filter().is_some_and(|filter| filter.open) => {
             vec![("enter", t!("apply")), ("esc", t!("clear")), ("C-u", t!("erase"))]
         }

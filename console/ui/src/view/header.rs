@@ -35,7 +35,9 @@ fn left(scene: Scene<'_>, room: u16) -> Vec<Piece<'static>> {
     let text = theme.part(Part::Text);
     let strong = theme.part(Part::Strong);
     let faint = theme.part(Part::Faint);
-    let Some(agent) = model.agent() else { return vec![piece(format!(" {}", t!("no agent is configured")), text)] };
+    let Some(agent) = model.cluster.agent() else {
+        return vec![piece(format!(" {}", t!("no agent is configured")), text)];
+    };
     let columns = |pieces: &[Piece<'_>]| pieces.iter().map(|(text, _)| text_width::of(text)).sum::<usize>();
     let fits = |columns: usize, more: &str| columns + text_width::of(more) <= usize::from(room);
     let mut pieces = vec![piece(agent.address.clone(), text)];
@@ -47,9 +49,9 @@ fn left(scene: Scene<'_>, room: u16) -> Vec<Piece<'static>> {
     if let Some(identity) = agent.identity.as_ref().filter(|_| is_one_node && !agent.is_remote()) {
         pieces.splice(..0, [piece(identity.node.clone(), strong), piece(" ", text)]);
     }
-    let usable = |count| model.agents.iter().take(count).filter(|agent| agent.can_be_used()).count();
-    let number = usable(usize::from(model.active.0) + 1);
-    let total = usable(model.agents.len());
+    let usable = |count| model.cluster.agents.iter().take(count).filter(|agent| agent.can_be_used()).count();
+    let number = usable(usize::from(model.cluster.active.0) + 1);
+    let total = usable(model.cluster.agents.len());
     let has_several = total > 1;
     let short_position = if has_several { format!("  {number}/{total}") } else { String::new() };
     // Shown as long as possible, and never cut: a shortened number would name another agent.
@@ -78,7 +80,7 @@ fn left(scene: Scene<'_>, room: u16) -> Vec<Piece<'static>> {
 
 /// Role, kind and version of the agent.
 fn describe_agent(scene: Scene<'_>) -> String {
-    let Some(agent) = scene.model.agent() else { return String::new() };
+    let Some(agent) = scene.model.cluster.agent() else { return String::new() };
     let Some(identity) = &agent.identity else { return String::new() };
     if let Route::Balancer(nodes) = &agent.route {
         return t!("answers as {nodes}", nodes = names(nodes.iter().map(String::as_str)));
@@ -95,7 +97,7 @@ fn describe_agent(scene: Scene<'_>) -> String {
         },
         // Ours is polled too, if the token may not read its events.
         Some(AgentKind::HashiCorp) => {
-            let own = scene.model.members.find(Pool::Lan, &identity.node).and_then(Member::program);
+            let own = scene.model.cluster.members.find(Pool::Lan, &identity.node).and_then(Member::program);
             let program = own.unwrap_or_else(|| format!("Consul {api}"));
             t!("{role}, {program}, polled", role, program)
         }
@@ -108,7 +110,7 @@ fn right(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let theme = scene.theme;
     let text = theme.part(Part::Text);
     let faint = theme.part(Part::Faint);
-    let Some(agent) = model.agent() else { return Vec::new() };
+    let Some(agent) = model.cluster.agent() else { return Vec::new() };
     let age = |since: Option<shared_time::WallTime>| {
         since.map_or("?".to_owned(), |since| format::age_whole(model.now.micros_since(since)))
     };
@@ -130,7 +132,7 @@ fn right(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let mode = match agent.can_write {
         _ if model.setup.read_only => "ro  ",
         Some(false) => "ro  ",
-        None if model.has_access_control() => "",
+        None if model.cluster.has_access_control() => "",
         _ => "rw  ",
     };
     pieces.push(piece(mode, faint));
@@ -188,8 +190,8 @@ fn tab_pieces(scene: Scene<'_>, titles: Titles) -> Vec<Piece<'static>> {
     let model = scene.model;
     let theme = scene.theme;
     let mut pieces = vec![piece(" ", theme.part(Part::Text))];
-    let tab = SCREENS.iter().find(|row| row.key == screens::row(model.screen).key);
-    let current = tab.map_or(model.screen, |row| row.screen);
+    let tab = SCREENS.iter().find(|row| row.key == screens::row(model.place.screen).key);
+    let current = tab.map_or(model.place.screen, |row| row.screen);
     for row in SCREENS {
         let is_current = row.screen == current;
         let title = translate(if titles == Titles::Full { row.title } else { row.short_title });

@@ -40,7 +40,7 @@ const GLYPHS: [(Mark, &str); 8] = [
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let theme = scene.theme;
-    let name = translate(screens::row(scene.model.screen).title);
+    let name = translate(screens::row(scene.model.place.screen).title);
     let title = vec![piece(t!("Help"), theme.part(Part::Strong)), piece(format!("   {name}"), theme.part(Part::Text))];
     let columns = usize::from((area.width / COLUMN).clamp(1, 3));
     let width = if columns > 1 { area.width.min(COLUMN * 3 + 4) } else { area.width.min(WIDTH_MAX) };

@@ -26,14 +26,14 @@ fn lines(scene: Scene<'_>) -> Vec<Vec<Piece<'static>>> {
     let theme = scene.theme;
     let text = theme.part(Part::Text);
     let faint = theme.part(Part::Faint);
-    if model.impacts.is_empty() {
+    if model.cluster.impacts.is_empty() {
         return vec![vec![piece(t!("the voters are unknown"), faint)]];
     }
     let selected = model.selected_node();
-    let widths = model.impacts.iter().map(|impact| text_width::of(&wording::lost(&impact.lost)));
+    let widths = model.cluster.impacts.iter().map(|impact| text_width::of(&wording::lost(&impact.lost)));
     let name_width = widths.max().unwrap_or(0).clamp(8, 24);
     let mut lines = vec![vec![piece(format!("  {:name_width$}   LEFT  NEED  THEN", "CRASH OF"), faint)]];
-    for impact in &model.impacts {
+    for impact in &model.cluster.impacts {
         let (mark, words) = wording::consequence(impact);
         let is_selected = selected.as_deref().is_some_and(|node| impact.is_of(node));
         let star = if impact.leader { theme.glyph(Mark::Leader) } else { " " };
@@ -48,7 +48,7 @@ fn lines(scene: Scene<'_>) -> Vec<Vec<Piece<'static>>> {
             piece(format!("{} {words}", theme.glyph(mark)), theme.mark(mark)),
         ]);
     }
-    let cost = selected.as_deref().and_then(|node| impact::leaving(&model.servers, node, false));
+    let cost = selected.as_deref().and_then(|node| impact::leaving(&model.cluster.servers, node, false));
     if let (Some(node), Some(cost)) = (selected, cost) {
         let after = cost.after;
         let (mark, words) = if cost.is_lost {

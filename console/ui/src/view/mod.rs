@@ -36,8 +36,9 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
 use crate::kind::ObjectKind;
+use crate::model::Model;
 use crate::model::panes::{ABOVE, Layout};
-use crate::model::{Model, Overlay};
+use crate::model::place::Overlay;
 use crate::msg::{Action, Screen};
 use crate::subjects::keys::{self, restore};
 use crate::subjects::raft::{self, recovery};
@@ -79,7 +80,7 @@ pub(crate) struct Scene<'a> {
 
 impl Scene<'_> {
     pub(crate) fn focused(&self, kind: &'static ObjectKind) -> bool {
-        self.model.focused() == kind && self.model.overlay == Overlay::None
+        self.model.focused() == kind && self.model.place.overlay == Overlay::None
     }
 
     /// Registers what a click on an area does.
@@ -109,15 +110,15 @@ fn paint(model: &Model, hidden_lines: &Cell<usize>, places: Option<&Places>, are
     verdict::draw(scene, row(area, 2), buf);
     let body = Rect { y: area.y + ABOVE, height: model.body_height().min(area.height), ..area };
     screen(scene, body, buf);
-    if !model.is_live() && model.has_data() {
+    if !model.cluster.is_live() && model.cluster.has_data() {
         // Old data are dimmed. The banner above names their time.
         buf.set_style(body, theme.stale());
     }
     footer::tour(scene, row(area, area.height - 3), buf);
     footer::status(scene, row(area, area.height - 2), buf);
     footer::draw(scene, row(area, area.height - 1), buf);
-    match model.overlay {
-        Overlay::None if model.screen == Screen::Backup => {}
+    match model.place.overlay {
+        Overlay::None if model.place.screen == Screen::Backup => {}
         Overlay::None => no_agent::draw(scene, body, buf),
         Overlay::Help => help::draw(scene, area, buf),
         Overlay::Detail => detail::draw(scene, area, buf),
@@ -134,7 +135,7 @@ fn screen(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if scene.model.is_single() {
         return (scene.model.focused().pane.draw)(scene, area, buf);
     }
-    match scene.model.screen {
+    match scene.model.place.screen {
         Screen::Overview => overview::view::draw(scene, area, buf),
         Screen::Members => members::view::draw(scene, area, buf),
         Screen::Raft => raft::view::draw(scene, area, buf),

@@ -14,7 +14,7 @@ use crate::widget::{Piece, piece};
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let Some(agent) = model.agent().filter(|agent| agent.lost_at.is_some()) else { return };
+    let Some(agent) = model.cluster.agent().filter(|agent| agent.lost_at.is_some()) else { return };
     let error = match &agent.connection {
         ConnectionState::Lost { error, .. } => Some(error),
         ConnectionState::Connecting { after, .. } => after.as_ref(),
@@ -24,7 +24,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         use ConnectionError::{Refused, TimedOut, Unreachable, Unresolved};
         matches!(error, Refused | TimedOut | Unreachable(_) | Unresolved)
     });
-    if model.has_data() || model.setup.demo || !is_absent {
+    if model.cluster.has_data() || model.setup.demo || !is_absent {
         return;
     }
     let text = theme.part(Part::Text);

@@ -18,7 +18,7 @@ const ROWS_MAX: usize = 16;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let theme = scene.theme;
-    let palette = &scene.model.palette;
+    let palette = &scene.model.place.palette;
     let text = theme.part(Part::Text);
     let faint = theme.part(Part::Faint);
     let commands = commands::find(scene.model, &palette.text);

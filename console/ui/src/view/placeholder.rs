@@ -21,8 +21,8 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, text: &str, buf: &mut Buffer) {
 /// For panes whose data have not arrived.
 pub(crate) fn waiting(scene: Scene<'_>) -> String {
     let model = scene.model;
-    match model.agent() {
-        Some(agent) if !model.is_live() => t!("no data: waiting for {address}", address = agent.address),
+    match model.cluster.agent() {
+        Some(agent) if !model.cluster.is_live() => t!("no data: waiting for {address}", address = agent.address),
         Some(agent) => t!("no data from {address} yet", address = agent.address),
         None => t!("no agent is configured").to_owned(),
     }
@@ -30,16 +30,16 @@ pub(crate) fn waiting(scene: Scene<'_>) -> String {
 
 /// For panes without nodes.
 pub(crate) fn nodes(scene: Scene<'_>) -> String {
-    if scene.model.sees_no_members() { t!("the token can read none").to_owned() } else { waiting(scene) }
+    if scene.model.cluster.sees_no_members() { t!("the token can read none").to_owned() } else { waiting(scene) }
 }
 
 /// Why a list is empty: refused by the agent, still unknown, filtered out, or `none`.
 pub(crate) fn reason(scene: Scene<'_>, source: Source, is_known: bool, is_filtered: bool, none: &str) -> String {
-    match (scene.model.poll_errors.get(&source), is_known) {
+    match (scene.model.cluster.poll_errors.get(&source), is_known) {
         (Some(PollError::Forbidden), false) => t!("your token may not read this; p: another token").to_owned(),
         (Some(PollError::NotOffered), false) => t!("this agent does not support it").to_owned(),
         (_, true) if is_filtered => t!("no row matches the filter").to_owned(),
-        (_, true) if scene.model.may_hide_catalog() => t!("{none}, or none that your token may read", none),
+        (_, true) if scene.model.cluster.may_hide_catalog() => t!("{none}, or none that your token may read", none),
         (_, true) => none.to_owned(),
         (_, false) => waiting(scene),
     }

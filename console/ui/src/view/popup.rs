@@ -49,7 +49,7 @@ impl<'a> Popup<'a> {
         let page = usize::from(height - 2).saturating_sub(footer.len());
         let hidden = lines.len().saturating_sub(page);
         scene.hidden_lines.set(hidden);
-        let top = scene.model.overlay_top.min(hidden);
+        let top = scene.model.place.overlay_top.min(hidden);
         let keys = if footer.is_empty() { t!("j k scroll") } else { t!("PgDn PgUp scroll") };
         let hint = match hidden {
             0 => (*hint).to_owned(),

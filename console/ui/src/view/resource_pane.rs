@@ -31,8 +31,8 @@ pub(crate) fn draw(
     let text = match () {
         () if count > 0 => return list::draw(scene, kind, inner, buf),
         () if model.moment.is_some() => t!("not in the history: \\ returns to the present").to_owned(),
-        () if model.has_data() && !kind.can_be_requested(model) => t!("ACLs are off").to_owned(),
-        () => placeholder::reason(scene, Source::List(kind), model.resources.is_known(kind), false, t!("none")),
+        () if model.cluster.has_data() && !kind.can_be_requested(model) => t!("ACLs are off").to_owned(),
+        () => placeholder::reason(scene, Source::List(kind), model.cluster.resources.is_known(kind), false, t!("none")),
     };
     placeholder::draw(scene, inner, &text, buf);
 }

@@ -8,8 +8,8 @@ use shared_events::Level;
 use shared_text::{format, t};
 
 use super::{Scene, verdict};
-use crate::model::Overlay;
 use crate::model::panes::LEAST;
+use crate::model::place::Overlay;
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, line, piece, row};
@@ -23,7 +23,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let text = theme.part(Part::Text);
     let faint = theme.part(Part::Faint);
     let ellipsis = scene.ellipsis();
-    let pieces = if model.is_live() { verdict::verdict(scene, area.width) } else { verdict::banner(scene, area.width) };
+    let pieces =
+        if model.cluster.is_live() { verdict::verdict(scene, area.width) } else { verdict::banner(scene, area.width) };
     // Moves the leader to a second line if the verdict fills the first.
     let verdict_width: usize = pieces.iter().map(|(text, _)| text_width::of(text)).sum();
     let leader_at = pieces.iter().position(|(text, _)| text == theme.glyph(Mark::Leader));
@@ -37,7 +38,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     lines.push(counts(scene));
     // Fills the remaining lines with the newest events. The last line names the key to leave.
     let room = usize::from(area.height).saturating_sub(lines.len() + 1).max(1);
-    let mut events: Vec<_> = model.event_log.newest().filter(|entry| entry.level >= Level::Info).take(room).collect();
+    let mut events: Vec<_> =
+        model.cluster.event_log.newest().filter(|entry| entry.level >= Level::Info).take(room).collect();
     events.reverse();
     for entry in events {
         let at = format::clock(entry.at, model.setup.utc_offset_s);
@@ -50,7 +52,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     for (at, pieces) in (0..).zip(&lines) {
         line(buf, row(area, at), pieces, ellipsis);
     }
-    let is_open = model.is_typing() || model.overlay != Overlay::None;
+    let is_open = model.is_typing() || model.place.overlay != Overlay::None;
     let key_hint = if is_open { t!("esc goes back") } else { t!("q quits") };
     let (width, height) = LEAST;
     let words = t!("{key_hint}; enlarge to {width}x{height} to see more", key_hint, width, height);
@@ -63,11 +65,11 @@ fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let model = scene.model;
     let theme = scene.theme;
     let mut pieces = vec![piece(t!("members"), theme.part(Part::Faint))];
-    if !model.members.known || model.sees_no_members() {
+    if !model.cluster.members.known || model.cluster.sees_no_members() {
         pieces.push(piece("  ?", theme.part(Part::Text)));
         return pieces;
     }
-    let counts = model.members.counts;
+    let counts = model.cluster.members.counts;
     for (status, count) in counts.by_status() {
         if count > 0 {
             pieces.push(piece(format!("  {} {count}", status_word(status)), theme.mark(status.into())));

@@ -16,7 +16,7 @@ use crate::widget::{Piece, line, line_right, piece};
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
-    if !scene.model.is_live() {
+    if !scene.model.cluster.is_live() {
         line(buf, area, &banner(scene, area.width), scene.ellipsis());
         return;
     }
@@ -36,8 +36,8 @@ fn columns(pieces: &[Piece<'_>]) -> u16 {
 pub(super) fn verdict<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     let long = verdict_pieces(scene, Form::Long);
     let mut pieces = if columns(&long) <= width { long } else { verdict_pieces(scene, Form::Short) };
-    if scene.model.has_one_witness() && scene.model.verdict().has_writes().is_some() {
-        let label = [piece(format!("  {}", point_of_view(&scene.model.raft)), scene.theme.part(Part::Faint))];
+    if scene.model.cluster.has_one_witness() && scene.model.cluster.verdict().has_writes().is_some() {
+        let label = [piece(format!("  {}", point_of_view(&scene.model.cluster.raft)), scene.theme.part(Part::Faint))];
         if columns(&pieces) + columns(&label) <= width {
             pieces.extend(label);
         }
@@ -50,16 +50,16 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
     let theme = scene.theme;
     let advice = match () {
         () if discovery::needing_token(model).is_some() => t!("D asks them with the token"),
-        () if model.setup.discover == Discover::Off && model.agents.len() == 1 => t!("d asks them"),
-        () if model.has_other_agent() && model.is_outside_raft() => t!("a: other agent"),
+        () if model.setup.discover == Discover::Off && model.cluster.agents.len() == 1 => t!("d asks them"),
+        () if model.cluster.has_other_agent() && model.cluster.is_outside_raft() => t!("a: other agent"),
         () => t!("connect to another server (--addr)"),
     };
     let facts = Facts {
-        verdict: model.verdict(),
-        raft: &model.raft,
-        servers: &model.servers,
-        lost_voters: model.raft.lost_voters.as_ref(),
-        here: model.agent_node(),
+        verdict: model.cluster.verdict(),
+        raft: &model.cluster.raft,
+        servers: &model.cluster.servers,
+        lost_voters: model.cluster.raft.lost_voters.as_ref(),
+        here: model.cluster.agent_node(),
         advice: Some(advice),
         now: model.now,
         utc_offset_s: model.setup.utc_offset_s,
@@ -80,7 +80,7 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
         let style = if phrase.is_warning { theme.mark(Mark::Warning) } else { text };
         pieces.extend([piece(join, text), piece(phrase.text, style)]);
     }
-    if let Some((name, words)) = line.leader.filter(|_| !model.is_catching_up()) {
+    if let Some((name, words)) = line.leader.filter(|_| !model.cluster.is_catching_up()) {
         pieces.extend([
             piece(if form == Form::Short { " " } else { "    " }, text),
             piece(theme.glyph(Mark::Leader), theme.mark(Mark::Leader)),
@@ -98,11 +98,11 @@ fn problems<'a>(scene: Scene<'a>, short: bool) -> Vec<Piece<'a>> {
     let theme = scene.theme;
     let text = theme.part(Part::Text);
     // The members that an agent behind a partition calls failed may be running.
-    let counts = if model.raft.is_view_partial() { Default::default() } else { model.members.counts };
+    let counts = if model.cluster.raft.is_view_partial() { Default::default() } else { model.cluster.members.counts };
     let gap = if short { "" } else { " " };
     let many = |n: usize, one: &str, more: &str| fill(if n == 1 { one } else { more }, &[("n", &n)]);
-    let critical = model.checks.count(Health::Critical);
-    let warning = model.checks.count(Health::Warning);
+    let critical = model.cluster.checks.count(Health::Critical);
+    let warning = model.cluster.checks.count(Health::Warning);
     let worst = if critical > 0 { Mark::Failed } else { Mark::Warning };
     let rows = [
         (Mark::Failed, counts.failed, t!("{n} member"), t!("{n} members")),
@@ -124,10 +124,10 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     let theme = scene.theme;
     let text = theme.part(Part::Text);
     let faint = theme.part(Part::Faint);
-    if model.agents.is_empty() && model.keys.browser.backup.is_some() {
+    if model.cluster.agents.is_empty() && model.cluster.keys.browser.backup.is_some() {
         return vec![piece(t!("no cluster: --addr compares with one, and restores into it"), text)];
     }
-    let Some(agent) = model.agent() else { return vec![piece(t!("no agent is configured"), text)] };
+    let Some(agent) = model.cluster.agent() else { return vec![piece(t!("no agent is configured"), text)] };
     let mut head = Vec::new();
     let mut short_retry = String::new();
     let (error, mut retry) = match &agent.connection {
@@ -150,11 +150,12 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
             agent.lost_at.map_or(String::new(), |at| format!(" {}", format::age_whole(model.now.micros_since(at))));
         head.push(piece(theme.glyph(Mark::Failed), theme.part(Part::Alarm)));
         head.push(piece(" ", text));
-        head.push(piece(banner_word(error, model.has_data()), theme.part(Part::Alarm)));
+        head.push(piece(banner_word(error, model.cluster.has_data()), theme.part(Part::Alarm)));
         head.push(piece(format!("{age}  "), text));
     }
     let reason = error.map_or(String::new(), |error| format!(" {}", error.text()));
-    let heard = agent.last_contact.filter(|_| model.has_data()).map(|at| format::clock(at, model.setup.utc_offset_s));
+    let heard =
+        agent.last_contact.filter(|_| model.cluster.has_data()).map(|at| format::clock(at, model.setup.utc_offset_s));
     let from = t!("  data from {heard}");
     let data = t!("  data {heard}");
     let data_time = |text: &str| heard.as_ref().map_or(String::new(), |heard| fill(text, &[("heard", heard)]));
@@ -173,7 +174,7 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     let mut keys = Vec::new();
     if agent.lost_at.is_some() {
         keys.extend([piece("  r", theme.part(Part::Key)), piece(t!(" now"), faint)]);
-        if model.has_other_agent() {
+        if model.cluster.has_other_agent() {
             keys.extend([piece("  a", theme.part(Part::Key)), piece(t!(" other agent"), faint)]);
         }
     }

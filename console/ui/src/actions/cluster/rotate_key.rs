@@ -36,7 +36,7 @@ impl DialogAction for RotateKey {
     }
 
     fn command(&self, model: &Model) -> Option<String> {
-        (DEFINITION.usage)(model.program(), None)
+        (DEFINITION.usage)(model.cluster.program(), None)
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {

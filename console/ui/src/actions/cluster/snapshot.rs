@@ -56,7 +56,7 @@ impl DialogAction for Snapshot {
     }
 
     fn command(&self, model: &Model) -> Option<String> {
-        Some(shell(model.program(), self.file.value()))
+        Some(shell(model.cluster.program(), self.file.value()))
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {

@@ -26,7 +26,8 @@ pub static SESSIONS: ObjectKind = ObjectKind {
     node: |model| Some(resource::selected::<Session>(model)?.node.clone()),
     verb: Some(ListVerb {
         remark: |model| {
-            let may_be_hidden = model.has_access_control() && model.resources.rows::<Session>().is_empty();
+            let may_be_hidden =
+                model.cluster.has_access_control() && model.cluster.resources.rows::<Session>().is_empty();
             may_be_hidden.then_some("there are no sessions, or the token lacks session:read")
         },
         ..ListVerb::new("sessions", "list the sessions")

@@ -17,7 +17,7 @@ const COLUMNS_PER_LIST: u16 = 40;
 /// Without ACLs, the lists below the sessions need one line each.
 pub(super) fn height(model: &Model, kind: &ObjectKind) -> u16 {
     let body = model.body_height();
-    let (middle, last) = if model.has_access_control() { (body * 3 / 8, body * 3 / 10) } else { (3, 3) };
+    let (middle, last) = if model.cluster.has_access_control() { (body * 3 / 8, body * 3 / 10) } else { (3, 3) };
     match ObjectKind::on(Screen::Access).position(|it| it == kind) {
         Some(0) => body.saturating_sub(middle + last),
         Some(1) => middle,

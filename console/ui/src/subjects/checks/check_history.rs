@@ -75,7 +75,7 @@ impl CheckHistory {
 }
 
 /// Periods without data, in which changes went unnoticed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObservationGaps {
     times: VecDeque<(WallTime, WallTime)>,
     since: Option<WallTime>,

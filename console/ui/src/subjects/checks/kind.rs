@@ -28,17 +28,17 @@ pub static CHECKS: ObjectKind = ObjectKind {
     list: Some(&CheckRows),
     detail,
     actions: &[KeySet::Maintenance],
-    node: |model| Some(model.checks.selected()?.node.clone()),
+    node: |model| Some(model.cluster.checks.selected()?.node.clone()),
     instance: |model| {
-        let check = model.checks.selected().filter(|check| !check.service_id.is_empty())?;
+        let check = model.cluster.checks.selected().filter(|check| !check.service_id.is_empty())?;
         Some(ServiceInstance { id: check.service_id.clone(), name: check.service.clone() })
     },
     up: navigation::focus_first,
     row: |model| {
-        let check = model.checks.selected()?;
+        let check = model.cluster.checks.selected()?;
         Some(vec![check.node.clone(), check.id.clone(), check.status.clone(), check.output.clone()])
     },
-    command: |model| Some(("catalog services", format!(" -node={}", quoted(&model.checks.selected()?.node)))),
+    command: |model| Some(("catalog services", format!(" -node={}", quoted(&model.cluster.checks.selected()?.node)))),
     pane: PaneSpec {
         draw: services::view::checks,
         height: layout::checks_height,
@@ -82,19 +82,19 @@ impl Rows for CheckRows {
     const SORT: Option<usize> = None;
 
     fn table(model: &Model) -> &TableState<CheckKey> {
-        &model.checks.table
+        &model.cluster.checks.table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<CheckKey> {
-        &mut model.checks.table
+        &mut model.cluster.checks.table
     }
 
     fn count(model: &Model) -> usize {
-        model.checks.rows().len()
+        model.cluster.checks.rows().len()
     }
 
     fn row(model: &Model, at: usize) -> Option<&Check> {
-        model.checks.rows().get(at).map(AsRef::as_ref)
+        model.cluster.checks.rows().get(at).map(AsRef::as_ref)
     }
 
     fn key(row: &Check) -> CheckKey {
@@ -111,7 +111,7 @@ impl Rows for CheckRows {
 }
 
 fn detail(model: &Model) -> Option<Detail> {
-    let check = model.checks.selected()?;
+    let check = model.cluster.checks.selected()?;
     let fields = vec![
         Field::new(t!("node"), &check.node).linked(MEMBERS.object(&check.node)),
         Field::new(t!("check ID"), check.id.clone()),

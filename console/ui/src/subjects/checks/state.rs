@@ -145,7 +145,7 @@ impl CheckDefinition {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Checks {
     /// Sorted worst first, then by node and ID. Copies of the model share the list, or its unchanged rows.
     rows: Arc<Vec<Arc<Check>>>,

@@ -18,13 +18,13 @@ const FIELDS: &[&str] =
 pub static COMPARE: ObjectKind = ObjectKind {
     sheet: |model| Some((FIELDS, agents(model))),
     actions: &[KeySet::Nodes],
-    node: |model| Some(model.node_of(model.compare.other?).to_owned()).filter(|node| !node.is_empty()),
+    node: |model| Some(model.cluster.node_of(model.cluster.compare.other?).to_owned()).filter(|node| !node.is_empty()),
     pane: PaneSpec {
         draw: view::draw,
         select: |model, motion| {
             let page = usize::from(model.body_height()) / 2;
-            let most = model.members.counts.total() + 9;
-            model.compare.top = scrolled(model.compare.top, motion, page).min(most);
+            let most = model.cluster.members.counts.total() + 9;
+            model.cluster.compare.top = scrolled(model.cluster.compare.top, motion, page).min(most);
         },
         opened: |model| {
             // The comparison has a key of its own.
@@ -39,8 +39,8 @@ pub static COMPARE: ObjectKind = ObjectKind {
 
 /// One row for each of the two agents that answered.
 fn agents(model: &Model) -> Vec<Vec<String>> {
-    let shown = std::iter::once(model.active).chain(model.compare.other);
-    let views = shown.filter_map(|agent| model.compare.views.get(&agent)?.view.as_ref().ok());
+    let shown = std::iter::once(model.cluster.active).chain(model.cluster.compare.other);
+    let views = shown.filter_map(|agent| model.cluster.compare.views.get(&agent)?.view.as_ref().ok());
     let number = |n: Option<u64>| n.map_or(String::new(), |n| n.to_string());
     let row = |view: &View| {
         vec![

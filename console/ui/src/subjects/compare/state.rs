@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
 
 use crate::connection::{AgentId, ConnectionError};
@@ -11,7 +10,7 @@ use crate::connection::{AgentId, ConnectionError};
 const BEHIND_MIN: u64 = 50;
 
 /// A cluster as one agent sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
     pub node: String,
     pub datacenter: String,
@@ -56,7 +55,7 @@ impl View {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reported {
     pub at: WallTime,
     pub view: Result<View, ConnectionError>,
@@ -96,7 +95,7 @@ pub enum Finding {
     Same,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Compare {
     /// The agent beside the one in use.
     pub other: Option<AgentId>,

@@ -11,7 +11,8 @@ use shared_time::WallTime;
 use super::kind::COMPARE;
 use super::state::{Reported, View};
 use crate::connection::{AgentId, ConnectionError};
-use crate::model::{Model, StatusMessage};
+use crate::model::Model;
+use crate::model::place::StatusMessage;
 use crate::msg::{Effect, ListedServer, Screen};
 use crate::polled::AgentView;
 use crate::subjects::members::member::serf_status;
@@ -19,77 +20,77 @@ use crate::subjects::members::member::serf_status;
 /// `v`: compares the agent of the selected node, or the next agent if the comparison has the focus.
 pub(crate) fn choose(model: &mut Model) -> Vec<Effect> {
     if model.focused() == &COMPARE {
-        model.compare.other = next(model);
+        model.cluster.compare.other = next(model);
         return Vec::new();
     }
-    let node = model.selected_node().filter(|node| *node != model.agent_node());
+    let node = model.selected_node().filter(|node| *node != model.cluster.agent_node());
     show(model);
     let Some(node) = node else { return Vec::new() };
     if let Some(agent) = agent_of(model, &node) {
-        model.compare.other = Some(agent);
+        model.cluster.compare.other = Some(agent);
         return Vec::new();
     }
-    let host = model.members.find(shared_events::Pool::Lan, &node).map(|member| member.state.address.clone());
+    let host = model.cluster.members.find(shared_events::Pool::Lan, &node).map(|member| member.state.address.clone());
     let Some(host) = host else { return Vec::new() };
     let text = t!("asking {node} at {host}", node, host);
-    model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
-    model.compare.awaited = Some(node.clone());
+    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Unknown, text });
+    model.cluster.compare.awaited = Some(node.clone());
     let servers = vec![ListedServer { node, host }];
-    vec![Effect::Discover { agent: model.active, servers, with_token: false }]
+    vec![Effect::Discover { agent: model.cluster.active, servers, with_token: false }]
 }
 
 /// Opens the Network screen with the focus on the comparison.
 pub(crate) fn show(model: &mut Model) {
-    model.focus.insert(Screen::Network, &COMPARE);
-    model.screen = Screen::Network;
-    model.zoomed = false;
+    model.place.focus.insert(Screen::Network, &COMPARE);
+    model.place.screen = Screen::Network;
+    model.place.zoomed = false;
 }
 
 /// The agent on the other side of a split: a server that is cut off, or the leader if the one in use is.
 fn across_the_split(model: &Model) -> Option<AgentId> {
-    let role = if model.raft.is_view_partial() { ServerRole::Leader } else { ServerRole::CutOff };
-    let servers = model.servers.iter().filter(|row| row.role == role);
-    servers.filter_map(|row| agent_of(model, &row.node)).find(|agent| *agent != model.active)
+    let role = if model.cluster.raft.is_view_partial() { ServerRole::Leader } else { ServerRole::CutOff };
+    let servers = model.cluster.servers.iter().filter(|row| row.role == role);
+    servers.filter_map(|row| agent_of(model, &row.node)).find(|agent| *agent != model.cluster.active)
 }
 
 fn agents(model: &Model) -> impl Iterator<Item = AgentId> {
-    (0..=u8::MAX).take(model.agents.len()).map(AgentId)
+    (0..=u8::MAX).take(model.cluster.agents.len()).map(AgentId)
 }
 
 fn agent_of(model: &Model, node: &str) -> Option<AgentId> {
-    agents(model).find(|agent| model.node_of(*agent) == node)
+    agents(model).find(|agent| model.cluster.node_of(*agent) == node)
 }
 
 /// The agent after the compared one, without the one in use.
 fn next(model: &Model) -> Option<AgentId> {
-    let others: Vec<AgentId> = agents(model).filter(|agent| *agent != model.active).collect();
-    let after = others.iter().find(|agent| Some(**agent) > model.compare.other);
+    let others: Vec<AgentId> = agents(model).filter(|agent| *agent != model.cluster.active).collect();
+    let after = others.iter().find(|agent| Some(**agent) > model.cluster.compare.other);
     after.or(others.first()).copied()
 }
 
 /// Requests the views of the compared agents while the screen is open, and no longer.
 pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
-    if let Some(agent) = model.compare.awaited.as_deref().and_then(|node| agent_of(model, node)) {
-        (model.compare.other, model.compare.awaited) = (Some(agent), None);
+    if let Some(agent) = model.cluster.compare.awaited.as_deref().and_then(|node| agent_of(model, node)) {
+        (model.cluster.compare.other, model.cluster.compare.awaited) = (Some(agent), None);
     }
     if model.focused() != &COMPARE {
-        model.compare.other = across_the_split(model).or(model.compare.other);
+        model.cluster.compare.other = across_the_split(model).or(model.cluster.compare.other);
     }
     // The agent in use may have changed to the compared one.
-    if model.compare.other.is_none_or(|other| other == model.active) {
-        model.compare.other = next(model);
+    if model.cluster.compare.other.is_none_or(|other| other == model.cluster.active) {
+        model.cluster.compare.other = next(model);
     }
-    let wanted = match (model.screen, model.compare.other) {
-        (Screen::Network, Some(other)) => vec![model.active, other],
-        (Screen::Network, None) => vec![model.active],
+    let wanted = match (model.place.screen, model.cluster.compare.other) {
+        (Screen::Network, Some(other)) => vec![model.cluster.active, other],
+        (Screen::Network, None) => vec![model.cluster.active],
         _ => Vec::new(),
     };
-    if wanted == model.compare.requested {
+    if wanted == model.cluster.compare.requested {
         return Vec::new();
     }
-    model.compare.requested.clone_from(&wanted);
+    model.cluster.compare.requested.clone_from(&wanted);
     // Old views would show differences that are none.
-    model.compare.views.clear();
+    model.cluster.compare.views.clear();
     vec![Effect::Compare(wanted)]
 }
 
@@ -100,8 +101,8 @@ pub(crate) fn reported(
     view: Result<AgentView, ConnectionError>,
 ) -> bool {
     let view = view.map(|view| simplify(model, view));
-    model.compare.views.insert(agent, Reported { at, view });
-    model.screen == Screen::Network
+    model.cluster.compare.views.insert(agent, Reported { at, view });
+    model.place.screen == Screen::Network
 }
 
 fn simplify(model: &Model, view: AgentView) -> View {
@@ -109,7 +110,7 @@ fn simplify(model: &Model, view: AgentView) -> View {
     let number = |key: &str| stats.get(key).and_then(|text| text.parse().ok());
     let leader = leader.filter(|address| !address.is_empty()).map(|address| {
         let server = servers.iter().flatten().find(|server| server.address == address);
-        let known = || model.raft.peer_at(&address).map(|peer| peer.node.clone());
+        let known = || model.cluster.raft.peer_at(&address).map(|peer| peer.node.clone());
         server.map(|server| server.node.clone()).or_else(known).unwrap_or(address)
     });
     let members: BTreeMap<String, String> = members

@@ -30,17 +30,18 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let hint = if focused { t!("v next agent") } else { t!("| opens") };
     let panel = Panel { title, note: Vec::new(), hint, focused };
     let inner = panel.draw(theme, area, buf);
-    let Some(other) = model.compare.other else {
+    let Some(other) = model.cluster.compare.other else {
         let text = t!("needs a second agent: d connects to the other servers, v on a node to its agent");
         return placeholder::draw(scene, inner, text, buf);
     };
-    let views = [model.active, other].map(|agent| {
-        let reported = model.compare.views.get(&agent);
-        (model.agents.get(usize::from(agent.0)), reported.and_then(|reported| reported.view.as_ref().ok()))
+    let views = [model.cluster.active, other].map(|agent| {
+        let reported = model.cluster.compare.views.get(&agent);
+        (model.cluster.agents.get(usize::from(agent.0)), reported.and_then(|reported| reported.view.as_ref().ok()))
     });
-    let verdict = verdict(scene, &model.compare.finding(model.active, other), views.map(|(_, view)| view));
+    let verdict =
+        verdict(scene, &model.cluster.compare.finding(model.cluster.active, other), views.map(|(_, view)| view));
     if let (..=1, Some(first)) = (inner.height, verdict.first()) {
-        let names = [model.active, other].map(|agent| model.node_of(agent)).join(", ");
+        let names = [model.cluster.active, other].map(|agent| model.cluster.node_of(agent)).join(", ");
         line(
             buf,
             inner,
@@ -63,7 +64,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         [(_, Some(a)), (_, Some(b))] => differences(a, b),
         _ => Vec::new(),
     };
-    let top = model.compare.top.min(lines.len().saturating_sub(usize::from(body.height)));
+    let top = model.cluster.compare.top.min(lines.len().saturating_sub(usize::from(body.height)));
     for (line_at, (label, values, mark)) in (0..).zip(lines.iter().skip(top)) {
         let place = row(body, line_at);
         if place.height == 0 {

@@ -28,12 +28,12 @@ pub static FINDINGS: ObjectKind = ObjectKind {
         None => navigation::open_detail(model),
     },
     row: |model| {
-        let row = model.doctor.selected()?;
+        let row = model.cluster.doctor.selected()?;
         Some(vec![row.id.to_owned(), row.subject.clone(), row.evidence.clone(), row.fix.clone()])
     },
     pane: PaneSpec {
         draw: view::findings,
-        height: |model| model.doctor.list_height(model.body_height()),
+        height: |model| model.cluster.doctor.list_height(model.body_height()),
         // Borders and header.
         overhead: |_, _| 3,
         opened: update::opened,
@@ -64,19 +64,19 @@ impl Rows for FindingRows {
     const SORT: Option<usize> = None;
 
     fn table(model: &Model) -> &TableState<Self::Key> {
-        &model.doctor.table
+        &model.cluster.doctor.table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<Self::Key> {
-        &mut model.doctor.table
+        &mut model.cluster.doctor.table
     }
 
     fn count(model: &Model) -> usize {
-        model.doctor.findings().len()
+        model.cluster.doctor.findings().len()
     }
 
     fn row(model: &Model, at: usize) -> Option<&Finding> {
-        model.doctor.findings().get(at)
+        model.cluster.doctor.findings().get(at)
     }
 
     fn key(row: &Finding) -> Self::Key {
@@ -90,7 +90,7 @@ impl Rows for FindingRows {
 }
 
 fn detail(model: &Model) -> Option<Detail> {
-    let finding = model.doctor.selected()?;
+    let finding = model.cluster.doctor.selected()?;
     let evidence = Field::new(t!("evidence"), &finding.evidence).linked(subject(model, finding));
     let fix = Field::new(t!("fix"), &finding.fix);
     Some(Detail::new(format!("{}: {}", finding.id, finding.subject), vec![evidence, fix]))
@@ -99,11 +99,11 @@ fn detail(model: &Model) -> Option<Detail> {
 /// The node, service or key that a finding is about.
 fn subject(model: &Model, finding: &Finding) -> Option<ObjectRef> {
     let subject = &finding.subject;
-    let is_member = |name: &&str| model.members.find(Pool::Lan, name).is_some();
+    let is_member = |name: &&str| model.cluster.members.find(Pool::Lan, name).is_some();
     let node = finding.member.as_deref().into_iter().chain(subject.split([',', '/', ' '])).find(is_member);
     match node {
         _ if finding.id == "large-value" => Some(key_ref(subject)),
-        _ if node != Some(subject) && model.services.find(subject).is_some() => Some(SERVICES.object(subject)),
+        _ if node != Some(subject) && model.cluster.services.find(subject).is_some() => Some(SERVICES.object(subject)),
         node => node.map(|node| MEMBERS.object(node)),
     }
 }

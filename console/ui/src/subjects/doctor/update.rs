@@ -10,21 +10,22 @@ use crate::msg::{Effect, Screen};
 const OUTDATED_US: u64 = 30_000_000;
 
 pub(crate) fn opened(model: &mut Model) {
-    model.doctor.is_wanted = model.doctor.last.as_ref().is_none_or(|(at, _)| model.now.micros_since(*at) > OUTDATED_US);
+    model.cluster.doctor.is_wanted =
+        model.cluster.doctor.last.as_ref().is_none_or(|(at, _)| model.now.micros_since(*at) > OUTDATED_US);
 }
 
 pub(crate) fn examine(model: &mut Model) -> Option<Effect> {
-    let is_due = std::mem::take(&mut model.doctor.is_wanted) && model.screen == Screen::Doctor;
-    if !is_due || model.doctor.is_running {
+    let is_due = std::mem::take(&mut model.cluster.doctor.is_wanted) && model.place.screen == Screen::Doctor;
+    if !is_due || model.cluster.doctor.is_running {
         return None;
     }
-    model.doctor.is_running = true;
-    Some(Effect::Examine { agent: model.active, discover: model.setup.discover })
+    model.cluster.doctor.is_running = true;
+    Some(Effect::Examine { agent: model.cluster.active, discover: model.setup.discover })
 }
 
 pub(crate) fn examined(model: &mut Model, at: WallTime, diagnosis: Diagnosis) -> bool {
-    model.doctor.last = Some((at, diagnosis));
-    model.doctor.is_running = false;
-    model.doctor.table.invalidate();
+    model.cluster.doctor.last = Some((at, diagnosis));
+    model.cluster.doctor.is_running = false;
+    model.cluster.doctor.table.invalidate();
     true
 }

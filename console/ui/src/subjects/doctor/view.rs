@@ -17,7 +17,7 @@ use crate::widget::{Piece, line, piece, row};
 const LABEL_WIDTH: usize = 10;
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let height = scene.model.doctor.list_height(area.height).min(area.height);
+    let height = scene.model.cluster.doctor.list_height(area.height).min(area.height);
     findings(scene, Rect { height, ..area }, buf);
     let mut rest = Rect { y: area.y + height, height: area.height - height, ..area };
     if let Some(detail) = (FINDINGS.detail)(scene.model) {
@@ -33,29 +33,35 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
     if rest.height > 0 {
         let mark = piece(format!(" {} ", scene.theme.glyph(Mark::Good)), scene.theme.mark(Mark::Good));
-        let lines: Vec<_> =
-            scene.model.doctor.well().iter().flat_map(|text| hanging(scene, mark.clone(), text, area.width)).collect();
+        let lines: Vec<_> = scene
+            .model
+            .cluster
+            .doctor
+            .well()
+            .iter()
+            .flat_map(|text| hanging(scene, mark.clone(), text, area.width))
+            .collect();
         text_panel(scene, t!("Found well"), &lines, rest, buf);
     }
 }
 
 pub(crate) fn findings(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Scene { model, theme, .. } = scene;
-    let count = model.doctor.findings().len();
+    let count = model.cluster.doctor.findings().len();
     let mut title = vec![piece(t!("Findings"), theme.part(Part::Strong))];
     if count > 0 {
         title.push(piece(format!(" {count}"), theme.part(Part::Text)));
         title.extend(list::order(scene, &FINDINGS));
     }
-    let state = match &model.doctor.last {
+    let state = match &model.cluster.doctor.last {
         None => None,
-        Some(_) if model.doctor.is_running => Some(t!("examining ...").to_owned()),
+        Some(_) if model.cluster.doctor.is_running => Some(t!("examining ...").to_owned()),
         Some((at, _)) => Some(t!("{age} ago; r examines again", age = format::age_whole(model.now.micros_since(*at)))),
     };
     let note = state.into_iter().map(|state| piece(state, theme.part(Part::Faint))).collect();
     let hint = if count > 0 { t!("enter goes to its subject") } else { "" };
     let inner = Panel { title, note, hint, focused: scene.focused(&FINDINGS) }.draw(theme, area, buf);
-    let text = match &model.doctor.last {
+    let text = match &model.cluster.doctor.last {
         _ if count > 0 => return list::draw(scene, &FINDINGS, inner, buf),
         Some((_, Diagnosis::Failed(why))) => why.as_str(),
         Some(_) => t!("none"),

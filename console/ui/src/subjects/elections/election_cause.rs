@@ -35,7 +35,7 @@ pub(super) fn leader_lost(elections: &mut Elections, leader: &str, at: WallTime,
 /// Applies the evidence so far. Called after every message.
 pub(crate) fn update(model: &mut Model) {
     follow_leader(model);
-    let Some(mut loss) = model.raft.elections.loss.take() else { return };
+    let Some(mut loss) = model.cluster.raft.elections.loss.take() else { return };
     loss.fate = loss.fate.or_else(|| fate(model, &loss));
     if let Some(fate) = loss.fate {
         let leader = &loss.leader;
@@ -44,7 +44,7 @@ pub(crate) fn update(model: &mut Model) {
             Fate::Failed => t!("leader {leader} failed", leader),
             Fate::Left => t!("leader {leader} left", leader),
         };
-        for election in model.raft.elections.since_mut(loss.at) {
+        for election in model.cluster.raft.elections.since_mut(loss.at) {
             if ["", HEARTBEAT_TIMEOUT, ELECTION_TIMEOUT].contains(&election.cause.as_str()) {
                 election.cause.clone_from(&cause);
             }
@@ -54,14 +54,14 @@ pub(crate) fn update(model: &mut Model) {
         }
     }
     let is_recent = model.now.micros_since(loss.received) < FAILED_WITHIN_US;
-    if is_recent || (loss.fate.is_some() && !model.raft.has_leader()) {
-        model.raft.elections.loss = Some(loss);
+    if is_recent || (loss.fate.is_some() && !model.cluster.raft.has_leader()) {
+        model.cluster.raft.elections.loss = Some(loss);
     }
 }
 
 /// A new leader is the only sign of a loss if no candidate's log is read.
 fn follow_leader(model: &mut Model) {
-    let raft = &mut model.raft;
+    let raft = &mut model.cluster.raft;
     let Leader::Known(info) = &raft.observed.leader else { return };
     if info.node.is_some()
         && info.node != raft.elections.last_leader
@@ -72,7 +72,8 @@ fn follow_leader(model: &mut Model) {
 }
 
 fn fate(model: &Model, loss: &LeaderLoss) -> Option<Fate> {
-    let agents = model.agents.iter().filter(|agent| agent.identity.as_ref().is_some_and(|it| it.node == loss.leader));
+    let agents =
+        model.cluster.agents.iter().filter(|agent| agent.identity.as_ref().is_some_and(|it| it.node == loss.leader));
     let mut refuses_console = false;
     for agent in agents {
         match &agent.connection {
@@ -87,7 +88,7 @@ fn fate(model: &Model, loss: &LeaderLoss) -> Option<Fate> {
         }
     }
     let is_in_time = model.now.micros_since(loss.received) < REFUSED_WITHIN_US;
-    let member = model.members.find(Pool::Lan, &loss.leader);
+    let member = model.cluster.members.find(Pool::Lan, &loss.leader);
     // Autopilot turns a failed server into one that left.
     let has_failed = member.is_some_and(|member| member.has_failed);
     match member.map(|member| member.state.status) {

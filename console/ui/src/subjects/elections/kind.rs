@@ -25,12 +25,14 @@ const VOTER_COLUMNS_MAX: usize = 7;
 
 pub static ELECTIONS: ObjectKind = ObjectKind {
     list: Some(&ElectionRows),
-    detail: |model| Some(election_detail(model, model.raft.elections.selected()?)),
-    report: |model| Some(post_mortem::markdown(model, model.raft.elections.selected()?)),
+    detail: |model| Some(election_detail(model, model.cluster.raft.elections.selected()?)),
+    report: |model| Some(post_mortem::markdown(model, model.cluster.raft.elections.selected()?)),
     verb: Some(ListVerb {
         // Their log says nothing about spare voters.
         exit_code: |_, status| if status == 3 { 3 } else { 0 },
-        missing_permission: |model| (model.is_refused() && model.raft.elections.is_empty()).then_some("agent:read"),
+        missing_permission: |model| {
+            (model.cluster.is_refused() && model.cluster.raft.elections.is_empty()).then_some("agent:read")
+        },
         past: Some(PastRows::Recording),
         ..ListVerb::new(
             "elections",
@@ -43,7 +45,7 @@ pub static ELECTIONS: ObjectKind = ObjectKind {
         height: |model| raft::kind::heights(model).elections,
         overhead: |_, _| 3,
         is_refreshed_while_hidden: true,
-        refreshed: |model, _, _| model.raft.elections.preselect(model.raft.observed.has_leader()),
+        refreshed: |model, _, _| model.cluster.raft.elections.preselect(model.cluster.raft.observed.has_leader()),
         ..PaneSpec::DEFAULT
     },
     ..ObjectKind::new("elections", Screen::Raft, || t!("elections"))
@@ -97,19 +99,19 @@ impl Rows for ElectionRows {
     const CHANGES_OFTEN: bool = true;
 
     fn table(model: &Model) -> &TableState<ElectionKey> {
-        &model.raft.elections.table
+        &model.cluster.raft.elections.table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<ElectionKey> {
-        &mut model.raft.elections.table
+        &mut model.cluster.raft.elections.table
     }
 
     fn count(model: &Model) -> usize {
-        model.raft.elections.len()
+        model.cluster.raft.elections.len()
     }
 
     fn row(model: &Model, at: usize) -> Option<&Election> {
-        model.raft.elections.newest().nth(at)
+        model.cluster.raft.elections.newest().nth(at)
     }
 
     fn key(row: &Election) -> ElectionKey {
@@ -121,16 +123,16 @@ impl Rows for ElectionRows {
     }
 
     fn prepare(model: &mut Model) {
-        model.raft.elections.voters = voters(model);
+        model.cluster.raft.elections.voters = voters(model);
     }
 }
 
 /// The answer of one voter.
 const fn vote<const AT: usize>() -> Column<Election> {
     fn voter<const AT: usize>(model: &Model) -> Option<Cow<'_, str>> {
-        Some(model.raft.elections.voters.get(AT)?.into())
+        Some(model.cluster.raft.elections.voters.get(AT)?.into())
     }
-    Column::<Election>::new("", &["vote"], (3, 9), |model, row| match model.raft.elections.voters.get(AT) {
+    Column::<Election>::new("", &["vote"], (3, 9), |model, row| match model.cluster.raft.elections.voters.get(AT) {
         Some(voter) => wording::vote_answer_word(row.votes.get(voter).copied()).into(),
         None => Value::Empty,
     })
@@ -140,7 +142,7 @@ const fn vote<const AT: usize>() -> Column<Election> {
 
 /// The names of all voters in the Raft configuration or in any election.
 fn voters(model: &Model) -> Vec<String> {
-    let raft = &model.raft;
+    let raft = &model.cluster.raft;
     let mut names: Vec<String> = raft.peers.iter().map(|peer| peer.node.clone()).filter(|n| !n.is_empty()).collect();
     for election in raft.elections.newest() {
         for voter in election.votes.keys() {

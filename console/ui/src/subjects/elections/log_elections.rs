@@ -40,25 +40,25 @@ pub(crate) fn apply(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) -> b
     match fact {
         Fact::HeartbeatLost { last_leader } => heartbeat_lost(model, from, last_leader),
         Fact::BecameCandidate { term } => {
-            model.raft.timeline.record(node, at, Phase::Candidate);
-            candidacy(&mut model.raft.elections, node).entered = Some((at, term));
+            model.cluster.raft.timeline.record(node, at, Phase::Candidate);
+            candidacy(&mut model.cluster.raft.elections, node).entered = Some((at, term));
         }
-        Fact::Requests { is_pre_vote: true, .. } => begin_pre_vote(&mut model.raft.elections, node),
+        Fact::Requests { is_pre_vote: true, .. } => begin_pre_vote(&mut model.cluster.raft.elections, node),
         Fact::Requests { term, is_pre_vote: false } | Fact::PreVoteWon { term } => {
-            begin_election(&mut model.raft, from, term);
+            begin_election(&mut model.cluster.raft, from, term);
         }
-        Fact::VotesNeeded(need) => votes_needed(&mut model.raft, from, need),
+        Fact::VotesNeeded(need) => votes_needed(&mut model.cluster.raft, from, need),
         Fact::VoteGranted { from: voter, term, tally } => {
             let voter = name_of(model, voter);
-            let election = begin_election(&mut model.raft, from, term);
+            let election = begin_election(&mut model.cluster.raft, from, term);
             count(election, from, (&voter, VoteAnswer::Granted), tally, false);
-            model.raft.elections.complete_votes(term);
+            model.cluster.raft.elections.complete_votes(term);
         }
         Fact::VoteRefused { candidate, reason, is_pre_vote } => {
             let candidate = node_at(model, candidate);
             let voter = node.to_owned();
             let reason = reason.to_owned();
-            let refusals = &mut model.raft.elections.refusals;
+            let refusals = &mut model.cluster.raft.elections.refusals;
             if refusals.len() < REFUSALS_MAX {
                 refusals.push(Refusal { at, received: from.received, voter, candidate, reason, is_pre_vote });
             }
@@ -67,24 +67,24 @@ pub(crate) fn apply(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) -> b
         Fact::PreVoteAnswered { from: voter, is_granted, tally } => pre_vote(model, from, voter, is_granted, tally),
         Fact::PreVoteUnsupported { voter } => {
             let text = t!("{voter} has no pre-votes and counts as granting", voter = name_of(model, voter));
-            step(&mut model.raft.elections, from, text);
+            step(&mut model.cluster.raft.elections, from, text);
         }
-        Fact::PreVoteFailed => step(&mut model.raft.elections, from, t!("pre-vote failed").to_owned()),
+        Fact::PreVoteFailed => step(&mut model.cluster.raft.elections, from, t!("pre-vote failed").to_owned()),
         Fact::PreVoteOutdated { term } => {
-            step(&mut model.raft.elections, from, t!("pre-vote failed: a voter is in term {term}", term));
+            step(&mut model.cluster.raft.elections, from, t!("pre-vote failed: a voter is in term {term}", term));
         }
         Fact::TimedOut => {
-            candidacy(&mut model.raft.elections, node).timeout = Some(Timeout::Election);
-            if let Some(election) = model.raft.elections.running(node) {
+            candidacy(&mut model.cluster.raft.elections, node).timeout = Some(Timeout::Election);
+            if let Some(election) = model.cluster.raft.elections.running(node) {
                 end(election, from, ElectionResult::TimedOut);
             }
         }
         Fact::Won { term, tally } => won(model, from, term, tally),
-        Fact::BecameFollower { .. } => follower(&mut model.raft, from),
+        Fact::BecameFollower { .. } => follower(&mut model.cluster.raft, from),
         Fact::SteppedDown | Fact::NewLeader { .. } | Fact::PreVoteReceived | Fact::TransfersLeadership => {}
         _ => return false,
     }
-    apply_refusals(&mut model.raft.elections, from.received);
+    apply_refusals(&mut model.cluster.raft.elections, from.received);
     true
 }
 
@@ -94,7 +94,7 @@ fn report(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) {
     let leader = match fact {
         Fact::HeartbeatLost { .. } | Fact::SteppedDown | Fact::BecameFollower { leader: "" } => None,
         Fact::Won { term, .. } => {
-            named(from.node, term.or(model.raft.elections.running(from.node).map(|election| election.term)))
+            named(from.node, term.or(model.cluster.raft.elections.running(from.node).map(|election| election.term)))
         }
         Fact::NewLeader { node } => named(node, None),
         _ => return,
@@ -105,7 +105,7 @@ fn report(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) {
 fn heartbeat_lost(model: &mut Model, from: &Reporter<'_>, last_leader: &str) {
     let Reporter { node, at, received, .. } = *from;
     let leader = node_at(model, last_leader);
-    let raft = &mut model.raft;
+    let raft = &mut model.cluster.raft;
     if !leader.is_empty() {
         election_cause::leader_lost(&mut raft.elections, &leader, at, received);
     }
@@ -182,8 +182,8 @@ fn votes_needed(raft: &mut Raft, from: &Reporter<'_>, need: u32) {
 
 fn pre_vote(model: &mut Model, from: &Reporter<'_>, voter: &str, is_granted: bool, tally: u32) {
     let voter = name_of(model, voter);
-    begin_pre_vote(&mut model.raft.elections, from.node);
-    let Some(election) = model.raft.elections.newest_of(from.node) else { return };
+    begin_pre_vote(&mut model.cluster.raft.elections, from.node);
+    let Some(election) = model.cluster.raft.elections.newest_of(from.node) else { return };
     if is_granted {
         count(election, from, (&voter, VoteAnswer::Granted), tally, true);
     } else if !election.votes.contains_key(&voter) {
@@ -209,15 +209,15 @@ fn count(
 
 fn no_answer(model: &mut Model, from: &Reporter<'_>, voter: &str, is_refused: bool) {
     let voter = name_of(model, voter);
-    let elections = &mut model.raft.elections;
+    let elections = &mut model.cluster.raft.elections;
     if let Some(loss) = elections.loss.as_mut().filter(|loss| loss.leader == voter) {
         loss.refuses_candidates |= is_refused;
     }
     // Consul: in 1.8 a request can fail before the next line of the candidacy is logged.
     if let Some((_, term)) = elections.candidacies.get(from.node).and_then(|candidacy| candidacy.entered) {
-        begin_election(&mut model.raft, from, term);
+        begin_election(&mut model.cluster.raft, from, term);
     }
-    let Some(election) = model.raft.elections.newest_of(from.node) else { return };
+    let Some(election) = model.cluster.raft.elections.newest_of(from.node) else { return };
     election.votes.entry(voter.clone()).or_insert(VoteAnswer::Silent);
     let text = if is_refused {
         t!("no response from {voter}: connection refused", voter)
@@ -250,7 +250,7 @@ fn follower(raft: &mut Raft, from: &Reporter<'_>) {
 
 fn won(model: &mut Model, from: &Reporter<'_>, term: Option<u64>, tally: u32) {
     let Reporter { node, at, .. } = *from;
-    let raft = &mut model.raft;
+    let raft = &mut model.cluster.raft;
     // The line of a follower may have named the winner first.
     let outage = raft.last_outage.filter(|_| raft.gap.is_none() && raft.leader_name() == Some(node));
     let election = match term {
@@ -297,5 +297,12 @@ fn name_of(model: &Model, id: &str) -> String {
 
 /// Node name of a Raft address.
 fn node_at(model: &Model, address: &str) -> String {
-    model.raft.peer_at(address).map(|peer| &peer.node).filter(|node| !node.is_empty()).map_or(address, |v| v).to_owned()
+    model
+        .cluster
+        .raft
+        .peer_at(address)
+        .map(|peer| &peer.node)
+        .filter(|node| !node.is_empty())
+        .map_or(address, |v| v)
+        .to_owned()
 }

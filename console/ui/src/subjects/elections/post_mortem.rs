@@ -18,7 +18,7 @@ const LINES_MAX: usize = 100;
 
 /// The report, with all attempts since the last leader was elected.
 pub fn markdown(model: &Model, election: &Election) -> String {
-    let earlier = model.raft.elections.newest().skip_while(|it| it.key() != election.key()).skip(1);
+    let earlier = model.cluster.raft.elections.newest().skip_while(|it| it.key() != election.key()).skip(1);
     // Pre-votes also fail while a leader works.
     let is_related = |it: &&Election| !it.is_pre_vote() || it.until.micros() >= election.at.micros() - BEFORE_US;
     let mut attempts: Vec<&Election> = earlier.take_while(|it| it.outcome != Outcome::Won).filter(is_related).collect();
@@ -73,7 +73,7 @@ fn votes(model: &Model, election: &Election) -> String {
         };
         format!("{} {word}", escaped(voter))
     };
-    let answers: Vec<String> = model.raft.elections.voters.iter().map(answer).collect();
+    let answers: Vec<String> = model.cluster.raft.elections.voters.iter().map(answer).collect();
     format!("{}: {}", election_text::tally(election.granted_votes(), election.need), answers.join(", "))
 }
 
@@ -101,9 +101,9 @@ fn no_writes(model: &Model, election: &Election) -> String {
 }
 
 fn seen_by(model: &Model) -> String {
-    let address = model.agent().map_or("?", |agent| agent.address.as_str());
-    let datacenter = model.datacenter.as_deref().unwrap_or("?");
-    t!("{node} at {address}, datacenter {datacenter}", node = model.agent_node(), address, datacenter)
+    let address = model.cluster.agent().map_or("?", |agent| agent.address.as_str());
+    let datacenter = model.cluster.datacenter.as_deref().unwrap_or("?");
+    t!("{node} at {address}, datacenter {datacenter}", node = model.cluster.agent_node(), address, datacenter)
 }
 
 /// The steps of all attempts, and the gossip events and operations around them, by time.
@@ -114,8 +114,8 @@ fn timeline(model: &Model, attempts: &[&Election]) -> Vec<(WallTime, String, Str
     let last = lines.iter().map(|(at, ..)| at.micros()).chain(attempts.iter().map(|it| it.at.micros())).max();
     let end = last.unwrap_or(0) + AFTER_US;
     // Their gossip entries are raw log lines, repeated for every probe and pool. The members have them in words.
-    let is_from_log = model.agent().is_some_and(|agent| agent.kind == Some(AgentKind::HashiCorp));
-    let events = model.event_log.newest().filter(|entry| {
+    let is_from_log = model.cluster.agent().is_some_and(|agent| agent.kind == Some(AgentKind::HashiCorp));
+    let events = model.cluster.event_log.newest().filter(|entry| {
         let is_related = match entry.kind {
             Kind::Action => true,
             Kind::Gossip => !is_from_log,
@@ -127,7 +127,7 @@ fn timeline(model: &Model, attempts: &[&Election]) -> Vec<(WallTime, String, Str
     let events: Vec<_> =
         events.take(LINES_MAX).map(|entry| (entry.at, entry.node.to_string(), entry.text.to_string())).collect();
     lines.extend(events);
-    for server in model.members.lan().filter(|member| is_from_log && member.is_server()) {
+    for server in model.cluster.members.lan().filter(|member| is_from_log && member.is_server()) {
         let mut changes: Vec<_> = server.changes.iter().filter(|it| (start..=end).contains(&it.at.micros())).collect();
         changes.dedup_by_key(|change| change.sentence());
         lines.extend(changes.iter().map(|change| (change.at, server.state.name.clone(), change.sentence())));

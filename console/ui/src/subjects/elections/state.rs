@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
-use serde::{Deserialize, Serialize};
 use shared_cluster::election::{Election, ElectionKey, ElectionLog, Outcome};
 use shared_time::WallTime;
 
 use crate::model::table_state::TableState;
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Elections {
     /// `Elections` dereferences to it.
     log: ElectionLog,
@@ -26,7 +25,7 @@ pub struct Elections {
 }
 
 /// The first lines of a candidacy in a server's log. Only the next line tells a pre-vote from an election.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Candidacy {
     pub timeout: Option<Timeout>,
     /// Time and term of `entering candidate state`.
@@ -34,7 +33,7 @@ pub struct Candidacy {
 }
 
 /// The timeout that makes a server a candidate.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Timeout {
     /// `leader` is empty if the server had none.
     Heartbeat {
@@ -45,7 +44,7 @@ pub enum Timeout {
 }
 
 /// A vote that a server refused, from its log.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     /// By the voter's clock.
     pub at: WallTime,
@@ -58,7 +57,7 @@ pub struct Refusal {
 }
 
 /// A leader that its followers lost.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderLoss {
     pub leader: String,
     /// The first sign. The elections from then on follow from the loss.
@@ -71,7 +70,7 @@ pub struct LeaderLoss {
 }
 
 /// The observed end of a lost leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// Its host refuses connections to its ports.
     Died,

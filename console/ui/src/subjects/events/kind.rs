@@ -35,17 +35,19 @@ pub static EVENTS: ObjectKind = ObjectKind {
     detail,
     actions: &[KeySet::EventLog],
     open: |model| {
-        if model.event_log.follow && model.event_log.selected().is_some() {
-            model.event_log.freeze();
+        if model.cluster.event_log.follow && model.cluster.event_log.selected().is_some() {
+            model.cluster.event_log.freeze();
         }
         navigation::open_detail(model)
     },
     row: |model| {
-        let row = model.event_log.selected()?;
+        let row = model.cluster.event_log.selected()?;
         Some(vec![row.at.to_string(), row.node.to_string(), row.kind.word().to_owned(), row.text.to_string()])
     },
     verb: Some(ListVerb {
-        missing_permission: |model| (model.is_refused() && model.event_log.is_empty()).then_some("agent:read"),
+        missing_permission: |model| {
+            (model.cluster.is_refused() && model.cluster.event_log.is_empty()).then_some("agent:read")
+        },
         past: Some(PastRows::EventLog),
         ..ListVerb::new("events", "list the latest events")
     }),
@@ -91,24 +93,24 @@ pub fn kind_word(entry: &Entry) -> &'static str {
 
 impl List for EventRows {
     fn settings<'a>(&self, model: &'a Model) -> &'a TableSettings {
-        &model.event_log.settings
+        &model.cluster.event_log.settings
     }
 
     fn change<'a>(&self, model: &'a mut Model) -> &'a mut TableSettings {
-        model.event_log.invalidate();
-        &mut model.event_log.settings
+        model.cluster.event_log.invalidate();
+        &mut model.cluster.event_log.settings
     }
 
     fn len(&self, model: &Model) -> usize {
-        model.event_log.shown()
+        model.cluster.event_log.shown()
     }
 
     fn total(&self, model: &Model) -> usize {
-        model.event_log.len()
+        model.cluster.event_log.len()
     }
 
     fn position(&self, model: &Model) -> (usize, Option<usize>) {
-        let log = &model.event_log;
+        let log = &model.cluster.event_log;
         (log.list.top, (!log.follow).then_some(log.list.at))
     }
 
@@ -121,15 +123,15 @@ impl List for EventRows {
     }
 
     fn value<'a>(&self, model: &'a Model, at: usize, column: usize) -> Value<'a> {
-        model.event_log.shown_at(at).map_or(Value::Empty, |row| (COLUMNS[column].value)(model, row))
+        model.cluster.event_log.shown_at(at).map_or(Value::Empty, |row| (COLUMNS[column].value)(model, row))
     }
 
     fn cell_mark(&self, model: &Model, at: usize, column: usize) -> Option<Mark> {
-        COLUMNS[column].mark?(model, model.event_log.shown_at(at)?)
+        COLUMNS[column].mark?(model, model.cluster.event_log.shown_at(at)?)
     }
 
     fn row_mark(&self, model: &Model, at: usize) -> Option<Mark> {
-        Some(model.event_log.shown_at(at)?.mark)
+        Some(model.cluster.event_log.shown_at(at)?.mark)
     }
 
     fn rank(&self, _: &Model, column: usize) -> u8 {
@@ -141,40 +143,40 @@ impl List for EventRows {
     }
 
     fn refresh(&self, model: &mut Model, page: usize, _: SelectionMode) {
-        if model.event_log.is_outdated() {
+        if model.cluster.event_log.is_outdated() {
             let time = time(model);
-            model.event_log.settings.filter.keeps_rows |= time.is_some();
-            model.event_log.apply_filters();
+            model.cluster.event_log.settings.filter.keeps_rows |= time.is_some();
+            model.cluster.event_log.apply_filters();
             if let Some(time) = time {
-                model.event_log.go_to(time);
+                model.cluster.event_log.go_to(time);
             }
             let order = sorted(model);
-            model.event_log.show_sorted(order);
+            model.cluster.event_log.show_sorted(order);
         }
-        model.event_log.refresh(page);
+        model.cluster.event_log.refresh(page);
     }
 
     fn go(&self, model: &mut Model, motion: Motion) {
-        model.event_log.go(motion);
+        model.cluster.event_log.go(motion);
     }
 
     fn matches(&self, model: &Model, at: usize) -> bool {
-        model.event_log.shown_at(at).is_some_and(|entry| model.event_log.is_match(entry))
+        model.cluster.event_log.shown_at(at).is_some_and(|entry| model.cluster.event_log.is_match(entry))
     }
 
     fn select(&self, model: &mut Model, at: usize) {
-        model.event_log.select(at);
+        model.cluster.event_log.select(at);
     }
 
     fn selected_id(&self, model: &Model) -> Option<RowId> {
-        model.event_log.list.selected.map(RowId::new)
+        model.cluster.event_log.list.selected.map(RowId::new)
     }
 
     fn select_id(&self, model: &mut Model, id: &RowId) {
-        if model.event_log.follow {
-            model.event_log.freeze();
+        if model.cluster.event_log.follow {
+            model.cluster.event_log.freeze();
         }
-        model.event_log.list.selected = id.key();
+        model.cluster.event_log.list.selected = id.key();
     }
 
     /// Each moment shows the end of its own log.
@@ -191,8 +193,8 @@ impl List for EventRows {
 
 /// Positions of the entries in the chosen order, if that is not the order of time.
 fn sorted(model: &Model) -> Option<Vec<u64>> {
-    let TableSettings { sort, reversed, .. } = &model.event_log.settings;
-    let entries = model.event_log.admitted();
+    let TableSettings { sort, reversed, .. } = &model.cluster.event_log.settings;
+    let entries = model.cluster.event_log.admitted();
     let Some(column) = sort.and_then(|column| COLUMNS.get(column)) else {
         let mut order: Vec<u64> = entries.map(|entry| entry.seq).collect();
         order.reverse();
@@ -205,7 +207,7 @@ fn sorted(model: &Model) -> Option<Vec<u64>> {
 
 /// The time that the text of the filter names: `02:25`, `02:25:10`, or `5m` for five minutes ago.
 fn time(model: &Model) -> Option<WallTime> {
-    parse_time(&model.event_log.settings.filter.text, model.now, model.setup.utc_offset_s)
+    parse_time(&model.cluster.event_log.settings.filter.text, model.now, model.setup.utc_offset_s)
 }
 
 fn parse_time(text: &str, now: WallTime, utc_offset_s: i32) -> Option<WallTime> {
@@ -227,13 +229,13 @@ fn parse_time(text: &str, now: WallTime, utc_offset_s: i32) -> Option<WallTime> 
 }
 
 fn detail(model: &Model) -> Option<Detail> {
-    let entry = model.event_log.selected()?;
+    let entry = model.cluster.event_log.selected()?;
     let is_row_of = |election: &&Election| {
         let mark = if election.outcome == Outcome::Won { Mark::Leader } else { Mark::Candidate };
         let distance_us = election.at.micros_since(entry.at).max(entry.at.micros_since(election.until));
         (entry.kind, entry.mark) == (Kind::Raft, mark) && entry.level >= Level::Info && distance_us < ELECTION_ROW_US
     };
-    let elections = model.raft.elections.newest().filter(is_row_of);
+    let elections = model.cluster.raft.elections.newest().filter(is_row_of);
     if let Some(found) = elections.min_by_key(|election| election.at.micros().abs_diff(entry.at.micros())) {
         return Some(election_detail(model, found));
     }
@@ -254,15 +256,15 @@ fn detail(model: &Model) -> Option<Detail> {
 
 /// Cycles from info to more detailed levels, then to less detailed ones.
 pub(crate) fn next_level(model: &mut Model) -> Vec<Effect> {
-    let level = match model.event_log.level {
+    let level = match model.cluster.event_log.level {
         Level::Info => Level::Debug,
         Level::Debug => Level::Trace,
         Level::Trace => Level::Error,
         Level::Error => Level::Warn,
         Level::Warn => Level::Info,
     };
-    model.event_log.level = level;
-    model.event_log.apply_filters();
+    model.cluster.event_log.level = level;
+    model.cluster.event_log.apply_filters();
     vec![Effect::LogLevel(level)]
 }
 

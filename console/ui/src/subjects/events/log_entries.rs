@@ -18,17 +18,17 @@ const FIRST_TERM: u64 = 1;
 /// Logs a message of the console itself.
 pub(crate) fn console(model: &mut Model, at: WallTime, mark: Mark, text: String) {
     let level = if mark == Mark::Good { Level::Info } else { Level::Warn };
-    model.event_log.push(NewEntry { at, node: "console".into(), kind: Kind::Console, level, mark, text });
+    model.cluster.event_log.push(NewEntry { at, node: "console".into(), kind: Kind::Console, level, mark, text });
 }
 
 pub(crate) fn raft(model: &mut Model, at: WallTime, node: &str, mark: Mark, text: String) {
     let level = if mark == Mark::Failed { Level::Warn } else { Level::Info };
-    model.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level, mark, text });
+    model.cluster.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level, mark, text });
 }
 
 /// Logs a step of an election. The election has one row, which opens them all.
 pub(crate) fn election_step(model: &mut Model, at: WallTime, node: &str, mark: Mark, text: String) {
-    model.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level: Level::Debug, mark, text });
+    model.cluster.event_log.push(NewEntry { at, node: node.into(), kind: Kind::Raft, level: Level::Debug, mark, text });
 }
 
 /// The level of an agent's log line that the console has no words for: it is behind the level filter.
@@ -38,22 +38,22 @@ pub(super) fn raw_level(level: Level) -> Level {
 
 /// Starts over with another cluster, or with the same one after it lost its data.
 pub(crate) fn other_cluster(model: &mut Model, at: WallTime, peers: &[Peer]) {
-    let before = std::mem::take(&mut model.raft.peers);
+    let before = std::mem::take(&mut model.cluster.raft.peers);
     let renamed = peers.iter().find(|peer| before.iter().any(|old| old.node == peer.node && old.id != peer.id));
     let text = match renamed {
         Some(Peer { node, id, .. }) => t!("{node} has a new ID, {id}: another Raft cluster begins", node, id),
         None => t!("another Raft cluster begins: terms and elections start over").to_owned(),
     };
-    model.raft.reset_for_new_cluster(peers);
-    let reporter = model.agent_node().to_owned();
+    model.cluster.raft.reset_for_new_cluster(peers);
+    let reporter = model.cluster.agent_node().to_owned();
     raft(model, at, &reporter, Mark::Warning, text);
 }
 
 /// Logs that `from` has a new leader. Only the first report in each term is logged.
 pub(crate) fn new_leader(model: &mut Model, at: WallTime, from: &str, leader: &str, term: u64) {
-    model.raft.observe_term(term);
-    if model.raft.last_logged_leader_term < Some(term) {
-        model.raft.last_logged_leader_term = Some(term);
+    model.cluster.raft.observe_term(term);
+    if model.cluster.raft.last_logged_leader_term < Some(term) {
+        model.cluster.raft.last_logged_leader_term = Some(term);
         raft(model, at, from, Mark::Leader, election_row(leader, term));
     }
 }
@@ -67,7 +67,7 @@ pub(crate) fn election_outage(model: &mut Model, at: WallTime, from: &str, recor
     new_leader(model, at, from, &record.candidate, record.term);
     if let Some(ms) = record.no_writes_ms.filter(|_| record.term > FIRST_TERM) {
         let row = election_row(&record.candidate, record.term);
-        model.event_log.rewrite(&row, &t!("{row}, no writes for {time}", row, time = format::millis(ms)));
+        model.cluster.event_log.rewrite(&row, &t!("{row}, no writes for {time}", row, time = format::millis(ms)));
     }
 }
 
@@ -80,23 +80,23 @@ pub(crate) fn leader_lost(model: &mut Model, at: WallTime, from: &str, leader: &
 pub(crate) fn election_ended(model: &mut Model, at: WallTime, from: &str, record: &ElectionRecord, mode: LogMode) {
     let ElectionRecord { term, candidate, .. } = record;
     let (mark, text) = election_text::result(record);
-    model.raft.elections.record(record, None);
+    model.cluster.raft.elections.record(record, None);
     // The candidate phase may be missing if the record comes from a snapshot.
-    model.raft.timeline.record(candidate, record.at, Phase::Candidate);
+    model.cluster.raft.timeline.record(candidate, record.at, Phase::Candidate);
     // The record has the start time of the election; this step is its end.
-    model.raft.elections.entry(*term, candidate, record.at).step(at, candidate, text.clone());
+    model.cluster.raft.elections.entry(*term, candidate, record.at).step(at, candidate, text.clone());
     match record.result {
         ElectionResult::Won => {
-            model.raft.timeline.record_leader(
+            model.cluster.raft.timeline.record_leader(
                 candidate,
                 *term,
                 at,
-                model.is_loading_snapshot || !matches!(mode, LogMode::Now),
+                model.cluster.is_loading_snapshot || !matches!(mode, LogMode::Now),
             );
         }
         ElectionResult::Lost | ElectionResult::TimedOut => {
-            if at > record.at && model.raft.timeline.at(candidate, at) == Some(Phase::Candidate) {
-                model.raft.timeline.record(candidate, at, Phase::NoLeader);
+            if at > record.at && model.cluster.raft.timeline.at(candidate, at) == Some(Phase::Candidate) {
+                model.cluster.raft.timeline.record(candidate, at, Phase::NoLeader);
             }
         }
     }
@@ -108,7 +108,7 @@ pub(crate) fn election_ended(model: &mut Model, at: WallTime, from: &str, record
         LogMode::Past => {
             let node = from.to_owned();
             let level = Level::Info;
-            model.event_log.insert(NewEntry { at, node, kind: Kind::Raft, level, mark, text });
+            model.cluster.event_log.insert(NewEntry { at, node, kind: Kind::Raft, level, mark, text });
         }
     }
 }
@@ -116,15 +116,16 @@ pub(crate) fn election_ended(model: &mut Model, at: WallTime, from: &str, record
 /// Records that the winner of this election committed its first entry at `at`.
 pub(crate) fn first_commit(model: &mut Model, at: WallTime, record: &ElectionRecord) {
     // A cluster's first leader ends no outage.
-    let outage = (record.term > FIRST_TERM).then(|| model.raft.outage(at, &record.candidate, record.no_writes_ms));
-    model.raft.elections.record(record, outage);
+    let outage =
+        (record.term > FIRST_TERM).then(|| model.cluster.raft.outage(at, &record.candidate, record.no_writes_ms));
+    model.cluster.raft.elections.record(record, outage);
     let won = |election: &&Election| election.outcome == Outcome::Won;
-    let newest = model.raft.elections.newest().find(won).map(|election| election.term);
+    let newest = model.cluster.raft.elections.newest().find(won).map(|election| election.term);
     // A snapshot has earlier elections, too.
-    let last_outage = model.raft.last_outage;
-    model.raft.record_outage(at, outage);
+    let last_outage = model.cluster.raft.last_outage;
+    model.cluster.raft.record_outage(at, outage);
     if newest > Some(record.term) {
-        model.raft.last_outage = last_outage;
+        model.cluster.raft.last_outage = last_outage;
     }
 }
 
@@ -139,7 +140,7 @@ pub(crate) enum LogMode {
 }
 
 pub(crate) fn vote(model: &mut Model, at: WallTime, from: &str, vote: &Vote<'_>) {
-    let election = model.raft.elections.vote(at, vote);
+    let election = model.cluster.raft.elections.vote(at, vote);
     let text = election_text::vote(vote);
     election.step(at, from, text.clone());
     if vote.answer.is_some() {
@@ -150,9 +151,9 @@ pub(crate) fn vote(model: &mut Model, at: WallTime, from: &str, vote: &Vote<'_>)
 pub(crate) fn user_event(model: &mut Model, at: WallTime, from: &str, event: &UserEvent) {
     let entry = gossip(at, from, Mark::Good, event_text::user(event));
     if is_internal(event) {
-        model.event_log.push_detail(entry);
+        model.cluster.event_log.push_detail(entry);
     } else {
-        model.event_log.push(entry);
+        model.cluster.event_log.push(entry);
     }
 }
 
@@ -163,7 +164,7 @@ pub(super) fn is_internal(event: &UserEvent) -> bool {
 
 pub(crate) fn service_event(model: &mut Model, at: WallTime, from: &str, event: &ServiceEvent) {
     let Some((mark, text)) = event_text::service(event) else { return };
-    model.event_log.push(NewEntry { at, node: from.into(), kind: Kind::Check, level: Level::Info, mark, text });
+    model.cluster.event_log.push(NewEntry { at, node: from.into(), kind: Kind::Check, level: Level::Info, mark, text });
 }
 
 /// An event of a session or a lock.
@@ -171,22 +172,22 @@ pub(crate) fn lock_event(model: &mut Model, at: WallTime, from: &str, event: &Bo
     let Some((mark, text)) = event_text::line(event) else { return };
     let kind = if matches!(event, Body::Lock(_)) { Kind::Lock } else { Kind::Session };
     let level = if mark == Mark::Warning { Level::Warn } else { Level::Info };
-    model.event_log.push(NewEntry { at, node: from.into(), kind, level, mark, text });
+    model.cluster.event_log.push(NewEntry { at, node: from.into(), kind, level, mark, text });
 }
 
 /// Logs a change of a member.
 pub(crate) fn member(model: &mut Model, at: WallTime, from: &str, of: &MemberState, mark: Mark, text: String) {
     let entry = gossip(at, from, mark, text);
     if is_wan_double(model, of) {
-        model.event_log.push_detail(entry);
+        model.cluster.event_log.push_detail(entry);
     } else {
-        model.event_log.push(entry);
+        model.cluster.event_log.push(entry);
     }
 }
 
 /// A server of this datacenter is in both pools, and each reports its changes.
 pub(super) fn is_wan_double(model: &Model, member: &MemberState) -> bool {
-    member.pool == Pool::Wan && member.tags.get("dc") == model.datacenter.as_ref()
+    member.pool == Pool::Wan && member.tags.get("dc") == model.cluster.datacenter.as_ref()
 }
 
 fn gossip(at: WallTime, from: &str, mark: Mark, text: String) -> NewEntry {
@@ -198,5 +199,5 @@ fn gossip(at: WallTime, from: &str, mark: Mark, text: String) -> NewEntry {
 pub(crate) fn log(model: &mut Model, at: WallTime, from: &str, level: Level, kind: Kind, text: String) {
     let mark = event_text::level_mark(level);
     let level = raw_level(level);
-    model.event_log.push_detail(NewEntry { at, node: from.into(), kind, level, mark, text });
+    model.cluster.event_log.push_detail(NewEntry { at, node: from.into(), kind, level, mark, text });
 }

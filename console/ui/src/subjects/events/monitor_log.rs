@@ -19,9 +19,9 @@ use crate::subjects::raft::leadership;
 
 /// Handles one line from the monitor endpoint. Returns whether it is displayed.
 pub(crate) fn line(model: &mut Model, agent: AgentId, received: WallTime, text: &str) -> bool {
-    let is_active = agent == model.active;
-    let node = model.node_of(agent).to_owned();
-    if !is_active && !model.knows_node(&node) {
+    let is_active = agent == model.cluster.active;
+    let node = model.cluster.node_of(agent).to_owned();
+    if !is_active && !model.cluster.knows_node(&node) {
         return false;
     }
     let Some(line) = log_parser::parse(text) else {
@@ -62,10 +62,10 @@ pub(crate) fn line(model: &mut Model, agent: AgentId, received: WallTime, text: 
     let entry = NewEntry { at, node, kind, level, mark, text };
     match headline {
         Some(text) => {
-            model.event_log.push_detail(NewEntry { level: Level::Debug, ..entry.clone() });
-            model.event_log.push(NewEntry { text, ..entry });
+            model.cluster.event_log.push_detail(NewEntry { level: Level::Debug, ..entry.clone() });
+            model.cluster.event_log.push(NewEntry { text, ..entry });
         }
-        None => model.event_log.push_detail(entry),
+        None => model.cluster.event_log.push_detail(entry),
     }
     true
 }
@@ -85,7 +85,7 @@ fn headline(fact: Fact<'_>) -> Option<String> {
 
 /// Autopilot could not ask this server, so it will repeat the last figures.
 fn doubt_health(model: &mut Model, node: &str) {
-    let raft = &mut model.raft.observed;
+    let raft = &mut model.cluster.raft.observed;
     let peer = raft.peers.iter().find(|peer| peer.node == node);
     if let Some(progress) = peer.and_then(|peer| raft.progress.get_mut(&peer.id)) {
         progress.may_be_repeated = true;
@@ -95,16 +95,16 @@ fn doubt_health(model: &mut Model, node: &str) {
 /// Records who suspects whom, as any agent reports it.
 fn suspicion(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
     let is_alive = |name: &str| {
-        let member = model.members.find(Pool::Lan, name);
+        let member = model.cluster.members.find(Pool::Lan, name);
         member.is_some_and(|member| matches!(member.state.status, MemberStatus::Alive | MemberStatus::Suspect))
     };
     match fact {
-        Fact::Suspect { node: target } if is_alive(target) => model.network.suspect(node, target, at),
+        Fact::Suspect { node: target } if is_alive(target) => model.cluster.network.suspect(node, target, at),
         Fact::Refuted { by } if is_alive(by) => {
-            model.network.suspect(by, node, at);
-            model.network.settle(node, true);
+            model.cluster.network.suspect(by, node, at);
+            model.cluster.network.settle(node, true);
         }
-        Fact::MarkedFailed { node: target, .. } => model.network.settle(target, false),
+        Fact::MarkedFailed { node: target, .. } => model.cluster.network.settle(target, false),
         _ => {}
     }
 }
@@ -116,9 +116,11 @@ fn is_shown_of_others(model: &Model, fact: Option<Fact<'_>>) -> bool {
         // Logged every 2 seconds, or followed by a line with more content.
         Some(Fact::HealthUnknown { .. } | Fact::PreVoteReceived) => false,
         // Not the WAN pool.
-        Some(Fact::Suspect { node } | Fact::MarkedFailed { node, .. }) => {
-            model.members.find(Pool::Lan, node).is_some_and(|member| member.state.status != MemberStatus::Failed)
-        }
+        Some(Fact::Suspect { node } | Fact::MarkedFailed { node, .. }) => model
+            .cluster
+            .members
+            .find(Pool::Lan, node)
+            .is_some_and(|member| member.state.status != MemberStatus::Failed),
         Some(_) => true,
     }
 }
@@ -167,10 +169,20 @@ fn apply(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
     match fact {
         Fact::Suspect { node: of } => {
             // A failed member is probed further, with the same line in the log.
-            if model.members.find(Pool::Lan, of).is_none_or(|member| member.state.status == MemberStatus::Failed) {
+            if model
+                .cluster
+                .members
+                .find(Pool::Lan, of)
+                .is_none_or(|member| member.state.status == MemberStatus::Failed)
+            {
                 return;
             }
-            model.members.note(of, at, Some(MemberStatus::Suspect), Some(t!("suspected by {from}", from = node)));
+            model.cluster.members.note(
+                of,
+                at,
+                Some(MemberStatus::Suspect),
+                Some(t!("suspected by {from}", from = node)),
+            );
             members::update::log_line(
                 model,
                 of,
@@ -181,17 +193,17 @@ fn apply(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
             );
         }
         Fact::Refuted { by } => {
-            model.members.note(node, at, None, Some(t!("refuted a suspicion from {by}", by)));
+            model.cluster.members.note(node, at, None, Some(t!("refuted a suspicion from {by}", by)));
             members::update::log_line(model, node, at, Mark::Good, "refuted", t!("suspected by {from}", from = by));
         }
         Fact::MarkedFailed { node: of, confirmations } => {
-            model.members.note(of, at, None, Some(confirmations.to_owned()));
+            model.cluster.members.note(of, at, None, Some(confirmations.to_owned()));
         }
         Fact::Failed { node: of } => gone(model, at, of, MemberStatus::Failed),
         Fact::Left { node: of } => gone(model, at, of, MemberStatus::Left),
         Fact::Joined { node: of, .. } => {
-            let before = model.members.find(Pool::Lan, of).map(|member| member.state.status);
-            model.members.note(of, at, Some(MemberStatus::Alive), None);
+            let before = model.cluster.members.find(Pool::Lan, of).map(|member| member.state.status);
+            model.cluster.members.note(of, at, Some(MemberStatus::Alive), None);
             let word = match before {
                 Some(MemberStatus::Failed | MemberStatus::Left) => "rejoined",
                 _ => "joined",
@@ -203,12 +215,12 @@ fn apply(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
 }
 
 fn gone(model: &mut Model, at: WallTime, node: &str, status: MemberStatus) {
-    let Some(member) = model.members.find(Pool::Lan, node) else { return };
+    let Some(member) = model.cluster.members.find(Pool::Lan, node) else { return };
     let is_server = member.is_server();
     let note = member.note.clone();
     let why = note.clone().filter(|_| status == MemberStatus::Failed).unwrap_or_default();
     members::update::log_line(model, node, at, status.into(), status_word(status), why);
-    model.members.note(node, at, Some(status), note.filter(|_| status == MemberStatus::Failed));
+    model.cluster.members.note(node, at, Some(status), note.filter(|_| status == MemberStatus::Failed));
     if is_server {
         leadership::gone_by_gossip(model, at, node, status);
     }

@@ -5,15 +5,16 @@ use shared_cluster::wording::event_text;
 use shared_events::{Body, ElectionEvent, Event, Level, LogEvent, MemberEvent, RaftEvent};
 
 use super::state::{EventLog, Kind, NewEntry};
-use crate::model::{Model, PastEvents};
+use crate::model::Model;
+use crate::model::cluster::PastEvents;
 
 /// Takes the first response only. Later connections would repeat what the log has since then, in other words.
 pub(crate) fn received(model: &mut Model, events: Option<Vec<Event>>) {
-    if model.past_events != PastEvents::Awaited {
+    if model.cluster.past_events != PastEvents::Awaited {
         return;
     }
     let Some(events) = events else {
-        model.past_events = PastEvents::Unavailable;
+        model.cluster.past_events = PastEvents::Unavailable;
         return;
     };
     // A server reports the Raft events of the other servers too. They repeat its own, except the leader's restore.
@@ -26,7 +27,7 @@ pub(crate) fn received(model: &mut Model, events: Option<Vec<Event>>) {
     let events = events.into_iter().filter(|event| !is_repeated(event));
     for event in events {
         if let Body::Member(joined @ MemberEvent::Joined(_)) = &event.body {
-            model.members.earlier_joins.insert(joined.state().name.clone(), event.time);
+            model.cluster.members.earlier_joins.insert(joined.state().name.clone(), event.time);
         }
         let is_detail = match &event.body {
             Body::Member(member) => super::log_entries::is_wan_double(model, member.state()),
@@ -40,18 +41,18 @@ pub(crate) fn received(model: &mut Model, events: Option<Vec<Event>>) {
             log.push(entry);
         }
     }
-    model.past_events = PastEvents::Pending(Box::new(log));
+    model.cluster.past_events = PastEvents::Pending(Box::new(log));
     add_to_log(model);
 }
 
 /// Waits for the stream's snapshot, whose past elections would otherwise be logged a second time.
 pub(crate) fn add_to_log(model: &mut Model) {
-    if let PastEvents::Pending(log) = &model.past_events
-        && model.has_data()
-        && !model.is_loading_snapshot
+    if let PastEvents::Pending(log) = &model.cluster.past_events
+        && model.cluster.has_data()
+        && !model.cluster.is_loading_snapshot
     {
-        model.event_log.merge(log);
-        model.past_events = PastEvents::Logged;
+        model.cluster.event_log.merge(log);
+        model.cluster.past_events = PastEvents::Logged;
         model.dirty = true;
     }
 }

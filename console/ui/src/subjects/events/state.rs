@@ -56,7 +56,7 @@ impl Kind {
 }
 
 /// Selected kinds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Kinds {
     #[default]
     All,
@@ -86,7 +86,7 @@ impl Kinds {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// Position since the console started. Moves when entries are merged or inserted.
     pub seq: u64,
@@ -122,7 +122,7 @@ pub struct NewEntry {
     pub text: String,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct EventLog {
     entries: VecDeque<Entry>,
     /// Positions of the entries that the filters admit, oldest first.

@@ -20,7 +20,7 @@ use crate::widget::{Piece, piece, row};
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let event_log = &model.event_log;
+    let event_log = &model.cluster.event_log;
     filter_line::draw(scene, row(area, 0), buf, &EVENTS, &follow_state(scene));
     let area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
     let focused = scene.focused(&EVENTS);
@@ -67,8 +67,8 @@ fn repetitions(entry: &Entry) -> String {
 }
 
 fn nothing_yet(scene: Scene<'_>) -> String {
-    let is_hashicorp = scene.model.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
-    if !scene.model.has_data() {
+    let is_hashicorp = scene.model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
+    if !scene.model.cluster.has_data() {
         placeholder::waiting(scene)
     } else if is_hashicorp {
         t!("no events yet; HashiCorp's agents keep no past events").to_owned()
@@ -99,7 +99,7 @@ fn count(n: usize) -> String {
 
 /// `following`, or `frozen, 12 newer  f follows`.
 fn follow_state(scene: Scene<'_>) -> Vec<Piece<'static>> {
-    let event_log = &scene.model.event_log;
+    let event_log = &scene.model.cluster.event_log;
     let theme = scene.theme;
     if event_log.follow {
         return vec![
@@ -127,6 +127,7 @@ pub(crate) fn recent(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let hint = if area.height > 3 { t!("5 shows all") } else { "" };
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
     let mut visible: Vec<&Entry> = model
+        .cluster
         .event_log
         .newest()
         .filter(|entry| {

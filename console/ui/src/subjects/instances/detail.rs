@@ -19,15 +19,16 @@ const DEREGISTRATION_PERIOD_S: u64 = 30;
 
 /// All details of the selected instance.
 pub(super) fn of_selected(model: &Model) -> Option<Detail> {
-    let instance = model.instances.selected()?;
+    let instance = model.cluster.instances.selected()?;
     let fields = vec![
-        Field::new(t!("service"), &model.instances.service).linked(SERVICES.object(&model.instances.service)),
+        Field::new(t!("service"), &model.cluster.instances.service)
+            .linked(SERVICES.object(&model.cluster.instances.service)),
         Field::new("ID", instance.id.clone()),
         Field::new(t!("node"), format!("{}  {}", instance.node, instance.node_address))
             .linked(MEMBERS.object(&instance.node)),
         Field::new(t!("address"), if instance.has_registration() { instance.host_port() } else { "?".to_owned() }),
         Field::new(t!("status"), instance.status()).marked(mark(instance)),
-        Field::new("DNS", instance.in_dns(&model.instances.service)),
+        Field::new("DNS", instance.in_dns(&model.cluster.instances.service)),
     ];
     let mut detail = Detail::new(t!("Instance {id} on {node}", id = instance.id, node = instance.node), fields);
     if !instance.tags.is_empty() {
@@ -57,9 +58,9 @@ fn check_fields(model: &Model, instance: &Instance, check: &InstanceCheck) -> Ve
     let head = Field::new(t!("check"), format!("{}  {}{of}", check.name, check.id))
         .marked(wording::health_mark(check.health))
         .linked(CHECKS.object((&instance.node, &check.id)));
-    let known = model.checks.find(&instance.node, &check.id);
+    let known = model.cluster.checks.find(&instance.node, &check.id);
     let age = age_text(model, known.and_then(|check| check.since));
-    let history = cells(known.into_iter().map(|check| &check.history), &model.checks.gaps, model.now).to_vec();
+    let history = cells(known.into_iter().map(|check| &check.history), &model.cluster.checks.gaps, model.now).to_vec();
     let status = t!("{status} for {age}   last 10m", status = check.status, age);
     let mut fields = vec![head, Field { history, ..Field::new(t!("status"), status) }];
     fields.push(Field::new(t!("policy"), policy(model, instance, check)));
@@ -87,7 +88,7 @@ fn check_fields(model: &Model, instance: &Instance, check: &InstanceCheck) -> Ve
 /// The check's definition from the catalog, completed by the node's own agent.
 fn definition(model: &Model, instance: &Instance, check: &InstanceCheck) -> CheckDefinition {
     let definition = check.definition.clone();
-    match model.checks.agent_definition(&instance.node, &check.id) {
+    match model.cluster.checks.agent_definition(&instance.node, &check.id) {
         Some(from_agent) => definition.or(from_agent),
         None => definition,
     }
@@ -122,7 +123,7 @@ pub(super) fn policy(model: &Model, instance: &Instance, check: &InstanceCheck) 
 pub(super) fn deregistration(model: &Model, instance: &Instance) -> Option<String> {
     let left = |check: &InstanceCheck| {
         let after_us = definition(model, instance, check).deregister_ms?.saturating_mul(1_000);
-        let known = model.checks.find(&instance.node, &check.id).filter(|it| it.health == Health::Critical)?;
+        let known = model.cluster.checks.find(&instance.node, &check.id).filter(|it| it.health == Health::Critical)?;
         Some(after_us.saturating_sub(model.now.micros_since(known.since?)))
     };
     let soonest = instance.checks.iter().filter(|check| !check.is_node_check).filter_map(left).min()?;

@@ -33,41 +33,53 @@ use crate::update::{dialog, navigation, selection};
 pub static INSTANCES: ObjectKind = ObjectKind {
     sources: &[Source::Instances],
     watch: |model, watch| {
-        watch.service = Some(model.instances.service.clone()).filter(|name| !name.is_empty());
+        watch.service = Some(model.cluster.instances.service.clone()).filter(|name| !name.is_empty());
         watch.agent = node_agent(model);
     },
     depends_on: |model, listing| match listing {
-        Listing::Instances(service) => *service == model.instances.service,
+        Listing::Instances(service) => *service == model.cluster.instances.service,
         _ => false,
     },
     list: Some(&InstanceRows),
-    scope: |model| &model.instances.service,
+    scope: |model| &model.cluster.instances.service,
     set_scope: |model, service| {
-        model.services.table.settings.filter.wipe();
-        model.services.table.list.selected = Some(service.to_owned());
-        model.instances.select_service(service);
+        model.cluster.services.table.settings.filter.wipe();
+        model.cluster.services.table.list.selected = Some(service.to_owned());
+        model.cluster.instances.select_service(service);
     },
     detail: detail::of_selected,
     lookup: |model| {
-        let instance = model.instances.selected().filter(|_| model.setup.recording != Recording::None)?;
+        let instance = model.cluster.instances.selected().filter(|_| model.setup.recording != Recording::None)?;
         let checks = instance.checks.iter().map(|check| check.id.clone()).collect();
         Some(Lookup::CheckHistory { node: instance.node.clone(), checks })
     },
     actions: &[KeySet::Maintenance, KeySet::Instances],
-    node: |model| Some(model.instances.selected()?.node.clone()),
+    node: |model| Some(model.cluster.instances.selected()?.node.clone()),
     instance: |model| {
-        Some(ServiceInstance { id: model.instances.selected()?.id.clone(), name: model.instances.service.clone() })
+        Some(ServiceInstance {
+            id: model.cluster.instances.selected()?.id.clone(),
+            name: model.cluster.instances.service.clone(),
+        })
     },
     up: navigation::focus_first,
     row: |model| {
-        let row = model.instances.selected()?;
+        let row = model.cluster.instances.selected()?;
         let first_line = |text: &str| text.lines().next().unwrap_or_default().to_owned();
         let check = row.deciding_check().map(|check| format!("{}: {}", check.name, first_line(&check.output)));
         let status = row.status().to_owned();
         let check = check.unwrap_or_default();
-        Some(vec![model.instances.service.clone(), row.id.clone(), row.node.clone(), row.host_port(), status, check])
+        Some(vec![
+            model.cluster.instances.service.clone(),
+            row.id.clone(),
+            row.node.clone(),
+            row.host_port(),
+            status,
+            check,
+        ])
     },
-    command: |model| Some(("catalog services", format!(" -node={}", quoted(&model.instances.selected()?.node)))),
+    command: |model| {
+        Some(("catalog services", format!(" -node={}", quoted(&model.cluster.instances.selected()?.node))))
+    },
     pane: PaneSpec {
         draw: services::view::instances_alone,
         height: |model| match model.layout() {
@@ -91,16 +103,16 @@ impl Rows for InstanceRows {
 
     const COLUMNS: &'static [Column<Instance>] = &[
         Column::<Instance>::new("", &[], (1, 1), |model, row| {
-            if model.instances.marked.contains(&row.key()) { "*" } else { "" }.into()
+            if model.cluster.instances.marked.contains(&row.key()) { "*" } else { "" }.into()
         })
-        .title(|model| (!model.instances.marked.is_empty()).then_some("".into()))
+        .title(|model| (!model.cluster.instances.marked.is_empty()).then_some("".into()))
         .strong(),
         Column::<Instance>::new("NODE", &["node"], (6, 32), |_, row| row.node.as_str().into()).strong().searched(),
         // An ID that equals the service name adds nothing. If a node has several instances, only the ID tells them
         // apart.
         Column::<Instance>::new("ID", &["id"], (4, 40), |_, row| row.id.as_str().into())
-            .title(|model| model.instances.has_ids.then_some("ID".into()))
-            .ranked(|model| if model.instances.shares_nodes { 1 } else { 4 })
+            .title(|model| model.cluster.instances.has_ids.then_some("ID".into()))
+            .ranked(|model| if model.cluster.instances.shares_nodes { 1 } else { 4 })
             .searched(),
         Column::<Instance>::new("ADDRESS", &["address"], (8, 26), |_, row| {
             if row.has_registration() { Value::Address(&row.address, row.port) } else { Value::Unknown }
@@ -122,13 +134,13 @@ impl Rows for InstanceRows {
         .grows()
         .rank(6),
         Column::<Instance>::new("CHANGED", &["changed"], (7, 7), |model, row| {
-            Value::known(row.since(&model.checks), Value::Age)
+            Value::known(row.since(&model.cluster.checks), Value::Age)
         })
         .right()
         .rank(3),
         Column::<Instance>::new("LAST 10m", &["history"], (CELLS as u16, CELLS as u16), |model, row| {
-            let histories = row.checks.iter().filter_map(|check| model.checks.find(&row.node, &check.id));
-            Value::History(cells(histories.map(|check| &check.history), &model.checks.gaps, model.now).to_vec())
+            let histories = row.checks.iter().filter_map(|check| model.cluster.checks.find(&row.node, &check.id));
+            Value::History(cells(histories.map(|check| &check.history), &model.cluster.checks.gaps, model.now).to_vec())
         })
         .rank(5),
         Column::<Instance>::new("TAGS", &["tags", "tag"], (6, 24), |_, row| Value::Texts(&row.tags))
@@ -139,29 +151,29 @@ impl Rows for InstanceRows {
     const SORT: Option<usize> = Some(4);
 
     fn prepare(model: &mut Model) {
-        if model.instances.texts.len() != model.instances.count() {
-            model.instances.texts = Arc::new(lists::search_texts::<Self>(model));
+        if model.cluster.instances.texts.len() != model.cluster.instances.count() {
+            model.cluster.instances.texts = Arc::new(lists::search_texts::<Self>(model));
         }
     }
 
     fn search_text(model: &Model, at: usize) -> Option<&str> {
-        model.instances.texts.row(at)
+        model.cluster.instances.texts.row(at)
     }
 
     fn table(model: &Model) -> &TableState<InstanceKey> {
-        &model.instances.table
+        &model.cluster.instances.table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<InstanceKey> {
-        &mut model.instances.table
+        &mut model.cluster.instances.table
     }
 
     fn count(model: &Model) -> usize {
-        model.instances.count()
+        model.cluster.instances.count()
     }
 
     fn row(model: &Model, at: usize) -> Option<&Instance> {
-        model.instances.rows().get(at)
+        model.cluster.instances.rows().get(at)
     }
 
     fn key(row: &Instance) -> InstanceKey {
@@ -192,25 +204,29 @@ pub(crate) fn instance_ref(service: &str, node: &str, id: &str) -> ObjectRef {
 
 /// Marks the selected instance, or removes its mark, and goes to the next one.
 pub(crate) fn toggle_mark(model: &mut Model) {
-    let Some(key) = model.instances.selected().filter(|_| model.focused() == &INSTANCES).map(|row| row.key()) else {
+    let Some(key) = model.cluster.instances.selected().filter(|_| model.focused() == &INSTANCES).map(|row| row.key())
+    else {
         dialog::reject(model, t!("no instance is selected: press tab for the instances").to_owned());
         return;
     };
-    if !model.instances.marked.remove(&key) {
-        model.instances.marked.insert(key);
+    if !model.cluster.instances.marked.remove(&key) {
+        model.cluster.instances.marked.insert(key);
     }
     selection::select(model, Motion::Down);
 }
 
 /// The agent that knows the check definitions of the selected instance. Only Quorate agents report them.
 fn node_agent(model: &Model) -> Option<NodeAgent> {
-    let node = &model.instances.selected()?.node;
-    let member = model.members.find(Pool::Lan, node)?;
-    let is_ours = model.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
+    let node = &model.cluster.instances.selected()?.node;
+    let member = model.cluster.members.find(Pool::Lan, node)?;
+    let is_ours = model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
     // The event stream has the definitions of the active agent.
-    if !is_ours || member.state.status != MemberStatus::Alive || node == model.agent_node() {
+    if !is_ours || member.state.status != MemberStatus::Alive || node == model.cluster.agent_node() {
         return None;
     }
     let (address, _) = node_agent_address(model, node);
-    Some(NodeAgent { node: node.clone(), destination: Destination { agent: model.active, address: Some(address) } })
+    Some(NodeAgent {
+        node: node.clone(),
+        destination: Destination { agent: model.cluster.active, address: Some(address) },
+    })
 }

@@ -150,7 +150,7 @@ impl Instance {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Instances {
     /// Name of the selected service.
     pub service: String,
@@ -165,11 +165,9 @@ pub struct Instances {
     /// The [`Service::revision`] that the rows of a past moment were rebuilt from.
     rebuilt_from: Option<u64>,
     /// Texts that filters search, derived from the rows before they are filtered.
-    #[serde(skip)]
     pub texts: Arc<SearchTexts>,
     pub table: TableState<InstanceKey>,
     /// Chosen for the next deregistration.
-    #[serde(skip)]
     pub marked: HashSet<InstanceKey>,
 }
 

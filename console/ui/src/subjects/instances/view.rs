@@ -24,11 +24,11 @@ const LABEL_WIDTH: usize = 8;
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let instances = &model.instances;
+    let instances = &model.cluster.instances;
     let focused = scene.focused(&INSTANCES);
     // A service of the catalog has instances.
-    let is_listed = model.services.find(&instances.service).is_some();
-    let is_hidden = instances.count() == 0 && is_listed && model.may_hide_catalog();
+    let is_listed = model.cluster.services.find(&instances.service).is_some();
+    let is_hidden = instances.count() == 0 && is_listed && model.cluster.may_hide_catalog();
     let mut title = vec![piece(t!("Instances"), theme.part(Part::Strong))];
     if !instances.service.is_empty() {
         let count = match (instances.known, instances.shown() == instances.count()) {
@@ -62,7 +62,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             t!("the token can read none").to_owned()
         } else {
             let is_filtered = instances.table.settings.filter.is_active() && instances.count() > 0;
-            let none = if model.services.known && !is_listed {
+            let none = if model.cluster.services.known && !is_listed {
                 t!("the service was removed from the catalog")
             } else {
                 t!("the service has no instances")
@@ -92,7 +92,8 @@ fn selected_instance(scene: Scene<'_>, instance: &Instance, area: Rect, buf: &mu
     let more = if all > 1 { t!(", the worst of {all} checks", all) } else { String::new() };
     let title = format!("{}{}{more}", check.name, if check.is_node_check { t!(" (node check)") } else { "" });
     let text = theme.part(Part::Text);
-    let flaps = scene.model.checks.find(&instance.node, &check.id).and_then(|check| check.flaps(scene.model.now));
+    let flaps =
+        scene.model.cluster.checks.find(&instance.node, &check.id).and_then(|check| check.flaps(scene.model.now));
     let flaps = flaps.map_or(String::new(), |count| t!("   flapped {count}x in 10m", count));
     put_line(scene, t!("check"), &format!("{title}{flaps}"), text, row(area, 0), buf);
     let (label, output) = labelled_output(check);

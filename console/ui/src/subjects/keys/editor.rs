@@ -8,21 +8,22 @@ use shared_values::syntax;
 use super::actions::write::WriteKey;
 use super::state::Draft;
 use crate::actions::AnyAction;
-use crate::model::{Model, StatusMessage};
+use crate::model::Model;
+use crate::model::place::StatusMessage;
 use crate::msg::Effect;
 use crate::update::dialog::show;
 
 pub(crate) fn open(model: &mut Model, draft: Draft) -> Vec<Effect> {
     let name = draft.key.rsplit('/').next().unwrap_or_default().to_owned();
     let text = draft.text.clone();
-    model.keys.draft = Some(draft);
+    model.cluster.keys.draft = Some(draft);
     vec![Effect::Edit { name, text }]
 }
 
 /// Asks for confirmation of the edited text.
 pub(crate) fn edited(model: &mut Model, at: WallTime, result: Result<Option<String>, String>) -> bool {
     model.now = model.now.max(at);
-    let Some(draft) = &mut model.keys.draft else { return false };
+    let Some(draft) = &mut model.cluster.keys.draft else { return false };
     let is_unwritten = draft.text != draft.original;
     let (mark, text) = match result {
         // Text that could not be written before is offered again.
@@ -49,14 +50,14 @@ pub(crate) fn edited(model: &mut Model, at: WallTime, result: Result<Option<Stri
         }
         Ok(None) => (Mark::Quiet, t!("the value is unchanged").to_owned()),
         Err(why) => {
-            model.status_message = Some(StatusMessage { at, mark: Mark::Warning, text: why });
+            model.place.status_message = Some(StatusMessage { at, mark: Mark::Warning, text: why });
             if !is_unwritten {
-                model.keys.draft = None;
+                model.cluster.keys.draft = None;
             }
             return true;
         }
     };
-    model.keys.draft = None;
-    model.status_message = Some(StatusMessage { at, mark, text });
+    model.cluster.keys.draft = None;
+    model.place.status_message = Some(StatusMessage { at, mark, text });
     true
 }

@@ -21,23 +21,23 @@ use crate::update::navigation;
 
 pub static KEYS: ObjectKind = ObjectKind {
     sources: &[Source::Keys],
-    watch: |model, watch| watch.keys = Some(model.keys.watch()),
+    watch: |model, watch| watch.keys = Some(model.cluster.keys.watch()),
     is_confidential: true,
     depends_on: |_, listing| *listing == Listing::Keys,
     list: Some(&KeyRows),
-    scope: |model| &model.keys.folder,
-    set_scope: |model, folder| model.keys.open(folder, None),
+    scope: |model| &model.cluster.keys.folder,
+    set_scope: |model, folder| model.cluster.keys.open(folder, None),
     actions: &[KeySet::KeyValues, KeySet::FolderHistory],
     open: |model| {
-        if let Some(folder) = model.keys.selected_folder().map(str::to_owned) {
-            model.keys.open(&folder, None);
-        } else if model.keys.selected_key().is_some() {
+        if let Some(folder) = model.cluster.keys.selected_folder().map(str::to_owned) {
+            model.cluster.keys.open(&folder, None);
+        } else if model.cluster.keys.selected_key().is_some() {
             navigation::focus(model, &VALUE);
         }
         Vec::new()
     },
-    up: |model| model.keys.up(),
-    row: |model| Some(vec![model.keys.selected()?.to_owned()]),
+    up: |model| model.cluster.keys.up(),
+    row: |model| Some(vec![model.cluster.keys.selected()?.to_owned()]),
     command,
     pane: PaneSpec {
         draw: view::list_alone,
@@ -51,7 +51,7 @@ pub static KEYS: ObjectKind = ObjectKind {
         // Filter line, borders and header.
         overhead: |_, _| 4,
         has_filter_line: true,
-        refreshed: |model, _, _| model.keys.follow_selection(),
+        refreshed: |model, _, _| model.cluster.keys.follow_selection(),
         ..PaneSpec::DEFAULT
     },
     ..ObjectKind::new("keys", Screen::Keys, || t!("keys"))
@@ -60,10 +60,10 @@ pub static KEYS: ObjectKind = ObjectKind {
 pub static VALUE: ObjectKind = ObjectKind {
     sources: &[Source::KeyValue, Source::Session],
     is_confidential: true,
-    sheet: |model| model.keys.value.as_ref().map(|it| value_sheet(&it.key, &it.value)),
+    sheet: |model| model.cluster.keys.value.as_ref().map(|it| value_sheet(&it.key, &it.value)),
     actions: &[KeySet::KeyValues, KeySet::FolderHistory],
     up: navigation::focus_first,
-    row: |model| Some(vec![String::from_utf8_lossy(&model.keys.value.as_ref()?.value).into_owned()]),
+    row: |model| Some(vec![String::from_utf8_lossy(&model.cluster.keys.value.as_ref()?.value).into_owned()]),
     command,
     pane: PaneSpec {
         draw: view::value_alone,
@@ -73,16 +73,16 @@ pub static VALUE: ObjectKind = ObjectKind {
         },
         // Filter line, borders, the line with the index, and that of the lock.
         overhead: |model, _| {
-            let lock = u16::from(model.keys.lock(model.now, 0).is_some());
+            let lock = u16::from(model.cluster.keys.lock(model.now, 0).is_some());
             lock + if model.layout() == Layout::Wide || model.is_single() { 4 } else { 3 }
         },
         has_filter_line: true,
         select: |model, motion| {
-            model.keys.value_top = scrolled(model.keys.value_top, motion, usize::from(model.height / 2))
+            model.cluster.keys.value_top = scrolled(model.cluster.keys.value_top, motion, usize::from(model.height / 2))
         },
         refreshed: |model, page, _| {
             let columns = layout::value_width(model.width, model.is_single() || model.layout() != Layout::Wide);
-            model.keys.wrap_value(columns, page);
+            model.cluster.keys.wrap_value(columns, page);
         },
         ..PaneSpec::DEFAULT
     },
@@ -96,25 +96,27 @@ impl Rows for KeyRows {
     type Key = String;
 
     const COLUMNS: &'static [Column<String>] =
-        &[Column::<String>::new("NAME", &["name", "key"], (10, 10), |model, row| model.keys.short_name(row).into())
-            .searched()
-            .grows()];
+        &[Column::<String>::new("NAME", &["name", "key"], (10, 10), |model, row| {
+            model.cluster.keys.short_name(row).into()
+        })
+        .searched()
+        .grows()];
     const SORT: Option<usize> = None;
 
     fn table(model: &Model) -> &TableState<String> {
-        &model.keys.table
+        &model.cluster.keys.table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<String> {
-        &mut model.keys.table
+        &mut model.cluster.keys.table
     }
 
     fn count(model: &Model) -> usize {
-        model.keys.names().len()
+        model.cluster.keys.names().len()
     }
 
     fn row(model: &Model, at: usize) -> Option<&String> {
-        model.keys.names().get(at)
+        model.cluster.keys.names().get(at)
     }
 
     fn key(row: &String) -> String {
@@ -137,7 +139,7 @@ pub(super) fn value_sheet(key: &str, value: &[u8]) -> Sheet {
 }
 
 fn command(model: &Model) -> Option<(&'static str, String)> {
-    Some(match (model.keys.selected_key(), model.keys.selected_folder()) {
+    Some(match (model.cluster.keys.selected_key(), model.cluster.keys.selected_folder()) {
         (Some(key), _) => ("kv get", format!(" {}", quoted(key))),
         (_, Some(folder)) => ("kv get", format!(" -keys -separator=/ {}", quoted(folder))),
         _ => return None,

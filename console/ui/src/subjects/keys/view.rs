@@ -36,12 +36,12 @@ fn filter(scene: Scene<'_>, area: Rect, buf: &mut Buffer) -> Rect {
 fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let keys = &scene.model.keys;
+    let keys = &scene.model.cluster.keys;
     let focused = scene.focused(&KEYS);
     let count = match (keys.known, keys.table.len() == keys.total) {
         (false, _) => String::new(),
         // The token may read none of them.
-        _ if keys.total == 0 && model.may_hide_catalog() => "   ?".to_owned(),
+        _ if keys.total == 0 && model.cluster.may_hide_catalog() => "   ?".to_owned(),
         (true, true) => format!("   {}", format::count(keys.total as u64)),
         (true, false) => {
             let shown = format::count(keys.table.len() as u64);
@@ -77,7 +77,7 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 fn value(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let keys = &scene.model.keys;
+    let keys = &scene.model.cluster.keys;
     let focused = scene.focused(&VALUE);
     let mut title = vec![piece(t!("Value"), theme.part(Part::Strong))];
     if let Some(value) = &keys.value {

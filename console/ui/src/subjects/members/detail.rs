@@ -11,7 +11,8 @@ use crate::connection::RetryJoin;
 use crate::job::Lookup;
 use crate::kind::column::Value;
 use crate::kind::detail::{Detail, DetailRequest, Field, age_text};
-use crate::model::{Agent, Model};
+use crate::model::Model;
+use crate::model::agent::Agent;
 use crate::msg::Source;
 use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::instances::kind::instance_ref;
@@ -30,7 +31,7 @@ pub(crate) fn member_detail(model: &Model, member: &Member) -> Detail {
         Field::new("gossip", shared_go::addr::host_port(&state.address, state.port)),
     ];
     let mut detail = Detail::new(t!("Member {name}", name = state.name), fields);
-    if model.members.late.names.contains(&state.name) {
+    if model.cluster.members.late.names.contains(&state.name) {
         detail.push(Field::new("catalog", t!("has not registered with the servers")));
     }
     if let Some(port) = member.tag("port") {
@@ -40,12 +41,14 @@ pub(crate) fn member_detail(model: &Model, member: &Member) -> Detail {
         detail.push(Field::new("WAN gossip", format!("{}:{port}", state.address)));
     }
     let is_own = |agent: &&Agent| agent.identity.as_ref().is_some_and(|it| member.id() == Some(&it.node_id));
-    if let Some(RetryJoin { lan, wan }) = model.agents.iter().find(is_own).map(|agent| &agent.retry_join) {
+    if let Some(RetryJoin { lan, wan }) = model.cluster.agents.iter().find(is_own).map(|agent| &agent.retry_join) {
         detail.extend(lan.iter().map(|entry| Field::new("retry_join", entry.clone())));
         detail.extend(wan.iter().map(|entry| Field::new("retry_join", format!("{entry} (WAN)"))));
     }
     let other_pool = if state.pool == Pool::Lan { Pool::Wan } else { Pool::Lan };
-    if let Some(other) = model.members.of(other_pool).find(|other| other.id().is_some() && other.id() == member.id()) {
+    if let Some(other) =
+        model.cluster.members.of(other_pool).find(|other| other.id().is_some() && other.id() == member.id())
+    {
         let word = if other_pool == Pool::Wan { t!("in the WAN") } else { t!("in the LAN") };
         detail.push(Field::new(word, format!("{}, {}", other.state.name, status_word(other.state.status))));
     }
@@ -53,14 +56,14 @@ pub(crate) fn member_detail(model: &Model, member: &Member) -> Detail {
     if state.pool == Pool::Lan {
         let words = match rtt(model, member) {
             known if known != Value::Unknown => known.text(model).into_owned(),
-            _ if model.poll_errors.contains_key(&Source::Coordinates) => {
+            _ if model.cluster.poll_errors.contains_key(&Source::Coordinates) => {
                 t!("? (this agent does not report coordinates)").into()
             }
             _ => t!("measuring").to_owned(),
         };
         detail.push(Field::new(t!("round trip"), words));
     }
-    let checks = model.checks.rows().iter().filter(|check| check.node == state.name);
+    let checks = model.cluster.checks.rows().iter().filter(|check| check.node == state.name);
     detail.extend(checks.take(CHECKS_MAX).map(|check| {
         Field::new(t!("check"), format!("{}  {}{}", check.name, check.status, check.words()))
             .marked(wording::check_mark(&check.id, check.health))

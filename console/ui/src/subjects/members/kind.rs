@@ -29,31 +29,33 @@ use crate::msg::{Screen, Source};
 
 pub static MEMBERS: ObjectKind = ObjectKind {
     sources: &[Source::Members, Source::Coordinates, Source::Registrations],
-    depends_on: |model, listing| match model.members.pool {
+    depends_on: |model, listing| match model.cluster.members.pool {
         Pool::Lan => *listing == Listing::Members,
         Pool::Wan => *listing == Listing::WanMembers,
     },
     list: Some(&MemberRows),
-    scope: |model| if model.members.pool == Pool::Wan { "wan" } else { "" },
-    set_scope: |model, _| model.members.switch_pool(),
+    scope: |model| if model.cluster.members.pool == Pool::Wan { "wan" } else { "" },
+    set_scope: |model, _| model.cluster.members.switch_pool(),
     detail: |model| {
         // The services come before the tags, which are many.
-        Some(Detail { lookup_at: Some(1), ..member_detail(model, model.members.selected()?) })
+        Some(Detail { lookup_at: Some(1), ..member_detail(model, model.cluster.members.selected()?) })
     },
     lookup: node_lookup,
     detail_request: Some(CATALOG_NODE),
     actions: &[KeySet::Nodes, KeySet::Maintenance],
-    node: |model| Some(model.members.selected()?.state.name.clone()),
+    node: |model| Some(model.cluster.members.selected()?.state.name.clone()),
     lists_nodes: true,
     row: |model| {
-        let row = model.members.selected()?;
+        let row = model.cluster.members.selected()?;
         let status = status_word(row.state.status).to_owned();
         Some(vec![row.state.name.clone(), row.state.address.clone(), status, row.kind().to_owned()])
     },
     command: |_| Some(("members", " -detailed".to_owned())),
     verb: Some(ListVerb {
-        exit_code: |model, _| 2 * u8::from(model.members.counts.failed + model.members.counts.suspect > 0),
-        missing_permission: |model| model.sees_no_members().then_some("node:read"),
+        exit_code: |model, _| {
+            2 * u8::from(model.cluster.members.counts.failed + model.cluster.members.counts.suspect > 0)
+        },
+        missing_permission: |model| model.cluster.sees_no_members().then_some("node:read"),
         extra_columns: &["build", "protocol"],
         ..ListVerb::new(
             "members",
@@ -101,27 +103,29 @@ impl Rows for MemberRows {
             Some(server) if row.is_server() => wording::role_word(server).into(),
             _ => Value::Inapplicable,
         })
-        .title(|model| (model.members.pool == Pool::Lan).then_some("ROLE".into()))
+        .title(|model| (model.cluster.members.pool == Pool::Lan).then_some("ROLE".into()))
         .rank(1),
         // The LAN pool has one datacenter.
         Column::<Member>::new("DC", &["dc"], (2, 12), |_, row| Value::known(row.tag("dc"), Value::from))
-            .title(|model| (model.members.pool == Pool::Wan).then_some("DC".into()))
+            .title(|model| (model.cluster.members.pool == Pool::Wan).then_some("DC".into()))
             .rank(3),
         // Present while clients are late, as after a change of servers. The filter knows it always.
         Column::<Member>::new("REG", &["registered"], (3, 3), |model, row| {
             if !is_expected(&row.state) || row.state.pool != Pool::Lan {
                 return Value::Inapplicable;
             }
-            Value::known(model.members.is_registered(row), |is| if is { "yes" } else { "no" }.into())
+            Value::known(model.cluster.members.is_registered(row), |is| if is { "yes" } else { "no" }.into())
         })
-        .title(|model| (model.members.pool == Pool::Lan && model.members.late.count > 0).then_some("REG".into()))
+        .title(|model| {
+            (model.cluster.members.pool == Pool::Lan && model.cluster.members.late.count > 0).then_some("REG".into())
+        })
         .rank(1),
         // In a mixed cluster, more important than what gossip says.
         Column::<Member>::new("AGENT", &["agent"], (6, 16), |_, row| Value::known(row.program(), Value::from))
             .more(|row, test| row.program().is_some_and(|program| program.split(' ').any(test)))
             .searched()
             .rank(5)
-            .ranked(|model| if model.members.is_mixed { 2 } else { 5 }),
+            .ranked(|model| if model.cluster.members.is_mixed { 2 } else { 5 }),
         // The version of Consul's API, which AGENT has for HashiCorp's agents.
         Column::<Member>::new("BUILD", &["build"], (7, 7), |_, row| row.build().into()).searched().optional().rank(1),
         Column::<Member>::new("PROTO", &["protocol"], (5, 5), |_, row| Value::Count(u64::from(row.state.protocol)))
@@ -129,7 +133,7 @@ impl Rows for MemberRows {
             .optional()
             .rank(1),
         Column::<Member>::new("RTT", &["rtt"], (6, 6), rtt)
-            .title(|model| (model.members.pool == Pool::Lan).then_some("RTT".into()))
+            .title(|model| (model.cluster.members.pool == Pool::Lan).then_some("RTT".into()))
             .duration()
             .right()
             .rank(4),
@@ -144,19 +148,19 @@ impl Rows for MemberRows {
     const SORT: Option<usize> = Some(2);
 
     fn table(model: &Model) -> &TableState<String> {
-        &model.members.table
+        &model.cluster.members.table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<String> {
-        &mut model.members.table
+        &mut model.cluster.members.table
     }
 
     fn count(model: &Model) -> usize {
-        model.members.rows().len()
+        model.cluster.members.rows().len()
     }
 
     fn row(model: &Model, at: usize) -> Option<&Member> {
-        model.members.rows().get(at).map(|member| &**member)
+        model.cluster.members.rows().get(at).map(|member| &**member)
     }
 
     fn key(row: &Member) -> String {
@@ -179,11 +183,11 @@ impl Rows for MemberRows {
     }
 
     fn is_included(model: &Model, row: &Member) -> bool {
-        row.state.pool == model.members.pool
+        row.state.pool == model.cluster.members.pool
     }
 
     fn prepare(model: &mut Model) {
-        model.members.count_all();
+        model.cluster.members.count_all();
     }
 }
 
@@ -199,7 +203,7 @@ fn urgency(member: &Member) -> u64 {
 
 /// The member's row in the table of servers, if it is one.
 fn server<'a>(model: &'a Model, member: &Member) -> Option<&'a ServerRow> {
-    model.servers.iter().find(|row| match member.id() {
+    model.cluster.servers.iter().find(|row| match member.id() {
         Some(id) => row.id == id,
         None => row.node == member.state.name,
     })
@@ -207,17 +211,17 @@ fn server<'a>(model: &'a Model, member: &Member) -> Option<&'a ServerRow> {
 
 /// The estimated round trip from the agent in use.
 pub fn rtt<'a>(model: &'a Model, member: &'a Member) -> Value<'a> {
-    if member.node() == model.agent_node() {
+    if member.node() == model.cluster.agent_node() {
         return Value::Inapplicable;
     }
-    Value::known(model.members.rtt_us(member), Value::Micros)
+    Value::known(model.cluster.members.rtt_us(member), Value::Micros)
 }
 
 /// Details of the member's gossip state.
 fn gossip_note(model: &Model, member: &Member) -> String {
     let state = &member.state;
     let mut notes = Vec::new();
-    if member.node() == model.agent_node() {
+    if member.node() == model.cluster.agent_node() {
         notes.push("this agent".to_owned());
     }
     if let Some(suspicion) = member.suspicion.as_ref().filter(|_| state.status == MemberStatus::Suspect) {

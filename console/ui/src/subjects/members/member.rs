@@ -1,6 +1,5 @@
 //! One member of a gossip pool, with the changes observed since the console started.
 
-use serde::{Deserialize, Serialize};
 use shared_cluster::mark::Mark;
 use shared_cluster::member;
 use shared_cluster::wording::member_text;
@@ -11,7 +10,7 @@ use shared_time::WallTime;
 const TURNS_MAX: usize = 40;
 
 /// An observed change of a member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberChange {
     pub at: WallTime,
     pub mark: Mark,
@@ -29,7 +28,7 @@ impl MemberChange {
 }
 
 /// An ongoing suspicion.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Suspicion {
     /// Members that suspect it, the first accuser first.
     pub by: Vec<String>,
@@ -39,7 +38,7 @@ pub struct Suspicion {
     pub fails_at: Option<WallTime>,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Member {
     pub state: MemberState,
     /// Time of the last status change; `None` if that happened before the console started.

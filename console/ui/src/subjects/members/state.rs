@@ -3,7 +3,6 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
 use shared_cluster::registration::Unregistered;
 use shared_events::consul_server::ConsulServer;
 use shared_events::{MemberState, MemberStatus, Pool};
@@ -15,7 +14,7 @@ use crate::model::table_state::TableState;
 pub use super::member::{Member, MemberChange, Suspicion};
 
 /// Number of members by status.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StatusCounts {
     pub alive: usize,
     pub suspect: usize,
@@ -52,7 +51,7 @@ impl StatusCounts {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Members {
     /// The copies of the model in the history share the members that have not changed.
     rows: Vec<Arc<Member>>,
@@ -69,17 +68,13 @@ pub struct Members {
     /// Estimated round-trip times from the active agent, by node name.
     rtts_us: HashMap<String, u64>,
     /// Nodes that no agent has registered, as the catalog reports them. `None` until it does.
-    #[serde(default)]
     unregistered: Option<HashSet<String>>,
     /// The clients that should have registered by now.
-    #[serde(default)]
     pub late: Unregistered,
     /// The times of the joins among the events from before the console connected, by name.
     pub earlier_joins: HashMap<String, WallTime>,
     /// The displayed pool has agents of several programs or versions.
-    #[serde(default)]
     pub is_mixed: bool,
-    #[serde(default)]
     pub has_quorate_servers: bool,
 }
 

@@ -17,20 +17,20 @@ use crate::subjects::raft::leadership;
 /// Applies a member event of the stream. `is_logged`: another agent reported it before.
 pub(crate) fn event(model: &mut Model, time: WallTime, from: &str, event: MemberEvent, is_logged: bool) {
     let change = member_text::change(&event);
-    if let (Some(change), false, false) = (&change, is_logged, model.is_loading_snapshot) {
+    if let (Some(change), false, false) = (&change, is_logged, model.cluster.is_loading_snapshot) {
         log(model, time, from, &event, change);
     }
     let MemberReport { state, provenance } = event.report().clone();
     let pool = state.pool;
     let name = state.name.clone();
     match event {
-        MemberEvent::Reaped(_) => return model.members.remove(pool, &name),
+        MemberEvent::Reaped(_) => return model.cluster.members.remove(pool, &name),
         // These nodes are not members.
         MemberEvent::Rejected(_) | MemberEvent::Conflict(_) => return,
         MemberEvent::Present(_) => {
             let suspicion = suspicion(time, &state, &provenance);
-            model.members.put(state, None);
-            model.members.set_suspicion(pool, &name, suspicion);
+            model.cluster.members.put(state, None);
+            model.cluster.members.set_suspicion(pool, &name, suspicion);
             return;
         }
         _ => {}
@@ -41,17 +41,17 @@ pub(crate) fn event(model: &mut Model, time: WallTime, from: &str, event: Member
     }
     if pool == Pool::Lan {
         let is_refuted = matches!(event, MemberEvent::Refuted(_));
-        model.network.observe(time, &state, &provenance, is_refuted);
+        model.cluster.network.observe(time, &state, &provenance, is_refuted);
     }
     let suspicion = suspicion(time, &state, &provenance);
-    model.members.put(state, Some(time));
-    model.members.set_suspicion(pool, &name, suspicion);
+    model.cluster.members.put(state, Some(time));
+    model.cluster.members.set_suspicion(pool, &name, suspicion);
     if let Some(change) = change {
         let MemberChangeText { mark, word, text } = change;
         let change = MemberChange { at: time, mark, word: word.to_owned(), text };
         let note = (!change.text.is_empty()).then(|| change.sentence());
-        model.members.set_note(pool, &name, note);
-        model.members.record_change(pool, &name, change);
+        model.cluster.members.set_note(pool, &name, note);
+        model.cluster.members.record_change(pool, &name, change);
     }
 }
 
@@ -75,7 +75,7 @@ fn log(model: &mut Model, at: WallTime, from: &str, event: &MemberEvent, change:
 
 /// Records a status change found by polling. `before` is `None` for a new member.
 pub(crate) fn status_polled(model: &mut Model, at: WallTime, pool: Pool, name: &str, before: Option<MemberStatus>) {
-    let Some(member) = model.members.find(pool, name) else { return };
+    let Some(member) = model.cluster.members.find(pool, name) else { return };
     let state = member.state.clone();
     let status = state.status;
     let word = match (before, status) {
@@ -84,10 +84,14 @@ pub(crate) fn status_polled(model: &mut Model, at: WallTime, pool: Pool, name: &
         (_, status) => status_word(status),
     };
     let text = before.map_or(String::new(), |before| t!("was {status}", status = status_word(before)));
-    model.members.record_change(pool, name, MemberChange { at, mark: status.into(), word: word.to_owned(), text });
+    model.cluster.members.record_change(
+        pool,
+        name,
+        MemberChange { at, mark: status.into(), word: word.to_owned(), text },
+    );
     // Otherwise the agent's log has this change, with its cause.
-    if pool == Pool::Wan || model.poll_errors.contains_key(&Source::Monitor) {
-        let reporter = model.agent_node().to_owned();
+    if pool == Pool::Wan || model.cluster.poll_errors.contains_key(&Source::Monitor) {
+        let reporter = model.cluster.agent_node().to_owned();
         let pool = pool_suffix(pool);
         log_entries::member(model, at, &reporter, &state, Mark::from(status), format!("{name}{pool} {word}"));
     }
@@ -95,7 +99,7 @@ pub(crate) fn status_polled(model: &mut Model, at: WallTime, pool: Pool, name: &
 
 /// Logs that a member is no longer listed.
 pub(crate) fn unlisted(model: &mut Model, at: WallTime, member: &Member) {
-    let reporter = model.agent_node().to_owned();
+    let reporter = model.cluster.agent_node().to_owned();
     let pool = pool_suffix(member.state.pool);
     let text = t!("{name}{pool} is no longer listed", name = member.state.name, pool);
     log_entries::member(model, at, &reporter, &member.state, Mark::Quiet, text);
@@ -103,5 +107,5 @@ pub(crate) fn unlisted(model: &mut Model, at: WallTime, member: &Member) {
 
 /// Records a change of a LAN member from a log line.
 pub(crate) fn log_line(model: &mut Model, of: &str, at: WallTime, mark: Mark, word: &str, text: String) {
-    model.members.record_change(Pool::Lan, of, MemberChange { at, mark, word: word.to_owned(), text });
+    model.cluster.members.record_change(Pool::Lan, of, MemberChange { at, mark, word: word.to_owned(), text });
 }

@@ -15,7 +15,7 @@ use crate::widget::{Piece, piece, row};
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let members = &model.members;
+    let members = &model.cluster.members;
     filter_line::draw(scene, row(area, 0), buf, &MEMBERS, &counts(scene));
     let area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
     let mut title = vec![piece(t!("Members"), theme.part(Part::Strong))];
@@ -36,7 +36,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 
 /// `LAN 9   WAN 3`, with the current pool in brackets. Empty if there is no WAN pool.
 fn pools(scene: Scene<'_>) -> Vec<Piece<'static>> {
-    let members = &scene.model.members;
+    let members = &scene.model.cluster.members;
     let theme = scene.theme;
     if members.count(Pool::Wan) == 0 {
         return Vec::new();
@@ -56,16 +56,16 @@ fn pools(scene: Scene<'_>) -> Vec<Piece<'static>> {
 fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let model = scene.model;
     let theme = scene.theme;
-    let counts = model.members.shown_counts();
+    let counts = model.cluster.members.shown_counts();
     let text = theme.part(Part::Text);
     let faint = theme.part(Part::Faint);
-    if !model.members.known {
+    if !model.cluster.members.known {
         return Vec::new();
     }
-    if model.sees_no_members() {
+    if model.cluster.sees_no_members() {
         return vec![piece("? ", text)];
     }
-    let shown = t!("{shown} of {count}", shown = model.members.shown(), count = counts.total());
+    let shown = t!("{shown} of {count}", shown = model.cluster.members.shown(), count = counts.total());
     let mut pieces = vec![piece(format!("{shown} "), text)];
     for (status, count) in counts.by_status() {
         if count == 0 && matches!(status, MemberStatus::Leaving | MemberStatus::Suspect) {

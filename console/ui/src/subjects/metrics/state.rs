@@ -81,7 +81,7 @@ pub const CHARTS: [Chart; 6] = [
     },
 ];
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Metrics {
     /// By node, oldest first.
     samples: BTreeMap<String, VecDeque<(WallTime, Sample)>>,

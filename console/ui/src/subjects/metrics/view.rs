@@ -24,11 +24,11 @@ const CLIENT_CHARTS: [&str; 2] = ["requests_per_s", "memory_bytes"];
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
-    let nodes: Vec<&str> = model.metrics.latest().map(|(node, ..)| node).collect();
+    let nodes: Vec<&str> = model.cluster.metrics.latest().map(|(node, ..)| node).collect();
     if nodes.is_empty() {
         return placeholder::draw(scene, area, &placeholder::reason(scene, Source::Metrics, false, false, ""), buf);
     }
-    let span = format::age_whole(model.metrics.span_us(model.now));
+    let span = format::age_whole(model.cluster.metrics.span_us(model.now));
     let head = match nodes.as_slice() {
         [node] => t!("last {span} of {node}", span, node),
         nodes => {
@@ -51,16 +51,17 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 fn panel(scene: Scene<'_>, chart: &Chart, hue: usize, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let is_client = |node: &str| model.members.find(Pool::Lan, node).is_some_and(|member| !member.is_server());
-    if !CLIENT_CHARTS.contains(&chart.field) && model.metrics.latest().all(|(node, ..)| is_client(node)) {
+    let is_client = |node: &str| model.cluster.members.find(Pool::Lan, node).is_some_and(|member| !member.is_server());
+    if !CLIENT_CHARTS.contains(&chart.field) && model.cluster.metrics.latest().all(|(node, ..)| is_client(node)) {
         let title = vec![piece((chart.title)(), theme.part(Part::Strong))];
         let inner = Panel { title, note: Vec::new(), hint: "", focused: false }.draw(theme, area, buf);
         return placeholder::draw(scene, inner, t!("only servers measure this"), buf);
     }
-    let span_us = model.metrics.span_us(model.now).cast_signed();
+    let span_us = model.cluster.metrics.span_us(model.now).cast_signed();
     let points = i64::from(area.width.saturating_sub(2)) * 2;
     let time = |point: i64| WallTime::from_micros(model.now.micros() - span_us + span_us * point / points.max(1));
-    let values: Vec<Option<f64>> = (0..points).map(|at| model.metrics.value(chart, time(at), time(at + 1))).collect();
+    let values: Vec<Option<f64>> =
+        (0..points).map(|at| model.cluster.metrics.value(chart, time(at), time(at + 1))).collect();
     let highest = values.iter().flatten().copied().reduce(f64::max);
     let now = values.last().copied().flatten().map_or("-".to_owned(), chart.text);
     let title =
@@ -77,7 +78,7 @@ fn panel(scene: Scene<'_>, chart: &Chart, hue: usize, area: Rect, buf: &mut Buff
     let mut end = inner.right();
     let free =
         inner.x + 1 + put(buf, (inner.x + 1, y), inner.width.saturating_sub(1), &start, theme.part(Part::Faint), "");
-    for election in model.raft.elections.newest().filter(|it| it.outcome == Outcome::Won && it.at >= time(0)) {
+    for election in model.cluster.raft.elections.newest().filter(|it| it.outcome == Outcome::Won && it.at >= time(0)) {
         let column = election.at.micros_since(time(0)).cast_signed() * i64::from(inner.width) / span_us;
         let x = inner.x + u16::try_from(column).unwrap_or(u16::MAX).min(inner.width.saturating_sub(1));
         let style = theme.mark(Mark::Candidate);

@@ -16,7 +16,7 @@ const ROWS_MAX: usize = 50_000;
 
 pub static SUSPICIONS: ObjectKind = ObjectKind {
     sheet: |model| Some((&["accuser", "suspected", "refuted", "confirmed", "open_since"], suspicions(model))),
-    detail: |model| Some(member_detail(model, model.members.find(Pool::Lan, selected(model)?)?)),
+    detail: |model| Some(member_detail(model, model.cluster.members.find(Pool::Lan, selected(model)?)?)),
     lookup: node_lookup,
     actions: &[KeySet::Nodes],
     node: |model| selected(model).cloned(),
@@ -32,12 +32,12 @@ pub static SUSPICIONS: ObjectKind = ObjectKind {
         // Borders, header and the line with the finding.
         overhead: |_, _| 4,
         select: |model, motion| {
-            let network = &mut model.network;
+            let network = &mut model.cluster.network;
             network.list.go(motion, network.nodes.len(), |at| network.nodes.get(at).cloned());
         },
         refreshed: |model, page, mode| {
-            model.network.list.mode = mode;
-            model.network.refresh(&model.members, model.now, page);
+            model.cluster.network.list.mode = mode;
+            model.cluster.network.refresh(&model.cluster.members, model.now, page);
         },
         ..PaneSpec::DEFAULT
     },
@@ -54,12 +54,12 @@ pub static ROUND_TRIPS: ObjectKind = ObjectKind {
 };
 
 fn selected(model: &Model) -> Option<&String> {
-    model.network.nodes.get(model.network.list.selected_index()?)
+    model.cluster.network.nodes.get(model.cluster.network.list.selected_index()?)
 }
 
 fn suspicions(model: &Model) -> Vec<Vec<String>> {
-    let network = &model.network;
-    let nodes = &model.network.nodes;
+    let network = &model.cluster.network;
+    let nodes = &model.cluster.network.nodes;
     let pairs = nodes.iter().flat_map(|accuser| nodes.iter().map(move |target| (accuser, target)));
     let rows = pairs.filter_map(|(accuser, target)| {
         let known = network.between(accuser, target);
@@ -72,8 +72,8 @@ fn suspicions(model: &Model) -> Vec<Vec<String>> {
 }
 
 fn round_trips(model: &Model) -> Vec<Vec<String>> {
-    let network = &model.network;
-    let nodes = &model.network.nodes;
+    let network = &model.cluster.network;
+    let nodes = &model.cluster.network.nodes;
     let pairs = nodes.iter().enumerate().flat_map(|(at, one)| nodes[at + 1..].iter().map(move |other| (one, other)));
     let row = |(one, other): (&String, &String)| {
         let rtt = network.rtt_us(one, other).map_or(String::new(), |us| format!("{}.{:03}", us / 1_000, us % 1_000));

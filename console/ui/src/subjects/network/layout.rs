@@ -25,12 +25,12 @@ pub fn network(model: &Model) -> Network {
                 body * 3 / 5
             }
         }
-        () if model.compare.has_difference(model.active) => (body / 2).clamp(6, 16),
+        () if model.cluster.compare.has_difference(model.cluster.active) => (body / 2).clamp(6, 16),
         () => 3,
     };
     let rest = body.saturating_sub(compare);
     let suspicions = match () {
-        () if rest >= 12 => bounded(model.network.nodes.len() + 4, 5, rest / 2),
+        () if rest >= 12 => bounded(model.cluster.network.nodes.len() + 4, 5, rest / 2),
         () if focus == &ROUND_TRIPS => 0,
         () => rest,
     };

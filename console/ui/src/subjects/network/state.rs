@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
 use shared_api::coordinate::Coordinate;
 use shared_cluster::diagnosis::Culprit;
 use shared_cluster::member::is_up;
@@ -24,7 +23,7 @@ const NOTICED_US: u64 = 2_000_000;
 const WRONG_MIN: u32 = 3;
 
 /// The suspicions of one node against another.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Suspicions {
     pub refuted: u32,
     pub confirmed: u32,
@@ -57,7 +56,7 @@ impl Suspicions {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Network {
     /// By accuser and target.
     suspicions: BTreeMap<String, BTreeMap<String, Suspicions>>,

@@ -44,7 +44,7 @@ struct Matrix<'a> {
 
 impl<'a> Matrix<'a> {
     fn new(scene: Scene<'a>, width: u16) -> Self {
-        let Network { nodes, servers, .. } = &scene.model.network;
+        let Network { nodes, servers, .. } = &scene.model.cluster.network;
         let names = labels::column_width(nodes.iter().map(String::as_str), 8, 20);
         let cell = labels::column_width(nodes.iter().map(String::as_str), 7, 9);
         // Pointer, glyph, the name and the shared column come first.
@@ -74,12 +74,12 @@ impl<'a> Matrix<'a> {
         focused: bool,
         cell: impl Fn(&str, Option<&str>) -> Cell<'a>,
     ) {
-        let network = &scene.model.network;
+        let network = &scene.model.cluster.network;
         let table = Table { theme: scene.theme, columns: &self.columns, marked: true, focused };
         let list = &network.list;
         let node = |at: usize| network.nodes.get(at).map_or("", String::as_str);
         let mark = |at: usize| {
-            let member = scene.model.members.find(shared_events::Pool::Lan, node(at))?;
+            let member = scene.model.cluster.members.find(shared_events::Pool::Lan, node(at))?;
             Some(Mark::from(member.state.status))
         };
         let rows = (list.top, network.nodes.len(), list.selected_index().filter(|_| focused));
@@ -92,7 +92,7 @@ impl<'a> Matrix<'a> {
 }
 
 pub(crate) fn suspicions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let network = &scene.model.network;
+    let network = &scene.model.cluster.network;
     let theme = scene.theme;
     let focused = scene.focused(&SUSPICIONS);
     let title = vec![piece(t!("Who suspects whom"), theme.part(Part::Strong))];
@@ -123,7 +123,7 @@ pub(crate) fn suspicions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 
 /// Names the node whose suspicions are usually wrong, or the one that is suspected wrongly.
 fn finding(scene: Scene<'_>) -> Vec<Piece<'static>> {
-    let network = &scene.model.network;
+    let network = &scene.model.cluster.network;
     let theme = scene.theme;
     let text = match network.culprit() {
         None if network.has_suspicions() => {
@@ -157,7 +157,7 @@ fn finding(scene: Scene<'_>) -> Vec<Piece<'static>> {
 }
 
 pub(crate) fn round_trips(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let network = &scene.model.network;
+    let network = &scene.model.cluster.network;
     let theme = scene.theme;
     let focused = scene.focused(&ROUND_TRIPS);
     let title =
@@ -165,7 +165,7 @@ pub(crate) fn round_trips(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let matrix = Matrix::new(scene, area.width.saturating_sub(2));
     let hint = if network.has_coordinates() && !matrix.others.is_empty() { t!("others: median") } else { "" };
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
-    if scene.model.sees_no_members() {
+    if scene.model.cluster.sees_no_members() {
         return placeholder::draw(scene, inner, &placeholder::nodes(scene), buf);
     }
     if !network.has_coordinates() {

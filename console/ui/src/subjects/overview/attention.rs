@@ -1,6 +1,5 @@
 //! Collects current problems for the "Needs attention" pane, worst first.
 
-use serde::{Deserialize, Serialize};
 use shared_cluster::attention::{Concern, concerns};
 use shared_cluster::diagnosis::{AgentFacts, CheckReport, Facts, MemberReport, Survey};
 use shared_cluster::health::Health;
@@ -14,11 +13,10 @@ use crate::model::Model;
 use crate::model::table_state::TableState;
 use crate::msg::{PollError, Source};
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Attention {
     pub rows: Vec<Concern>,
     /// The second in which the rows were gathered; `None` if they are outdated. Gathering reads all members and checks.
-    #[serde(skip)]
     pub gathered_in: Option<i64>,
     pub table: TableState<(String, String)>,
 }
@@ -32,17 +30,17 @@ impl Attention {
 /// All problems, the same ones at every size of the terminal.
 pub fn gather(model: &Model) -> Vec<Concern> {
     let mut own = Vec::new();
-    if let Some(lost) = &model.raft.lost_voters {
+    if let Some(lost) = &model.cluster.raft.lost_voters {
         let before = wording::servers(lost.before);
-        let now = Quorum::of(&model.servers).voters;
+        let now = Quorum::of(&model.cluster.servers).voters;
         let text = t!("was {before}, is {now}; A: dismiss", before, now);
         own.push(Concern::warning("removed", &lost.node, text, Some(lost.since)));
     }
-    if model.is_live() {
+    if model.cluster.is_live() {
         denials(model, &mut own);
     }
-    if model.event_log.missed > 0 {
-        let count = model.event_log.missed;
+    if model.cluster.event_log.missed > 0 {
+        let count = model.cluster.event_log.missed;
         let text = t!("the agent dropped {count} events because this console read too slowly", count);
         own.push(Concern::warning("events", "lost", text, None));
     }
@@ -51,8 +49,8 @@ pub fn gather(model: &Model) -> Vec<Concern> {
 
 /// What the agent in use reports about itself.
 pub fn survey(model: &Model) -> Survey {
-    let agent = model.agent().map(|agent| AgentFacts {
-        node: model.agent_node().to_owned(),
+    let agent = model.cluster.agent().map(|agent| AgentFacts {
+        node: model.cluster.agent_node().to_owned(),
         address: agent.identity.as_ref().map_or(String::new(), |identity| identity.address.clone()),
         protection: agent.protection,
         certificates: agent.certificates.clone(),
@@ -63,8 +61,8 @@ pub fn survey(model: &Model) -> Survey {
 
 /// The model as the input of the rules.
 pub fn facts<'a>(model: &'a Model, survey: &'a Survey) -> Facts<'a> {
-    let members = model.members.lan();
-    let checks = model.checks.rows().iter().filter_map(|check| {
+    let members = model.cluster.members.lan();
+    let checks = model.cluster.checks.rows().iter().filter_map(|check| {
         let flaps = check.since.and_then(|_| check.flaps(model.now));
         (check.health <= Health::Warning || flaps.is_some()).then(|| CheckReport {
             node: &check.node,
@@ -74,42 +72,42 @@ pub fn facts<'a>(model: &'a Model, survey: &'a Survey) -> Facts<'a> {
             output: &check.output,
             since: check.since,
             flaps,
-            member: model.members.find(Pool::Lan, &check.node).map(|member| member.state.status),
+            member: model.cluster.members.find(Pool::Lan, &check.node).map(|member| member.state.status),
         })
     });
     Facts {
         now: model.now,
-        here: model.agent_node(),
-        verdict: model.verdict(),
-        raft: &model.raft,
-        servers: &model.servers,
-        elections: &model.raft.elections,
+        here: model.cluster.agent_node(),
+        verdict: model.cluster.verdict(),
+        raft: &model.cluster.raft,
+        servers: &model.cluster.servers,
+        elections: &model.cluster.raft.elections,
         members: members
             .map(|it| MemberReport { state: &it.state, since: it.since, note: it.note.as_deref() })
             .collect(),
         checks: checks.collect(),
-        unregistered: &model.members.late,
-        culprit: model.network.culprit(),
+        unregistered: &model.cluster.members.late,
+        culprit: model.cluster.network.culprit(),
         survey,
     }
 }
 
 fn denials(model: &Model, concerns: &mut Vec<Concern>) {
-    let is_ours = model.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
-    for (source, denial) in &model.poll_errors {
+    let is_ours = model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
+    for (source, denial) in &model.cluster.poll_errors {
         let (subject, loss) = match source {
             Source::RaftConfiguration => ("Raft configuration", t!("votes are unknown")),
             // Without a leader, autopilot does not answer. The verdict line reports that.
             Source::Autopilot if is_ours && *denial == PollError::Failed => continue,
             Source::Autopilot if is_ours => ("autopilot", t!("server health is unknown")),
             Source::Autopilot => ("autopilot", t!("replication is unknown")),
-            Source::Members if model.members.known => ("members", t!("showing old data")),
+            Source::Members if model.cluster.members.known => ("members", t!("showing old data")),
             Source::Members => ("members", t!("no data")),
             Source::WanMembers => ("WAN members", t!("no data")),
             Source::Coordinates => ("coordinates", t!("round-trip times are unknown")),
-            Source::Checks if model.checks.known => ("checks", t!("showing old data")),
+            Source::Checks if model.cluster.checks.known => ("checks", t!("showing old data")),
             Source::Checks => ("checks", t!("no data")),
-            Source::Services if model.services.known => ("services", t!("showing old data")),
+            Source::Services if model.cluster.services.known => ("services", t!("showing old data")),
             Source::Services => ("services", t!("no data")),
             Source::Instances => ("instances", t!("some services have no data")),
             Source::Monitor => ("monitor", t!("log and votes are unavailable")),

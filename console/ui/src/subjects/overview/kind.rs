@@ -24,16 +24,16 @@ use crate::update::navigation;
 pub static ATTENTION: ObjectKind = ObjectKind {
     watch: |model, watch| {
         if catalog::offers_instances(model) {
-            watch.counted = model.services.troubled_to_count(&model.checks);
+            watch.counted = model.cluster.services.troubled_to_count(&model.cluster.checks);
         }
     },
     list: Some(&AttentionRows),
     detail,
     lookup: node_lookup,
     actions: &[KeySet::Nodes, KeySet::Maintenance],
-    node: |model| model.attention.selected()?.member.clone(),
+    node: |model| model.cluster.attention.selected()?.member.clone(),
     row: |model| {
-        let row = model.attention.selected()?;
+        let row = model.cluster.attention.selected()?;
         Some(vec![row.what.clone(), row.subject.clone(), row.text.clone()])
     },
     pane: PaneSpec {
@@ -77,19 +77,19 @@ impl Rows for AttentionRows {
     const CHANGES_OFTEN: bool = true;
 
     fn table(model: &Model) -> &TableState<(String, String)> {
-        &model.attention.table
+        &model.cluster.attention.table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<(String, String)> {
-        &mut model.attention.table
+        &mut model.cluster.attention.table
     }
 
     fn count(model: &Model) -> usize {
-        model.attention.rows.len()
+        model.cluster.attention.rows.len()
     }
 
     fn row(model: &Model, at: usize) -> Option<&Concern> {
-        model.attention.rows.get(at)
+        model.cluster.attention.rows.get(at)
     }
 
     fn key(row: &Concern) -> (String, String) {
@@ -102,7 +102,7 @@ impl Rows for AttentionRows {
 }
 
 fn detail(model: &Model) -> Option<Detail> {
-    let problem = model.attention.selected()?;
+    let problem = model.cluster.attention.selected()?;
     let fields = vec![
         Field::new(t!("problem"), problem.what.clone()),
         Field::new(t!("subject"), problem.subject.clone())
@@ -114,7 +114,7 @@ fn detail(model: &Model) -> Option<Detail> {
     if !problem.fix.is_empty() {
         detail.push(Field::new(t!("fix"), problem.fix.clone()));
     }
-    let member = problem.member.as_ref().and_then(|name| model.members.find(shared_events::Pool::Lan, name));
+    let member = problem.member.as_ref().and_then(|name| model.cluster.members.find(shared_events::Pool::Lan, name));
     if let Some(member) = member {
         detail.sections.extend(member_detail(model, member).sections);
     }

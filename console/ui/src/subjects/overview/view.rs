@@ -53,7 +53,7 @@ pub(crate) fn servers(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let mut title = vec![piece(t!("Servers"), theme.part(Part::Strong))];
     title.extend(list::order(scene, &SERVERS));
     let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
-    if model.servers.is_empty() {
+    if model.cluster.servers.is_empty() {
         return placeholder::draw(scene, inner, &placeholder::waiting(scene), buf);
     }
     list::draw(scene, &SERVERS, inner, buf);
@@ -62,7 +62,7 @@ pub(crate) fn servers(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 /// `✖ payments-api 0/2`: the services that are down or degraded, as many as fit.
 fn troubled_services(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Scene { model, theme, .. } = scene;
-    let services = &model.services;
+    let services = &model.cluster.services;
     let troubled = services.troubled().count();
     let down = services.troubled().take_while(|row| row.is_down()).count();
     let mut title = vec![piece(t!("Services"), theme.part(Part::Strong))];
@@ -102,13 +102,13 @@ fn troubled_services(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 /// The reason why no service is listed.
 fn no_trouble(scene: Scene<'_>) -> String {
     let model = scene.model;
-    if !model.services.known {
+    if !model.cluster.services.known {
         return placeholder::reason(scene, Source::Services, false, false, "");
     }
-    if !model.checks.known || model.poll_errors.contains_key(&Source::Checks) {
+    if !model.cluster.checks.known || model.cluster.poll_errors.contains_key(&Source::Checks) {
         return placeholder::reason(scene, Source::Checks, false, false, "");
     }
-    if model.sees_no_services() || model.sees_no_checks() {
+    if model.cluster.sees_no_services() || model.cluster.sees_no_checks() {
         return t!("the token can read none").to_owned();
     }
     t!("none is down or degraded").to_owned()
@@ -127,15 +127,15 @@ fn impact(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         Column::new("THEN", 19),
     ];
     let table = Table { theme, columns: &columns, marked: false, focused: false };
-    let has_hidden_votes = model.servers.iter().any(|server| server.in_raft && server.vote.is_none());
+    let has_hidden_votes = model.cluster.servers.iter().any(|server| server.in_raft && server.vote.is_none());
     let text = theme.part(Part::Text);
     table.draw(
         inner,
         buf,
-        (0, model.impacts.len(), None),
+        (0, model.cluster.impacts.len(), None),
         |_| None,
         |at, column| {
-            let impact = &model.impacts[at];
+            let impact = &model.cluster.impacts[at];
             match column {
                 0 if impact.leader => {
                     Cell::new(format!("{} {}", wording::lost(&impact.lost), theme.glyph(Mark::Leader)), text)
@@ -158,7 +158,7 @@ pub(crate) fn attention(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
     let focused = scene.focused(&ATTENTION);
-    let rows = &model.attention.rows;
+    let rows = &model.cluster.attention.rows;
     let mut title = vec![piece(t!("Needs attention"), theme.part(Part::Strong))];
     if !rows.is_empty() {
         title.push(piece(format!(" {}", rows.len()), theme.part(Part::Text)));
@@ -166,7 +166,7 @@ pub(crate) fn attention(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
     let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
     if rows.is_empty() {
-        let text = if model.has_data() { t!("nothing") } else { t!("no data yet") };
+        let text = if model.cluster.has_data() { t!("nothing") } else { t!("no data yet") };
         return placeholder::draw(scene, inner, text, buf);
     }
     list::draw(scene, &ATTENTION, inner, buf);

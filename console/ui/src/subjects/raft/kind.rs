@@ -45,8 +45,8 @@ pub static SERVERS: ObjectKind = ObjectKind {
         keeps_selection: false,
         is_refreshed_while_hidden: true,
         refreshed: |model, _, _| {
-            if model.screen == Screen::Overview {
-                model.services.count_instances(&model.checks);
+            if model.place.screen == Screen::Overview {
+                model.cluster.services.count_instances(&model.cluster.checks);
             }
         },
         ..PaneSpec::DEFAULT
@@ -173,19 +173,19 @@ impl Rows for ServerRows {
     const CHANGES_OFTEN: bool = true;
 
     fn table(model: &Model) -> &TableState<String> {
-        &model.raft.table
+        &model.cluster.raft.table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<String> {
-        &mut model.raft.table
+        &mut model.cluster.raft.table
     }
 
     fn count(model: &Model) -> usize {
-        model.servers.len()
+        model.cluster.servers.len()
     }
 
     fn row(model: &Model, at: usize) -> Option<&ServerRow> {
-        model.servers.get(at)
+        model.cluster.servers.get(at)
     }
 
     fn key(row: &ServerRow) -> String {
@@ -202,7 +202,7 @@ impl Rows for ServerRows {
 }
 
 fn is_raft(model: &Model) -> bool {
-    model.screen == Screen::Raft
+    model.place.screen == Screen::Raft
 }
 
 fn on_raft(model: &Model, title: &'static str) -> Option<Cow<'static, str>> {
@@ -220,7 +220,7 @@ fn on_overview(model: &Model, title: &'static str) -> Option<Cow<'static, str>> 
 
 /// Whether a server reports a value. Columns without any value are hidden.
 fn any(model: &Model, has: fn(&ServerProgress) -> bool) -> bool {
-    model.servers.iter().any(|row| has(&row.progress))
+    model.cluster.servers.iter().any(|row| has(&row.progress))
 }
 
 fn count(row: &ServerRow, of: fn(&ServerProgress) -> Option<u64>) -> Value<'static> {
@@ -228,13 +228,13 @@ fn count(row: &ServerRow, of: fn(&ServerProgress) -> Option<u64>) -> Value<'stat
 }
 
 fn trailing_max(model: &Model) -> u64 {
-    model.raft.autopilot_limits.map_or(TRAILING_LOGS_MAX, |limits| limits.trailing)
+    model.cluster.raft.autopilot_limits.map_or(TRAILING_LOGS_MAX, |limits| limits.trailing)
 }
 
 /// Why autopilot considers a server unhealthy, as far as its configuration shows.
 fn unhealthy_reason(model: &Model, server: &ServerRow) -> String {
     let is_late = server.progress.contact_ms.zip(model.contact_limit_ms()).is_some_and(|(ms, limit)| ms > limit);
-    match model.raft.autopilot_limits {
+    match model.cluster.raft.autopilot_limits {
         _ if server.role == ServerRole::Silent => "NO, silent".into(),
         _ if server.role == ServerRole::CutOff => "cut off".into(),
         _ if server.up == Some(false) => "NO, down".into(),
@@ -248,7 +248,7 @@ fn unhealthy_reason(model: &Model, server: &ServerRow) -> String {
 
 /// Effect of losing this server.
 fn impact<'a>(model: &'a Model, row: &ServerRow) -> Option<&'a Impact> {
-    model.impacts.iter().find(|impact| impact.is_of(row.name()))
+    model.cluster.impacts.iter().find(|impact| impact.is_of(row.name()))
 }
 
 fn short_consequence(impact: &Impact) -> (Mark, String) {
@@ -269,7 +269,7 @@ fn detail(model: &Model) -> Option<Detail> {
         Field::new("Raft ID", row.id.clone()),
         Field::new(t!("address"), row.address.clone()),
         Field::new(t!("role"), wording::role_word(row)),
-        Field::new(t!("known from"), wording::evidence(row, model.agent_node(), model.now)),
+        Field::new(t!("known from"), wording::evidence(row, model.cluster.agent_node(), model.now)),
         Field::new(t!("vote"), wording::vote_word(row.vote)),
         Field::new(t!("term"), wording::number(progress.term)),
         Field::new(t!("last log"), wording::number(progress.last_log)),
@@ -281,7 +281,7 @@ fn detail(model: &Model) -> Option<Detail> {
         Field::new(t!("stable for"), age_text(model, progress.stable_since)),
     ];
     let mut detail = Detail::new(t!("Server {name}", name = row.name()), fields);
-    if let Some(member) = model.members.by_id(&row.id) {
+    if let Some(member) = model.cluster.members.by_id(&row.id) {
         detail.sections.extend(member_detail(model, member).sections);
     }
     Some(detail)

@@ -6,7 +6,6 @@
 
 use std::collections::VecDeque;
 
-use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
 
 /// Contacts kept. Three servers report one each every second.
@@ -14,7 +13,7 @@ const CONTACTS_MAX: usize = 256;
 /// Repeated reports of one contact differ by the latency of the request.
 const SAME_CONTACT_US: u64 = 50_000;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaderContact {
     contacts: VecDeque<WallTime>,
 }

@@ -16,22 +16,24 @@ use shared_time::WallTime;
 use super::raft_configuration;
 use super::state::Gap;
 use crate::connection::AgentId;
-use crate::model::{Agent, Model};
+use crate::model::Model;
+use crate::model::agent::Agent;
+use crate::model::cluster::Cluster;
 
 /// The report of an agent that has just said something, to be changed.
 fn report(model: &mut Model, agent: AgentId) -> Option<&mut Report> {
-    let witness = model.agent_mut(agent)?.witness.get_or_insert_default();
+    let witness = model.cluster.agent_mut(agent)?.witness.get_or_insert_default();
     witness.renew();
     Some(&mut witness.report)
 }
 
 /// Records the leader that a polled agent names, or that it has none. Returns whether it named another one before.
 pub(crate) fn named(model: &mut Model, agent: AgentId, at: WallTime, mut leader: Option<LeaderInfo>) -> bool {
-    let known = model.agents.get(usize::from(agent.0)).and_then(|agent| agent.witness.as_ref());
+    let known = model.cluster.agents.get(usize::from(agent.0)).and_then(|agent| agent.witness.as_ref());
     let is_first = known.is_none();
     // Each source has another identifier of the leader.
-    let before = known.and_then(|it| it.report.leader.clone()).map(|leader| model.raft.completed(leader));
-    leader = leader.map(|leader| model.raft.completed(leader));
+    let before = known.and_then(|it| it.report.leader.clone()).map(|leader| model.cluster.raft.completed(leader));
+    leader = leader.map(|leader| model.cluster.raft.completed(leader));
     let is_same = match (&before, &leader) {
         (Some(before), Some(leader)) => before.is_same_server(leader),
         (before, leader) => before.is_none() && leader.is_none(),
@@ -45,7 +47,9 @@ pub(crate) fn named(model: &mut Model, agent: AgentId, at: WallTime, mut leader:
 
 /// Records the state of one of Quorate's servers: its own, or for a client that of the server that it heard last.
 pub(crate) fn pushed(model: &mut Model, agent: AgentId, at: WallTime, id: &EventId, state: &RaftState) {
-    let Some(witness) = model.agent_mut(agent).map(|agent| agent.witness.get_or_insert_default()) else { return };
+    let Some(witness) = model.cluster.agent_mut(agent).map(|agent| agent.witness.get_or_insert_default()) else {
+        return;
+    };
     // A stream that resumes after a handover repeats events that the other stream of this agent has delivered.
     if witness.event.as_ref().is_some_and(|known| known.boot == id.boot && known.seq > id.seq) {
         return;
@@ -57,11 +61,12 @@ pub(crate) fn pushed(model: &mut Model, agent: AgentId, at: WallTime, id: &Event
 
 /// Records on the timeline that gossip lists a server as failed or left, unless better evidence exists.
 pub(crate) fn gone_by_gossip(model: &mut Model, at: WallTime, node: &str, status: MemberStatus) {
-    let is_running = model.raft.reports.iter().any(|report| report.node == node);
-    let is_doubted =
-        is_running || model.raft.is_view_partial() || model.raft.has_leader() && model.raft.leader_name() == Some(node);
+    let is_running = model.cluster.raft.reports.iter().any(|report| report.node == node);
+    let is_doubted = is_running
+        || model.cluster.raft.is_view_partial()
+        || model.cluster.raft.has_leader() && model.cluster.raft.leader_name() == Some(node);
     if status == MemberStatus::Left || !is_doubted {
-        model.raft.timeline.record(node, at, Phase::Down);
+        model.cluster.raft.timeline.record(node, at, Phase::Down);
     }
 }
 
@@ -70,11 +75,11 @@ pub(crate) fn settle(model: &mut Model) {
     let now = model.now;
     doubt_relays(model);
     let reports = current_reports(model);
-    if model.is_loading_snapshot || reports.is_empty() {
+    if model.cluster.is_loading_snapshot || reports.is_empty() {
         return;
     }
-    model.raft.reports = reports;
-    model.raft.stopped = stopped(model);
+    model.cluster.raft.reports = reports;
+    model.cluster.raft.stopped = stopped(model);
     let mut leadership = decide(model);
     if configure_from_leader(model, &leadership) {
         leadership = decide(model);
@@ -84,12 +89,12 @@ pub(crate) fn settle(model: &mut Model) {
         Leadership::None { claimant } => lost(model, now, true, claimant),
         Leadership::Unseen => lost(model, now, false, None),
     }
-    model.raft.unobserved_since = None;
+    model.cluster.raft.unobserved_since = None;
 }
 
 /// Marks the reports of clients that may no longer hear from the server that they follow.
 fn doubt_relays(model: &mut Model) {
-    let Model { agents, members, now, .. } = model;
+    let Model { cluster: Cluster { agents, members, .. }, now, .. } = model;
     let has_trouble = members.counts.failed + members.counts.suspect > 0;
     let witnesses = agents.iter_mut().filter_map(|agent| agent.witness.as_mut());
     for witness in witnesses.filter(|witness| has_trouble && !witness.relayed.is_empty()) {
@@ -101,17 +106,17 @@ fn doubt_relays(model: &mut Model) {
 }
 
 fn decide(model: &Model) -> Leadership {
-    Leadership::of(&model.raft, &electorate(model))
+    Leadership::of(&model.cluster.raft, &electorate(model))
 }
 
 fn electorate(model: &Model) -> Vec<Peer> {
-    server::electorate(&model.raft, model.members.lan().map(|member| &member.state))
+    server::electorate(&model.cluster.raft, model.cluster.members.lan().map(|member| &member.state))
 }
 
 fn current_reports(model: &Model) -> Vec<Report> {
     let of = |(at, agent): (usize, &Agent)| {
         let mut report = agent.witness.as_ref().filter(|it| it.is_current(model.now))?.report.clone();
-        report.is_active = at == usize::from(model.active.0);
+        report.is_active = at == usize::from(model.cluster.active.0);
         report.at = agent.last_contact.unwrap_or(report.changed_at);
         if let Some(identity) = &agent.identity {
             report.node.clone_from(&identity.node);
@@ -124,7 +129,7 @@ fn current_reports(model: &Model) -> Vec<Report> {
     };
     // A node may answer at several addresses, such as a balancer's and its own. The agent in use speaks for it.
     let mut reports: Vec<Report> = Vec::new();
-    for report in model.agents.iter().enumerate().filter_map(of) {
+    for report in model.cluster.agents.iter().enumerate().filter_map(of) {
         match reports.iter_mut().find(|known| !known.id.is_empty() && known.id == report.id) {
             Some(known) if report.is_active => *known = report,
             Some(_) => {}
@@ -137,61 +142,62 @@ fn current_reports(model: &Model) -> Vec<Report> {
 /// Given addresses may belong to other clusters, and servers of one pool may have formed two.
 fn is_of_this_cluster(model: &Model, agent: &Agent, report: &Report) -> bool {
     let datacenter = agent.identity.as_ref().map(|identity| &identity.datacenter);
-    let is_peer = model.raft.peers.iter().any(|peer| report.is_of(peer));
-    datacenter == model.datacenter.as_ref()
-        && (is_peer || model.knows_node(&report.node) && !model.raft.is_other_cluster(&report.peers))
+    let is_peer = model.cluster.raft.peers.iter().any(|peer| report.is_of(peer));
+    datacenter == model.cluster.datacenter.as_ref()
+        && (is_peer || model.cluster.knows_node(&report.node) && !model.cluster.raft.is_other_cluster(&report.peers))
 }
 
 /// The servers that refuse connections: at their Raft port or, unless that is known to be open, at their HTTP port.
 fn stopped(model: &Model) -> BTreeMap<String, WallTime> {
-    let ports = &model.discovery.raft_ports;
-    let refusing = model.agents.iter().filter_map(|agent| {
+    let ports = &model.cluster.discovery.raft_ports;
+    let refusing = model.cluster.agents.iter().filter_map(|agent| {
         let identity = agent.identity.as_ref().filter(|it| it.server && ports.get(&it.node_id) != Some(&None))?;
         Some((identity.node_id.clone(), agent.refused_since?))
     });
     let closed = ports.iter().filter_map(|(id, since)| Some((id.clone(), (*since)?)));
-    closed.chain(refusing).filter(|(id, _)| model.raft.reports.iter().all(|report| report.id != *id)).collect()
+    closed.chain(refusing).filter(|(id, _)| model.cluster.raft.reports.iter().all(|report| report.id != *id)).collect()
 }
 
 /// Takes the configuration from the leader's side while the active agent is not on it: a server that is cut off does
 /// not learn of changes. Returns whether the configuration changed.
 fn configure_from_leader(model: &mut Model, leadership: &Leadership) -> bool {
     let Leadership::Leader(leader) = leadership else { return false };
-    let raft = &model.raft;
+    let raft = &model.cluster.raft;
     let side = raft.reports.iter().filter(|it| raft.leader_of(it).is_some_and(|named| named.is_same_term(leader)));
     let source = side.max_by_key(|it| (it.is_active && !it.id.is_empty(), Some(&it.id) == leader.id.as_ref()));
     let Some(source) = source.filter(|it| !it.peers.is_empty() || it.is_active) else { return false };
     let is_remote = !source.is_active;
     let peers = source.peers.clone();
-    let was_remote = std::mem::replace(&mut model.raft.is_configured_remotely, is_remote);
+    let was_remote = std::mem::replace(&mut model.cluster.raft.is_configured_remotely, is_remote);
     (is_remote || was_remote) && raft_configuration::adopt(model, peers)
 }
 
 fn acknowledged(model: &mut Model, at: WallTime, leader: LeaderInfo) {
-    let leader = leader.since_election(&model.raft.elections);
-    model.raft.leader_seen(at);
-    let is_known = model.raft.has_leader() && model.raft.leader_info().is_some_and(|it| it.is_same_term(&leader));
+    let leader = leader.since_election(&model.cluster.raft.elections);
+    model.cluster.raft.leader_seen(at);
+    let is_known =
+        model.cluster.raft.has_leader() && model.cluster.raft.leader_info().is_some_and(|it| it.is_same_term(&leader));
     if !is_known {
         open_gap(model, at);
-        model.raft.leader = Leader::Known(leader);
+        model.cluster.raft.leader = Leader::Known(leader);
         // The reports of a quorum may arrive up to a poll later than the first one.
-        let with_leader = model.raft.reports.iter().filter(|report| model.raft.is_with_leader(report));
+        let with_leader = model.cluster.raft.reports.iter().filter(|report| model.cluster.raft.is_with_leader(report));
         let first_named = with_leader.map(|report| report.changed_at).min();
-        if let Some(gap) = &mut model.raft.gap {
+        if let Some(gap) = &mut model.cluster.raft.gap {
             gap.ended = first_named.filter(|named| *named >= gap.noticed).or(Some(at));
-            gap.was_isolated |= model.raft.unobserved_since.is_some();
+            gap.was_isolated |= model.cluster.raft.unobserved_since.is_some();
         }
-    } else if let Leader::Known(known) = &mut model.raft.leader {
+    } else if let Leader::Known(known) = &mut model.cluster.raft.leader {
         known.merge(leader);
     }
-    let Some(leader) = model.raft.leader_info().cloned() else { return };
+    let Some(leader) = model.cluster.raft.leader_info().cloned() else { return };
     // Whether the same server went on leading shows in its term, which a poll reports later than its name.
     let is_decided = |gap: &mut Gap| leader.term.is_some() || gap.was_certain || !gap.was_led_by(&leader);
-    match model.raft.gap.take_if(is_decided) {
+    match model.cluster.raft.gap.take_if(is_decided) {
         Some(gap) => close_gap(model, &gap, leader),
         None if !is_known => {
             if let (Some(node), Some(since)) = (&leader.node, leader.since) {
-                model.raft.timeline.record_leader(node, leader.term.unwrap_or(0), since, true);
+                model.cluster.raft.timeline.record_leader(node, leader.term.unwrap_or(0), since, true);
             }
         }
         None => {}
@@ -200,20 +206,20 @@ fn acknowledged(model: &mut Model, at: WallTime, leader: LeaderInfo) {
 
 /// Begins the period without the current leader, if there is one.
 fn open_gap(model: &mut Model, at: WallTime) {
-    let raft = &mut model.raft;
+    let raft = &mut model.cluster.raft;
     let Some(leader) = raft.leader_info().filter(|_| raft.has_leader()).cloned() else { return };
     raft.gap = Some(Gap { leader: Some(leader), noticed: at, ..Gap::default() });
 }
 
 fn lost(model: &mut Model, at: WallTime, is_certain: bool, claimant: Option<LeaderInfo>) {
-    let is_new = model.raft.has_leader() || model.raft.leader == Leader::Unknown;
+    let is_new = model.cluster.raft.has_leader() || model.cluster.raft.leader == Leader::Unknown;
     if is_new {
-        let since = model.raft.lost_at(at);
+        let since = model.cluster.raft.lost_at(at);
         open_gap(model, at);
-        model.raft.gap.get_or_insert(Gap { noticed: at, ..Gap::default() }).since = since;
+        model.cluster.raft.gap.get_or_insert(Gap { noticed: at, ..Gap::default() }).since = since;
     }
     let is_isolated = !is_certain && is_isolated(model);
-    let raft = &mut model.raft;
+    let raft = &mut model.cluster.raft;
     let gap = raft.gap.get_or_insert_default();
     let is_changed = std::mem::replace(&mut gap.is_certain, is_certain) != is_certain || is_new;
     gap.was_isolated |= is_isolated;
@@ -237,11 +243,11 @@ fn lost(model: &mut Model, at: WallTime, is_certain: bool, claimant: Option<Lead
 
 /// Whether the active agent reaches no quorum of the voters, by its gossip or by its requests for votes.
 fn is_isolated(model: &Model) -> bool {
-    let here = model.agent_node();
-    let noticed = model.raft.gap.as_ref().map(Gap::start);
-    let own = model.raft.elections.newest().find(|it| it.candidate == here && Some(it.at) >= noticed);
+    let here = model.cluster.agent_node();
+    let noticed = model.cluster.raft.gap.as_ref().map(Gap::start);
+    let own = model.cluster.raft.elections.newest().find(|it| it.candidate == here && Some(it.at) >= noticed);
     let is_reached = |peer: &&Peer| {
-        let status = model.members.find(Pool::Lan, &peer.node).map(|member| member.state.status);
+        let status = model.cluster.members.find(Pool::Lan, &peer.node).map(|member| member.state.status);
         let answer = own.and_then(|election| election.votes.get(&peer.node));
         status.is_none_or(|status| status == MemberStatus::Alive) && answer != Some(&VoteAnswer::Silent)
     };
@@ -261,16 +267,16 @@ fn close_gap(model: &mut Model, gap: &Gap, mut leader: LeaderInfo) {
     if gap.leader.is_none() && !gap.was_certain {
         // The console began with an agent that may have been cut off, so no change of leader was observed.
         if let Some(since) = leader.since {
-            model.raft.timeline.record_leader(&node, leader.term.unwrap_or(0), since, true);
+            model.cluster.raft.timeline.record_leader(&node, leader.term.unwrap_or(0), since, true);
         }
     } else if let Some(previous) = previous {
         leader.since = leader.since.into_iter().chain(previous.since).min();
         if gap.was_certain {
-            model.raft.record_outage(at, Some(outage))
+            model.cluster.raft.record_outage(at, Some(outage))
         } else {
             was_cut_off(model, gap.start(), &node)
         }
-        model.raft.timeline.record_leader(&node, 0, at, false);
+        model.cluster.raft.timeline.record_leader(&node, 0, at, false);
     } else {
         // An agent that was cut off sees a new leader long after its election.
         leader.since = leader.since.or((!gap.was_isolated).then_some(at));
@@ -278,29 +284,29 @@ fn close_gap(model: &mut Model, gap: &Gap, mut leader: LeaderInfo) {
         if gap.was_isolated && !gap.was_certain && leader.since.is_some() {
             was_cut_off(model, elected.max(gap.start()), &node);
         }
-        model.raft.timeline.record_leader(&node, leader.term.unwrap_or(0), elected, false);
+        model.cluster.raft.timeline.record_leader(&node, leader.term.unwrap_or(0), elected, false);
         if !gap.was_led_by(&leader) {
-            model.raft.timeline.record_win(&node, leader.term, elected);
+            model.cluster.raft.timeline.record_win(&node, leader.term, elected);
         }
         // Quorate's leaders measure the outage themselves.
         if is_polled {
-            model.raft.record_outage(at, Some(outage));
+            model.cluster.raft.record_outage(at, Some(outage));
             let is_open = |outcome, known: Option<_>| outcome == Outcome::Won && known.is_none();
-            let election = model.raft.elections.newest_of(&node).filter(|it| is_open(it.outcome, it.outage));
+            let election = model.cluster.raft.elections.newest_of(&node).filter(|it| is_open(it.outcome, it.outage));
             if let Some(election) = election.filter(|it| leader.term.is_none_or(|term| term == it.term)) {
                 election.outage = Some(outage);
             }
         }
     }
-    model.raft.leader = Leader::Known(leader);
+    model.cluster.raft.leader = Leader::Known(leader);
 }
 
 /// Corrects the history: `leader` has led since that time, and the active agent did not see it.
 fn was_cut_off(model: &mut Model, since: WallTime, leader: &str) {
-    let here = model.agent_node().to_owned();
-    model.network.overturn(&here, since);
-    model.raft.timeline.correct(leader, since, Phase::Leader);
-    if here != leader && model.raft.peers.iter().any(|peer| peer.node == here) {
-        model.raft.timeline.correct(&here, since, Phase::CutOff);
+    let here = model.cluster.agent_node().to_owned();
+    model.cluster.network.overturn(&here, since);
+    model.cluster.raft.timeline.correct(leader, since, Phase::Leader);
+    if here != leader && model.cluster.raft.peers.iter().any(|peer| peer.node == here) {
+        model.cluster.raft.timeline.correct(&here, since, Phase::CutOff);
     }
 }

@@ -12,18 +12,18 @@ use crate::model::Model;
 
 pub(crate) fn configure(model: &mut Model, at: WallTime, peers: Vec<Peer>) {
     observe_voters(model, at, &peers);
-    model.raft.configure(peers);
+    model.cluster.raft.configure(peers);
 }
 
 /// Applies the configuration of another agent than the active one. HashiCorp's servers report theirs without names.
 /// Returns whether it differs.
 pub(super) fn adopt(model: &mut Model, mut peers: Vec<Peer>) -> bool {
     for peer in peers.iter_mut().filter(|peer| peer.node.is_empty()) {
-        let known = model.raft.peer(&peer.id).map(|known| &known.node).filter(|node| !node.is_empty());
-        let member = || model.members.by_id(&peer.id).map(|member| &member.state.name);
+        let known = model.cluster.raft.peer(&peer.id).map(|known| &known.node).filter(|node| !node.is_empty());
+        let member = || model.cluster.members.by_id(&peer.id).map(|member| &member.state.name);
         peer.node = known.or_else(member).cloned().unwrap_or_default();
     }
-    let is_changed = !peers.is_empty() && peers != model.raft.peers;
+    let is_changed = !peers.is_empty() && peers != model.cluster.raft.peers;
     if is_changed {
         configure(model, model.now, peers);
     }
@@ -32,16 +32,17 @@ pub(super) fn adopt(model: &mut Model, mut peers: Vec<Peer>) -> bool {
 
 fn observe_voters(model: &mut Model, at: WallTime, peers: &[Peer]) {
     let was_dead = |old: &Peer| {
-        let has_failed = model.members.by_id(&old.id).is_some_and(|member| member.has_failed);
-        let is_cut_off = model.servers.iter().any(|row| row.id == old.id && row.role == ServerRole::CutOff);
+        let has_failed = model.cluster.members.by_id(&old.id).is_some_and(|member| member.has_failed);
+        let is_cut_off = model.cluster.servers.iter().any(|row| row.id == old.id && row.role == ServerRole::CutOff);
         (has_failed || is_cut_off) && !is_removed_here(model, old)
     };
-    let lost = LostVoters::observe(model.raft.lost_voters.as_ref(), (&model.raft.peers, peers), at, was_dead);
-    model.raft.lost_voters = lost;
+    let lost =
+        LostVoters::observe(model.cluster.raft.lost_voters.as_ref(), (&model.cluster.raft.peers, peers), at, was_dead);
+    model.cluster.raft.lost_voters = lost;
 }
 
 /// Whether an operation of this console removes the server: its user knows.
 fn is_removed_here(model: &Model, peer: &Peer) -> bool {
     let removes = |kind| matches!(kind, OperationKind::ForceLeave | OperationKind::Prune | OperationKind::RemovePeer);
-    model.operations.iter().any(|operation| removes(operation.kind()) && operation.subject == peer.node)
+    model.cluster.operations.iter().any(|operation| removes(operation.kind()) && operation.subject == peer.node)
 }

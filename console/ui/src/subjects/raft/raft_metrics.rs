@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 
-use serde::{Deserialize, Serialize};
 use shared_time::WallTime;
 
 use crate::model::Model;
@@ -14,7 +13,7 @@ const FRESH_US: u64 = 20_000_000;
 
 /// The longest time since last contact among the live followers, in milliseconds, sampled once a second. Oldest
 /// first.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ContactSamples {
     samples: VecDeque<(WallTime, u64)>,
 }
@@ -44,7 +43,7 @@ impl ContactSamples {
 }
 
 /// Time to sync log entries to disk, in the last metrics interval with writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogSyncTimes {
     pub at: WallTime,
     pub mean_us: u64,
@@ -63,7 +62,7 @@ impl LogSyncTimes {
 }
 
 /// Thresholds at which autopilot considers a server unhealthy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AutopilotLimits {
     /// Maximum time since last contact.
     pub contact_ms: u64,
@@ -77,9 +76,9 @@ impl Model {
     /// The silence after which autopilot considers a server unhealthy. Our servers allow at least three heartbeats,
     /// which is their election timeout, and more on a slow link.
     pub fn contact_limit_ms(&self) -> Option<u64> {
-        let configured = self.raft.autopilot_limits?.contact_ms;
-        let least = self.raft.election_timeout_ms.filter(|_| self.members.has_quorate_servers);
-        Some(configured.max(self.raft.widened_lease_ms().or(least).unwrap_or(0)))
+        let configured = self.cluster.raft.autopilot_limits?.contact_ms;
+        let least = self.cluster.raft.election_timeout_ms.filter(|_| self.cluster.members.has_quorate_servers);
+        Some(configured.max(self.cluster.raft.widened_lease_ms().or(least).unwrap_or(0)))
     }
 }
 

@@ -10,14 +10,14 @@ use crate::subjects::members::state::Member;
 
 /// Node name of this Raft ID, or the ID itself if unknown.
 pub(crate) fn resolve(model: &Model, given: String) -> String {
-    let peer = model.raft.peer(&given).map(|peer| &peer.node).filter(|node| !node.is_empty());
-    let member = || model.members.by_id(&given).map(|member| &member.state.name);
+    let peer = model.cluster.raft.peer(&given).map(|peer| &peer.node).filter(|node| !node.is_empty());
+    let member = || model.cluster.members.by_id(&given).map(|member| &member.state.name);
     peer.or_else(member).cloned().unwrap_or(given)
 }
 
 /// The leader with this Raft address, named by gossip if the configuration does not have it.
 pub(crate) fn leader_at(model: &Model, address: String) -> LeaderInfo {
-    let member = model.raft.peer_at(&address).is_none().then(|| member_at(model, &address)).flatten();
+    let member = model.cluster.raft.peer_at(&address).is_none().then(|| member_at(model, &address)).flatten();
     let id = member.and_then(Member::id).map(str::to_owned);
     let node = member.map(|it| it.state.name.clone());
     LeaderInfo { id, node, address: Some(address), ..LeaderInfo::default() }
@@ -26,7 +26,7 @@ pub(crate) fn leader_at(model: &Model, address: String) -> LeaderInfo {
 /// The only server member with this Raft address, or none if several share it (hashicorp/consul #9539).
 pub(crate) fn member_at<'a>(model: &'a Model, address: &str) -> Option<&'a Member> {
     let is_at = |member: &&Member| LanMember { state: &member.state, since: None }.to_peer().address == address;
-    let mut found = model.members.lan().filter(|member| member.is_server()).filter(is_at);
+    let mut found = model.cluster.members.lan().filter(|member| member.is_server()).filter(is_at);
     found.next().filter(|_| found.next().is_none())
 }
 

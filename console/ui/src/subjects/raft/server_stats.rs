@@ -36,17 +36,17 @@ fn role(stats: &Stats) -> Option<Role> {
 /// Applies the state of the agent in use. Quorate's agents stream theirs: this answer may be older than the stream, and
 /// its lower term must not be taken for lost data.
 pub(crate) fn active(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
-    if model.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate)) {
+    if model.cluster.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate)) {
         return;
     }
-    let node = model.agent_node().to_owned();
+    let node = model.cluster.agent_node().to_owned();
     let term = number(stats, "term");
-    if term.is_some_and(|term| model.raft.has_term_regressed(&node, term)) {
-        let peers = std::mem::take(&mut model.raft.peers);
+    if term.is_some_and(|term| model.cluster.raft.has_term_regressed(&node, term)) {
+        let peers = std::mem::take(&mut model.cluster.raft.peers);
         log_entries::other_cluster(model, at, &peers);
-        model.raft.configure(peers);
+        model.cluster.raft.configure(peers);
     }
-    let local = &mut model.raft.local;
+    let local = &mut model.cluster.raft.local;
     (local.node, local.term) = (node, term);
     local.last_log = number(stats, "last_log_index");
     local.commit = number(stats, "commit_index");
@@ -59,13 +59,13 @@ pub(crate) fn active(model: &mut Model, agent: AgentId, at: WallTime, stats: &St
 /// Applies the state of a server that is not in use.
 pub(crate) fn other(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) -> bool {
     report(model, agent, at, stats);
-    let node = model.node_of(agent).to_owned();
-    let Some(id) = model.raft.peers.iter().find(|peer| peer.node == node).map(|peer| peer.id.clone()) else {
+    let node = model.cluster.node_of(agent).to_owned();
+    let Some(id) = model.cluster.raft.peers.iter().find(|peer| peer.node == node).map(|peer| peer.id.clone()) else {
         return true;
     };
-    let known = model.raft.progress.get(&id).map(|progress| progress.seen);
+    let known = model.cluster.raft.progress.get(&id).map(|progress| progress.seen);
     let is_current = known.is_some_and(|seen| at.micros_since(seen) < AUTOPILOT_US);
-    let progress = model.raft.progress_mut(&id, known.filter(|_| is_current).unwrap_or(at));
+    let progress = model.cluster.raft.progress_mut(&id, known.filter(|_| is_current).unwrap_or(at));
     if !is_current {
         progress.term = number(stats, "term");
         progress.last_log = number(stats, "last_log_index");
@@ -95,16 +95,16 @@ fn report(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
         leadership::named(model, agent, at, leader);
     }
     // A state that does not mention the leader is no report that there is none.
-    if let Some(Witness { report, .. }) = model.agent_mut(agent).and_then(|agent| agent.witness.as_mut()) {
+    if let Some(Witness { report, .. }) = model.cluster.agent_mut(agent).and_then(|agent| agent.witness.as_mut()) {
         (report.term, report.role, report.contact_ms) = (term, role(stats), silence_ms(stats));
         report.peers = stats.get("latest_configuration").map_or_else(Vec::new, |text| configuration(text));
     }
-    if !model.knows_node(model.node_of(agent)) && agent != model.active {
+    if !model.cluster.knows_node(model.cluster.node_of(agent)) && agent != model.cluster.active {
         return;
     }
-    term.into_iter().for_each(|term| model.raft.observe_term(term));
+    term.into_iter().for_each(|term| model.cluster.raft.observe_term(term));
     // Consul: a vote, or the end of its own leadership, also counts as contact.
-    if address.is_none_or(|address| !address.is_empty()) || model.raft.leader_contact.latest().is_none() {
+    if address.is_none_or(|address| !address.is_empty()) || model.cluster.raft.leader_contact.latest().is_none() {
         leader_contact(model, at, stats);
     }
     leadership::settle(model);
@@ -126,12 +126,12 @@ fn configuration(text: &str) -> Vec<Peer> {
 fn leader_contact(model: &mut Model, at: WallTime, stats: &Stats) {
     let Some(silent_ms) = silence_ms(stats) else { return };
     let silent_us = i64::try_from(silent_ms.saturating_mul(1_000)).unwrap_or(i64::MAX);
-    model.raft.leader_contact.record(WallTime::from_micros(at.micros().saturating_sub(silent_us)));
+    model.cluster.raft.leader_contact.record(WallTime::from_micros(at.micros().saturating_sub(silent_us)));
 }
 
 /// Adds the election of an observed change of leader if the winner's log is not read. It has no votes.
 fn unlogged_election(model: &mut Model) {
-    let raft = &mut model.raft;
+    let raft = &mut model.cluster.raft;
     let Some(LeaderInfo { term: Some(term), since: Some(since), node: Some(leader), .. }) = raft.leader_info().cloned()
     else {
         return;

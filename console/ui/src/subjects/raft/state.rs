@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 
-use serde::{Deserialize, Serialize};
 use shared_cluster::election::OutageDuration;
 use shared_cluster::quorum::LostVoters;
 use shared_cluster::raft::{Leader, LeaderInfo, ObservedRaft, Peer};
@@ -17,7 +16,7 @@ use crate::model::table_state::TableState;
 use crate::subjects::elections::state::Elections;
 
 /// A period in which no agent in reach had an acknowledged leader.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Gap {
     /// The leader before it.
     pub leader: Option<LeaderInfo>,
@@ -46,7 +45,7 @@ impl Gap {
 const REPORT_DELAY_US: i64 = 1_000_000;
 const SAMPLES_MAX: usize = 120;
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Raft {
     /// The current state. `Raft` dereferences to it.
     pub observed: ObservedRaft,

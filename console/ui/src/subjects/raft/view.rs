@@ -46,11 +46,11 @@ pub(crate) fn replication(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let focused = scene.focused(&REPLICATION);
     let mut title = vec![piece(t!("Replication"), theme.part(Part::Strong))];
     title.extend(list::order(scene, &REPLICATION));
-    if let Some(causes) = model.raft.widened_timing().map(wording::timing_causes) {
+    if let Some(causes) = model.cluster.raft.widened_timing().map(wording::timing_causes) {
         title.push(piece(t!("  timeouts widened: {causes}", causes), theme.mark(Mark::Warning)));
     }
     let inner = Panel { title, note: Vec::new(), hint: t!("? unknown"), focused }.draw(theme, area, buf);
-    if model.servers.is_empty() {
+    if model.cluster.servers.is_empty() {
         return placeholder::draw(scene, inner, &placeholder::waiting(scene), buf);
     }
     let lines = panes::raft_lines(model.layout());
@@ -69,7 +69,7 @@ fn contact_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let text = theme.part(Part::Text);
     let faint = theme.part(Part::Faint);
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
-    let Raft { contacts, sync_times, .. } = &model.raft;
+    let Raft { contacts, sync_times, .. } = &model.cluster.raft;
     let mut pieces = vec![piece(t!("follower contact "), faint)];
     match contacts.median_and_max() {
         None => pieces.push(piece(t!("not measured"), text)),
@@ -102,7 +102,7 @@ fn contact_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 
 /// Commits per second, the last snapshot, and the last time without writes.
 fn commit_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let raft = &scene.model.raft;
+    let raft = &scene.model.cluster.raft;
     let theme = scene.theme;
     let text = theme.part(Part::Text);
     let faint = theme.part(Part::Faint);
@@ -135,17 +135,17 @@ fn commit_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let timeline = &model.raft.timeline;
+    let timeline = &model.cluster.raft.timeline;
     // Centred on the selected election, if the list of elections has the focus.
-    let selected = model.raft.elections.selected().filter(|_| model.focused() == &ELECTIONS);
-    let window = Window::of(timeline, model.now, model.span, selected.map(|election| election.at));
+    let selected = model.cluster.raft.elections.selected().filter(|_| model.focused() == &ELECTIONS);
+    let window = Window::of(timeline, model.now, model.place.span, selected.map(|election| election.at));
     let faint = theme.part(Part::Faint);
     let mut title = vec![piece(t!("Leadership"), theme.part(Part::Strong))];
     let span = match window.span_us() {
         us @ ..1_000_000 => format::millis(us / 1_000),
         us => format::age_whole(us),
     };
-    let words = match selected.filter(|_| !model.span.is_all()) {
+    let words = match selected.filter(|_| !model.place.span.is_all()) {
         Some(election) => t!("  {span} around election {term}", span, term = election.term),
         None if model.moment.is_some() => {
             t!("  {span} until {time}", span, time = format::clock(model.now, model.setup.utc_offset_s))
@@ -162,13 +162,13 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         (theme.glyph(Mark::Failed).to_owned(), Mark::Failed, t!(" down")),
     ];
     // A cluster without a failure shows no colour of one.
-    let has_failure = model.raft.timeline.nodes().flat_map(|(_, row)| row).any(|it| it.phase == Phase::Down);
+    let has_failure = model.cluster.raft.timeline.nodes().flat_map(|(_, row)| row).any(|it| it.phase == Phase::Down);
     let style = |mark| if mark == Mark::Failed && !has_failure { faint } else { theme.mark(mark) };
     let note = legend.into_iter().flat_map(|(glyph, mark, word)| [piece(glyph, style(mark)), piece(word, faint)]);
     let inner = Panel {
         title,
         note: note.collect(),
-        hint: if model.screen == Screen::Raft { t!("+ - zoom") } else { "" },
+        hint: if model.place.screen == Screen::Raft { t!("+ - zoom") } else { "" },
         focused: false,
     }
     .draw(theme, area, buf);
@@ -193,8 +193,8 @@ pub(crate) fn elections(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
     let focused = scene.focused(&ELECTIONS);
-    let elections = &model.raft.elections;
-    let wins = model.raft.timeline.wins();
+    let elections = &model.cluster.raft.elections;
+    let wins = model.cluster.raft.timeline.wins();
     let count = if elections.is_empty() { wins.len() } else { elections.len() };
     let mut title =
         vec![piece(t!("Elections"), theme.part(Part::Strong)), piece(format!(" {count}"), theme.part(Part::Text))];
@@ -205,7 +205,7 @@ pub(crate) fn elections(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         return leader_changes(scene, inner, buf);
     }
     if elections.is_empty() {
-        let text = if model.has_data() { t!("none observed").to_owned() } else { placeholder::waiting(scene) };
+        let text = if model.cluster.has_data() { t!("none observed").to_owned() } else { placeholder::waiting(scene) };
         return placeholder::draw(scene, inner, &text, buf);
     }
     list::draw(scene, &ELECTIONS, inner, buf);
@@ -214,7 +214,7 @@ pub(crate) fn elections(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 /// The elections of which only the winner is known, as at a HashiCorp client.
 fn leader_changes(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Scene { model, theme, .. } = scene;
-    for (at, win) in (0..area.height).zip(model.raft.timeline.wins().iter().rev()) {
+    for (at, win) in (0..area.height).zip(model.cluster.raft.timeline.wins().iter().rev()) {
         let pieces = [
             piece(format!(" {} ", theme.glyph(Mark::Leader)), theme.mark(Mark::Leader)),
             piece(format::when(win.at, model.now, model.setup.utc_offset_s), theme.part(Part::Faint)),
@@ -229,7 +229,7 @@ fn leader_changes(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 fn election(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let Some(election) = model.raft.elections.selected() else {
+    let Some(election) = model.cluster.raft.elections.selected() else {
         let title = vec![piece(t!("Election"), theme.part(Part::Strong))];
         let inner = Panel { title, note: Vec::new(), hint: "", focused: false }.draw(theme, area, buf);
         return placeholder::draw(scene, inner, t!("none selected"), buf);

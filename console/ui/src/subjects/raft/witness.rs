@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use shared_cluster::raft::Report;
 use shared_events::{EventId, RaftState};
 use shared_time::WallTime;
@@ -19,7 +18,7 @@ const LASTING_DOUBT_US: u64 = 2_000_000;
 /// An agent gives up a request for relayed events after this time, and asks again.
 const RELAY_TIMEOUT_US: u64 = 16_000_000;
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Witness {
     pub report: Report,
     /// The event that the report comes from; `None` if it was polled.

@@ -24,18 +24,21 @@ use crate::subjects::instances::state::{Instance, InstanceCheck, arrange};
 pub(crate) fn services(model: &mut Model, mut services: BTreeMap<String, Vec<String>>) {
     // Consul returns tags in random order.
     services.values_mut().for_each(|tags| tags.sort_unstable());
-    model.services.replace(services);
+    model.cluster.services.replace(services);
     // The selected service is not requested again, and its instances may have arrived before its name.
-    if model.instances.known && model.moment.is_none() {
-        model.services.set_registrations(&model.instances.service, &model.instances.shared_rows());
+    if model.cluster.instances.known && model.moment.is_none() {
+        model
+            .cluster
+            .services
+            .set_registrations(&model.cluster.instances.service, &model.cluster.instances.shared_rows());
     }
 }
 
 /// Stores the instances of a service, and shows those of the selected one.
 pub(crate) fn instances(model: &mut Model, service: &str, rows: Arc<Vec<Instance>>) {
-    model.services.set_registrations(service, &rows);
-    if model.instances.service == service {
-        model.instances.replace(rows);
+    model.cluster.services.set_registrations(service, &rows);
+    if model.cluster.instances.service == service {
+        model.cluster.instances.replace(rows);
     }
 }
 
@@ -98,17 +101,17 @@ fn definition(definition: &Value) -> CheckDefinition {
 pub(crate) fn apply_check_diff(model: &mut Model, at: WallTime, changed: Vec<Arc<Check>>, removed: &[CheckKey]) {
     let mut outdated: HashSet<_> = removed.iter().map(|(node, id)| (node, id)).collect();
     outdated.extend(changed.iter().map(|check| (&check.node, &check.id)));
-    let kept = model.checks.rows().iter().filter(|old| !outdated.contains(&(&old.node, &old.id)));
+    let kept = model.cluster.checks.rows().iter().filter(|old| !outdated.contains(&(&old.node, &old.id)));
     let mut rows: Vec<_> = kept.cloned().collect();
     rows.extend(changed);
     checks(model, at, rows);
 }
 
 pub(crate) fn checks(model: &mut Model, at: WallTime, rows: Vec<Arc<Check>>) {
-    let changed = model.checks.replace(rows, at);
-    model.services.recount();
+    let changed = model.cluster.checks.replace(rows, at);
+    model.cluster.services.recount();
     // Instances can be sorted by the time of their last change.
-    model.instances.table.invalidate();
+    model.cluster.instances.table.invalidate();
     for (check, before) in changed {
         let (mark, level) = match check.health {
             Health::Critical => (Mark::Failed, Level::Warn),
@@ -121,7 +124,7 @@ pub(crate) fn checks(model: &mut Model, at: WallTime, rows: Vec<Arc<Check>>) {
         let status = &check.status;
         let output = check.words();
         let text = t!("{subject} on {node}: {before} to {status}{output}", subject, node, before, status, output);
-        model.event_log.push(NewEntry { at, node: check.node, kind: Kind::Check, level, mark, text });
+        model.cluster.event_log.push(NewEntry { at, node: check.node, kind: Kind::Check, level, mark, text });
     }
 }
 
@@ -129,14 +132,14 @@ pub(crate) fn checks(model: &mut Model, at: WallTime, rows: Vec<Arc<Check>>) {
 pub(crate) fn check_event(model: &mut Model, node: &str, event: &CheckEvent) {
     let state = event.state();
     let definition = (!matches!(event, CheckEvent::Deregistered(_))).then(|| reported_definition(state));
-    model.checks.set_agent_definition(node, &state.check_id, definition);
+    model.cluster.checks.set_agent_definition(node, &state.check_id, definition);
 }
 
 /// Stores all check definitions that a node's agent reports.
 pub(crate) fn agent_checks(model: &mut Model, node: &str, checks: &[CheckState]) {
-    model.checks.clear_agent_definitions(node);
+    model.cluster.checks.clear_agent_definitions(node);
     for state in checks {
-        model.checks.set_agent_definition(node, &state.check_id, Some(reported_definition(state)));
+        model.cluster.checks.set_agent_definition(node, &state.check_id, Some(reported_definition(state)));
     }
 }
 
@@ -147,30 +150,31 @@ fn reported_definition(state: &CheckState) -> CheckDefinition {
 
 /// Requests the data that the screen needs beyond the regular polling, if that has changed.
 pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
-    let is_pushed = model.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate));
-    let has_foreign_servers = is_pushed && server_kind(model) == ServerKind::HashiCorp && !model.servers.is_empty();
-    let registrations_at = shows_registrations(model.screen).then(|| server_kind(model));
-    let purpose = model.catalog_watch.purpose;
+    let is_pushed = model.cluster.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate));
+    let has_foreign_servers =
+        is_pushed && server_kind(model) == ServerKind::HashiCorp && !model.cluster.servers.is_empty();
+    let registrations_at = shows_registrations(model.place.screen).then(|| server_kind(model));
+    let purpose = model.cluster.catalog_watch.purpose;
     let mut watch = CatalogWatch { registrations_at, purpose, has_foreign_servers, ..CatalogWatch::default() };
 
-    for kind in ObjectKind::on(model.screen) {
+    for kind in ObjectKind::on(model.place.screen) {
         (kind.watch)(model, &mut watch);
         if kind.can_be_requested(model) {
             watch.lists.push(kind);
         }
     }
-    if watch == model.catalog_watch {
+    if watch == model.cluster.catalog_watch {
         return Vec::new();
     }
-    model.catalog_watch = watch.clone();
+    model.cluster.catalog_watch = watch.clone();
     vec![Effect::Watch(watch)]
 }
 
 /// Drops the list of unregistered clients when a screen begins to watch it again: they may have registered meanwhile.
 pub(crate) fn expire_registrations(model: &mut Model) {
-    let is_resumed = shows_registrations(model.screen) && model.catalog_watch.registrations_at.is_none();
-    if is_resumed && model.members.forget_unregistered() {
-        model.attention.gathered_in = None;
+    let is_resumed = shows_registrations(model.place.screen) && model.cluster.catalog_watch.registrations_at.is_none();
+    if is_resumed && model.cluster.members.forget_unregistered() {
+        model.cluster.attention.gathered_in = None;
     }
 }
 
@@ -179,9 +183,9 @@ fn shows_registrations(screen: Screen) -> bool {
 }
 
 fn server_kind(model: &Model) -> ServerKind {
-    if model.members.has_quorate_servers { ServerKind::Quorate } else { ServerKind::HashiCorp }
+    if model.cluster.members.has_quorate_servers { ServerKind::Quorate } else { ServerKind::HashiCorp }
 }
 
 pub(crate) fn offers_instances(model: &Model) -> bool {
-    model.poll_errors.get(&Source::Instances) != Some(&PollError::NotOffered)
+    model.cluster.poll_errors.get(&Source::Instances) != Some(&PollError::NotOffered)
 }

@@ -28,33 +28,33 @@ pub static SERVICES: ObjectKind = ObjectKind {
     sources: &[Source::Services, Source::Checks],
     watch: |model, watch| {
         if catalog::offers_instances(model) {
-            watch.counted = model.services.services_to_count();
-            watch.counted.retain(|name| *name != model.instances.service);
+            watch.counted = model.cluster.services.services_to_count();
+            watch.counted.retain(|name| *name != model.cluster.instances.service);
         }
     },
     depends_on: |model, listing| match listing {
-        Listing::Instances(service) => model.services.find(service).is_some(),
+        Listing::Instances(service) => model.cluster.services.find(service).is_some(),
         listing => *listing == Listing::Services,
     },
     list: Some(&ServiceRows),
     // The details of a service are its instances.
     open: |model| {
-        if model.services.selected().is_some() {
+        if model.cluster.services.selected().is_some() {
             navigation::focus(model, &INSTANCES);
         }
         Vec::new()
     },
     open_word: || t!("instances"),
     row: |model| {
-        let row = model.services.selected()?;
+        let row = model.cluster.services.selected()?;
         let count = row.counts.map_or("?".to_owned(), |counts| counts.total().to_string());
         let health = row.health.map_or("?", |health| health.word()).to_owned();
         Some(vec![row.name.clone(), count, health, row.tags.join(",")])
     },
-    command: |model| Some(("catalog nodes", format!(" -service={}", quoted(&model.services.selected()?.name)))),
+    command: |model| Some(("catalog nodes", format!(" -service={}", quoted(&model.cluster.services.selected()?.name)))),
     verb: Some(ListVerb {
-        exit_code: |model, _| 2 * u8::from(!model.services.rows().iter().all(|row| is_fine(model, row))),
-        missing_permission: |model| model.sees_no_services().then_some("service:read"),
+        exit_code: |model, _| 2 * u8::from(!model.cluster.services.rows().iter().all(|row| is_fine(model, row))),
+        missing_permission: |model| model.cluster.sees_no_services().then_some("service:read"),
         ..ListVerb::new(
             "services",
             "list the services with their instances by status\n\
@@ -75,13 +75,13 @@ pub static SERVICES: ObjectKind = ObjectKind {
         has_filter_line: true,
         selection_mode: |model| if model.focused() == &INSTANCES { SelectionMode::Held } else { SelectionMode::Free },
         refreshed: |model, _, mode| {
-            let selected = model.services.selected().map(|row| row.name.clone());
+            let selected = model.cluster.services.selected().map(|row| row.name.clone());
             // A removed service may come back.
             if selected.is_some() || mode != SelectionMode::Held || model.moment.is_some() {
-                model.instances.select_service(&selected.unwrap_or_default());
+                model.cluster.instances.select_service(&selected.unwrap_or_default());
             }
-            if let Some(service) = model.services.selected().filter(|_| model.moment.is_some()) {
-                model.instances.rebuild(service, &model.checks);
+            if let Some(service) = model.cluster.services.selected().filter(|_| model.moment.is_some()) {
+                model.cluster.instances.rebuild(service, &model.cluster.checks);
             }
         },
         ..PaneSpec::DEFAULT
@@ -133,19 +133,19 @@ impl Rows for ServiceRows {
     const SORT: Option<usize> = Some(1);
 
     fn table(model: &Model) -> &TableState<String> {
-        &model.services.table
+        &model.cluster.services.table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<String> {
-        &mut model.services.table
+        &mut model.cluster.services.table
     }
 
     fn count(model: &Model) -> usize {
-        model.services.count()
+        model.cluster.services.count()
     }
 
     fn row(model: &Model, at: usize) -> Option<&Service> {
-        model.services.rows().get(at)
+        model.cluster.services.rows().get(at)
     }
 
     fn key(row: &Service) -> String {
@@ -157,7 +157,7 @@ impl Rows for ServiceRows {
     }
 
     fn mark(model: &Model, row: &Service) -> Option<Mark> {
-        Some(match (row.health, model.counts_of(row)) {
+        Some(match (row.health, model.cluster.counts_of(row)) {
             (Some(health), _) => wording::health_mark(health),
             // A service without instances: it disappears from the catalog soon.
             (None, Some(_)) => Mark::Quiet,
@@ -166,8 +166,7 @@ impl Rows for ServiceRows {
     }
 
     fn prepare(model: &mut Model) {
-        let Model { services, checks, .. } = model;
-        services.count_instances(checks);
+        model.cluster.services.count_instances(&model.cluster.checks);
     }
 
     fn tie(one: &Service, other: &Service) -> Ordering {
@@ -176,7 +175,7 @@ impl Rows for ServiceRows {
 }
 
 fn count(model: &Model, service: &Service, of: fn(&HealthCounts) -> usize) -> Value<'static> {
-    Value::known(model.counts_of(service).as_ref().map(of), |count| {
+    Value::known(model.cluster.counts_of(service).as_ref().map(of), |count| {
         Value::Count(u64::try_from(count).unwrap_or(u64::MAX))
     })
 }
@@ -191,6 +190,6 @@ fn urgency(service: &Service) -> u64 {
 }
 
 fn is_fine(model: &Model, service: &Service) -> bool {
-    let is_hidden = service.counts.is_some() && model.counts_of(service).is_none();
+    let is_hidden = service.counts.is_some() && model.cluster.counts_of(service).is_none();
     service.health.is_none_or(|health| health == Health::Passing) && !is_hidden
 }

@@ -39,5 +39,5 @@ pub fn instance_lines(height: u16) -> u16 {
 
 /// Height of the service table above the instances, without the filter line.
 pub(crate) fn stacked_height(model: &Model) -> u16 {
-    services_height(services_body(model).saturating_sub(1), model.services.count())
+    services_height(services_body(model).saturating_sub(1), model.cluster.services.count())
 }

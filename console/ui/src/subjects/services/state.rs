@@ -21,7 +21,7 @@ const SERVICE_REGISTRATIONS_MAX: usize = 500;
 const REQUESTS_MAX: usize = 16;
 
 /// Number of instances by health.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HealthCounts {
     pub passing: usize,
     pub warning: usize,
@@ -66,7 +66,7 @@ impl ListedInstance {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Service {
     pub name: String,
     /// Union of the tags of all instances.
@@ -138,7 +138,7 @@ impl Service {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Services {
     /// Sorted by name.
     rows: Vec<Service>,

@@ -29,11 +29,11 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     }
     let rest = filter_and_summary(scene, area, buf);
     if scene.model.layout() == Layout::Wide {
-        let width = layout::services_width(area.width, scene.model.services.name_width);
+        let width = layout::services_width(area.width, scene.model.cluster.services.name_width);
         list(scene, Rect { width, ..rest }, buf);
         instances::view::draw(scene, Rect { x: rest.x + width, width: rest.width - width, ..rest }, buf);
     } else {
-        let height = layout::services_height(rest.height, scene.model.services.count()).min(rest.height);
+        let height = layout::services_height(rest.height, scene.model.cluster.services.count()).min(rest.height);
         list(scene, Rect { height, ..rest }, buf);
         instances::view::draw(scene, Rect { y: rest.y + height, height: rest.height - height, ..rest }, buf);
     }
@@ -64,14 +64,15 @@ fn outdated(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let model = scene.model;
     let theme = scene.theme;
     let drawn = [
-        (Source::Services, t!("services"), model.services.known),
-        (Source::Instances, t!("instances"), model.instances.known),
-        (Source::Checks, t!("checks"), model.checks.known),
+        (Source::Services, t!("services"), model.cluster.services.known),
+        (Source::Instances, t!("instances"), model.cluster.instances.known),
+        (Source::Checks, t!("checks"), model.cluster.checks.known),
     ];
-    let refusal = |source: &Source| model.poll_errors.get(source).filter(|error| **error != PollError::NotOffered);
+    let refusal =
+        |source: &Source| model.cluster.poll_errors.get(source).filter(|error| **error != PollError::NotOffered);
     let words: Vec<&str> =
         drawn.iter().filter(|(source, _, known)| *known && refusal(source).is_some()).map(|it| it.1).collect();
-    if words.is_empty() || !model.is_live() {
+    if words.is_empty() || !model.cluster.is_live() {
         return Vec::new();
     }
     let is_forbidden = drawn.iter().any(|(source, ..)| refusal(source) == Some(&PollError::Forbidden));
@@ -84,16 +85,16 @@ fn outdated(scene: Scene<'_>) -> Vec<Piece<'static>> {
 fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let model = scene.model;
     let theme = scene.theme;
-    if !model.checks.known {
+    if !model.cluster.checks.known {
         return Vec::new();
     }
     let mut pieces = vec![piece(t!("checks"), theme.part(Part::Faint))];
-    if model.sees_no_checks() {
+    if model.cluster.sees_no_checks() {
         pieces.push(piece("  ?", theme.part(Part::Text)));
         return pieces;
     }
     for health in [Health::Passing, Health::Warning, Health::Critical] {
-        let count = model.checks.count(health);
+        let count = model.cluster.checks.count(health);
         let style = if count > 0 { theme.mark(wording::health_mark(health)) } else { theme.part(Part::Faint) };
         pieces.push(piece("  ", theme.part(Part::Text)));
         pieces.push(piece(format!("{count} {}", health.word()), style));
@@ -104,9 +105,9 @@ fn counts(scene: Scene<'_>) -> Vec<Piece<'static>> {
 fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let services = &model.services;
+    let services = &model.cluster.services;
     let focused = scene.focused(&SERVICES);
-    let is_hidden = model.sees_no_services();
+    let is_hidden = model.cluster.sees_no_services();
     let count = if is_hidden {
         "?".to_owned()
     } else if services.shown() == services.count() {
@@ -139,17 +140,17 @@ pub(crate) fn checks(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let faint = theme.part(Part::Faint);
     let mut title = vec![piece(t!("Checks"), theme.part(Part::Strong))];
     title.extend(list::order(scene, &CHECKS));
-    let rows = model.checks.rows();
-    let is_hidden = model.sees_no_checks();
+    let rows = model.cluster.checks.rows();
+    let is_hidden = model.cluster.sees_no_checks();
     // A filter needs the room of the counts.
-    let is_filtered = model.checks.table.settings.filter.is_active();
+    let is_filtered = model.cluster.checks.table.settings.filter.is_active();
     if is_hidden {
         title.push(piece("  ?", text));
-    } else if model.checks.known && !is_filtered {
+    } else if model.cluster.checks.known && !is_filtered {
         for (health, word) in
             [(Health::Passing, "passing"), (Health::Warning, "warning"), (Health::Critical, "critical")]
         {
-            let count = model.checks.count(health);
+            let count = model.cluster.checks.count(health);
             let style = if count > 0 { theme.mark(wording::health_mark(health)) } else { faint };
             title.push(piece("  ", text));
             title.push(piece(format!("{count} {word}"), style));
@@ -159,7 +160,7 @@ pub(crate) fn checks(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if rows.is_empty() {
         let words = if is_hidden {
             t!("the token can read none").to_owned()
-        } else if model.checks.known {
+        } else if model.cluster.checks.known {
             t!("no checks").to_owned()
         } else {
             placeholder::waiting(scene)

@@ -33,7 +33,7 @@ pub(crate) type Line = Vec<Piece<'static>>;
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let view = DialogView { scene, columns: usize::from(area.width.min(WIDTH_MAX)).saturating_sub(4) };
-    let (title, lines, footer, hint) = match &model.dialog {
+    let (title, lines, footer, hint) = match &model.place.dialog {
         None => return,
         Some(Dialog::Asking(form)) => {
             let action = form.action.get();
@@ -45,13 +45,13 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             )
         }
         Some(Dialog::Sent(ids)) => {
-            let operations: Vec<&Operation> = ids.clone().filter_map(|id| model.operations.find(id)).collect();
+            let operations: Vec<&Operation> = ids.clone().filter_map(|id| model.cluster.operations.find(id)).collect();
             let Some(first) = operations.first() else { return };
             let title = view.title(first.kind(), first.action.get().sent_title(model));
             (title, view.progress_of_all(&operations), vec![view.close()], t!("continues when closed"))
         }
         Some(Dialog::Running { subject }) => {
-            let Some(run) = &model.task else { return };
+            let Some(run) = &model.cluster.task else { return };
             let title = Title { target: subject.clone(), ..Title::default() };
             let (lines, footer) = view.task_progress(run);
             (view.title(OperationKind::Task(run.task), title), lines, footer, "")
@@ -60,6 +60,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     // Shows why a key was refused: in small terminals the dialog covers the status line.
     let remark = scene
         .model
+        .place
         .status_message
         .as_ref()
         .map(|remark| text_width::fit(&remark.text, view.columns.saturating_sub(2), scene.ellipsis()));

@@ -23,7 +23,7 @@ impl DialogView<'_> {
         let theme = self.scene.theme;
         let node = action.subject();
         let impact = action.impact(model);
-        let cluster = model.datacenter.as_deref().unwrap_or(t!("the cluster"));
+        let cluster = model.cluster.datacenter.as_deref().unwrap_or(t!("the cluster"));
         let sentences = consequences::quorum(node, cluster, impact.as_ref());
         let Some(impact) = &impact else {
             let mut lines = self.sentences(&sentences);

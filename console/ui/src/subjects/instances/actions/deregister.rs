@@ -33,19 +33,19 @@ fn open(model: &Model) -> Result<Opening, String> {
     if instances.is_empty() {
         return Err(t!("no instance is selected: press tab for the instances").to_owned());
     }
-    if model.instances.service == "consul" {
+    if model.cluster.instances.service == "consul" {
         return Err(t!("the leader registers this service for each server: make the server leave instead").to_owned());
     }
-    Ok(Deregister { service: model.instances.service.clone(), instances }.into())
+    Ok(Deregister { service: model.cluster.instances.service.clone(), instances }.into())
 }
 
 /// The marked instances, or else the selected one.
 fn instances(model: &Model) -> Vec<InstanceAt> {
-    let instances = &model.instances;
+    let instances = &model.cluster.instances;
     let marked = instances.rows().iter().filter(|row| instances.marked.contains(&row.key()));
     let selected = instances.selected().filter(|_| instances.marked.is_empty() && model.focused() == &INSTANCES);
     let at = |row: &Instance| {
-        let lives = model.members.find(Pool::Lan, &row.node).is_some_and(|member| is_up(member.state.status));
+        let lives = model.cluster.members.find(Pool::Lan, &row.node).is_some_and(|member| is_up(member.state.status));
         InstanceAt {
             node: row.node.clone(),
             id: row.id.clone(),
@@ -74,7 +74,7 @@ impl DialogAction for Deregister {
     }
 
     fn command(&self, model: &Model) -> Option<String> {
-        (DEFINITION.usage)(model.program(), None)
+        (DEFINITION.usage)(model.cluster.program(), None)
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {
@@ -82,7 +82,7 @@ impl DialogAction for Deregister {
     }
 
     fn begin(&mut self, model: &mut Model) {
-        model.instances.marked.clear();
+        model.cluster.instances.marked.clear();
     }
 }
 

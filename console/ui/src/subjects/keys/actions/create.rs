@@ -25,7 +25,7 @@ pub struct CreateKey {
 }
 
 fn open(model: &Model) -> Result<Opening, String> {
-    Ok(CreateKey { name: TextField::short(&model.keys.folder) }.into())
+    Ok(CreateKey { name: TextField::short(&model.cluster.keys.folder) }.into())
 }
 
 impl DialogAction for CreateKey {
@@ -62,13 +62,13 @@ impl DialogAction for CreateKey {
     fn command(&self, model: &Model) -> Option<String> {
         let key = self.name.value().to_owned();
         let request = ChangeRequest::WriteKey { key, value: String::new(), flags: 0, index: 0 };
-        Some(request.shell(model.program(), agent_address(model)))
+        Some(request.shell(model.cluster.program(), agent_address(model)))
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
         let name = self.name.value();
         // The previous attempt to create this key failed.
-        let unwritten = model.keys.draft.clone().filter(|draft| draft.key == name && draft.index == 0);
+        let unwritten = model.cluster.keys.draft.clone().filter(|draft| draft.key == name && draft.index == 0);
         Some(Plan::Editor(unwritten.unwrap_or_else(|| Draft { key: name.to_owned(), ..Draft::default() })))
     }
 }

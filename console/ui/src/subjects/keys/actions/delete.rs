@@ -26,7 +26,8 @@ pub struct DeleteKey {
 }
 
 fn open(model: &Model) -> Result<Opening, String> {
-    let value = model.keys.value.as_ref().ok_or(t!("no key is selected; delete a folder with `kv delete -recurse`"))?;
+    let value =
+        model.cluster.keys.value.as_ref().ok_or(t!("no key is selected; delete a folder with `kv delete -recurse`"))?;
     Ok(DeleteKey { key: value.key.clone(), index: value.modify_index }.into())
 }
 
@@ -49,8 +50,9 @@ impl DialogAction for DeleteKey {
     }
 
     fn begin(&mut self, model: &mut Model) {
-        let value = model.keys.value.clone().filter(|value| value.key == self.key && value.modify_index == self.index);
-        model.keys.attempted =
+        let value =
+            model.cluster.keys.value.clone().filter(|value| value.key == self.key && value.modify_index == self.index);
+        model.cluster.keys.attempted =
             value.map(|value| KeyChange { key: value.key, flags: value.flags, before: Some(value.value), after: None });
     }
 

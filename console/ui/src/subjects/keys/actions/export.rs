@@ -59,7 +59,7 @@ impl DialogAction for ExportKeys {
     }
 
     fn command(&self, model: &Model) -> Option<String> {
-        Some(shell(model.program(), &self.from, self.file.value()))
+        Some(shell(model.cluster.program(), &self.from, self.file.value()))
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {

@@ -31,7 +31,7 @@ fn end_when_accepted(model: &mut Model, operation: &mut Operation, result: &str)
     if operation.accepted.is_none() {
         return expire(model, operation, false);
     }
-    model.keys.draft = None;
-    model.keys.undo = model.keys.attempted.take();
+    model.cluster.keys.draft = None;
+    model.cluster.keys.undo = model.cluster.keys.attempted.take();
     operation.end(model.now, Mark::Good, result.to_owned());
 }

@@ -42,12 +42,16 @@ fn open(model: &Model, task: Task) -> Result<Opening, String> {
 
 /// The state that the selected row stands for, or why there is none.
 fn origin(model: &Model, task: Task) -> Result<Origin, &'static str> {
-    let origin = match model.screen {
-        _ if model.agents.is_empty() => return Err(t!("no cluster: --addr compares with one, and restores into it")),
-        Screen::Backup if model.keys.browser.section != Section::Keys => return Err(t!("only keys can be restored")),
-        Screen::Backup => model.keys.browser.origin(),
-        _ if task == Task::RestoreFolder => model.keys.history.folder_origin(),
-        _ => model.keys.history.origin(task == Task::RestoreBefore),
+    let origin = match model.place.screen {
+        _ if model.cluster.agents.is_empty() => {
+            return Err(t!("no cluster: --addr compares with one, and restores into it"));
+        }
+        Screen::Backup if model.cluster.keys.browser.section != Section::Keys => {
+            return Err(t!("only keys can be restored"));
+        }
+        Screen::Backup => model.cluster.keys.browser.origin(),
+        _ if task == Task::RestoreFolder => model.cluster.keys.history.folder_origin(),
+        _ => model.cluster.keys.history.origin(task == Task::RestoreBefore),
     };
     origin.ok_or(t!("no key or folder is selected"))
 }
@@ -158,8 +162,8 @@ fn notes(model: &Model, preview: &Preview) -> Vec<(Mark, String)> {
     if kept > 0 {
         notes.push((Mark::Quiet, t!("Keys that the backup lacks are kept: {kept}.", kept)));
     }
-    let there = model.keys.browser.backup.as_ref().map_or("", |backup| &backup.datacenter);
-    if let Some(here) = model.datacenter.as_deref().filter(|here| !there.is_empty() && *here != there) {
+    let there = model.cluster.keys.browser.backup.as_ref().map_or("", |backup| &backup.datacenter);
+    if let Some(here) = model.cluster.datacenter.as_deref().filter(|here| !there.is_empty() && *here != there) {
         notes.push((Mark::Warning, t!("The backup is of {there}, and this cluster is {here}.", there, here)));
     }
     notes

@@ -17,7 +17,7 @@ pub struct Undo {
 }
 
 fn open(model: &Model) -> Result<Opening, String> {
-    let change = model.keys.undo.as_ref().ok_or(t!("no key was changed here"))?;
+    let change = model.cluster.keys.undo.as_ref().ok_or(t!("no key was changed here"))?;
     Ok(Undo { key: change.key.clone() }.into())
 }
 
@@ -36,6 +36,6 @@ impl DialogAction for Undo {
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
-        Some(Plan::Run(Job::Undo(model.keys.undo.clone()?)))
+        Some(Plan::Run(Job::Undo(model.cluster.keys.undo.clone()?)))
     }
 }

@@ -10,9 +10,10 @@ use super::{end_when_accepted, index_note, is_conflict};
 use crate::actions::{Definition, DialogAction, Opening, Plan};
 use crate::change_request::Response;
 use crate::job::KeyChange;
+use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
-use crate::model::{Model, StatusMessage};
+use crate::model::place::StatusMessage;
 use crate::subjects::keys::state::{Draft, VALUE_MAX};
 use crate::theme::Part;
 use crate::view::dialog::{DialogView, Line};
@@ -24,7 +25,7 @@ const MARKERS: [&str; 3] = ["<<<<<<< your text", "=======", ">>>>>>> text of the
 const LINES_MAX: usize = 200;
 
 pub(crate) const DEFINITION: Definition = Definition {
-    offered_if: Some(|model| model.keys.value.is_some()),
+    offered_if: Some(|model| model.cluster.keys.value.is_some()),
     usage: |program, _| Some(format!("{program} kv put KEY @FILE")),
     ..Definition::new(|| t!("Write"), open)
 };
@@ -35,7 +36,7 @@ pub struct WriteKey {
 }
 
 fn open(model: &Model) -> Result<Opening, String> {
-    let value = model.keys.value.as_ref().ok_or(t!("no key is selected, or its value has not arrived"))?;
+    let value = model.cluster.keys.value.as_ref().ok_or(t!("no key is selected, or its value has not arrived"))?;
     let text = String::from_utf8(value.value.clone())
         .map_err(|_| t!("the value of {key} is not text: use `kv put {key} @FILE`", key = value.key))?;
     let mut draft = Draft {
@@ -47,7 +48,7 @@ fn open(model: &Model) -> Result<Opening, String> {
         warning: None,
     };
     // The previous attempt to write this key failed.
-    if let Some(unwritten) = model.keys.draft.as_ref().filter(|unwritten| unwritten.key == draft.key) {
+    if let Some(unwritten) = model.cluster.keys.draft.as_ref().filter(|unwritten| unwritten.key == draft.key) {
         draft.text = if unwritten.index == draft.index || unwritten.text == draft.original {
             unwritten.text.clone()
         } else {
@@ -75,7 +76,7 @@ impl DialogAction for WriteKey {
     }
 
     fn blocked_reason(&self, model: &Model) -> Option<String> {
-        text_error(&model.keys.draft.as_ref()?.text)
+        text_error(&model.cluster.keys.draft.as_ref()?.text)
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
@@ -85,18 +86,18 @@ impl DialogAction for WriteKey {
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
-        let Draft { key, text, flags, index, .. } = model.keys.draft.clone()?;
+        let Draft { key, text, flags, index, .. } = model.cluster.keys.draft.clone()?;
         Some(Plan::request(model, ChangeRequest::WriteKey { key, value: text, flags, index }))
     }
 
     fn cancel(&self, model: &mut Model) {
-        model.keys.draft = None;
+        model.cluster.keys.draft = None;
         let text = t!("not written: your text was discarded").to_owned();
-        model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Quiet, text });
+        model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Quiet, text });
     }
 
     fn begin(&mut self, model: &mut Model) {
-        model.keys.attempted = model.keys.draft.clone().map(|draft| KeyChange {
+        model.cluster.keys.attempted = model.cluster.keys.draft.clone().map(|draft| KeyChange {
             key: draft.key,
             flags: draft.flags,
             before: (draft.index != 0).then(|| draft.original.into()),
@@ -132,7 +133,7 @@ fn text_error(text: &str) -> Option<String> {
 
 /// The lines that the draft removes and adds.
 fn difference(view: &DialogView<'_>) -> Vec<Line> {
-    let Some(draft) = &view.model().keys.draft else { return Vec::new() };
+    let Some(draft) = &view.model().cluster.keys.draft else { return Vec::new() };
     let hunks = hunks(&draft.original, &draft.text);
     let theme = view.theme();
     let mut lines = draft.warning.as_ref().map_or(Vec::new(), |warning| view.marked(Mark::Warning, warning));

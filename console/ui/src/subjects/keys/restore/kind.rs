@@ -16,18 +16,20 @@ use crate::update::navigation;
 pub static DIFF: ObjectKind = ObjectKind {
     is_confidential: true,
     sheet: |model| {
-        let shown = &model.keys.diff.comparison;
+        let shown = &model.cluster.keys.diff.comparison;
         Some(value_sheet(&shown.name, &shown.after.as_ref()?.value))
     },
     up: navigation::focus_first,
-    row: |model| Some(vec![String::from_utf8_lossy(&model.keys.diff.comparison.after.as_ref()?.value).into_owned()]),
+    row: |model| {
+        Some(vec![String::from_utf8_lossy(&model.cluster.keys.diff.comparison.after.as_ref()?.value).into_owned()])
+    },
     pane: PaneSpec {
         draw: view::diff,
         height: |model| model.body_height().saturating_sub(layout::keys_height(model.body_height())),
         select: |model, motion| {
-            model.keys.diff.top = scrolled(model.keys.diff.top, motion, usize::from(model.height / 4))
+            model.cluster.keys.diff.top = scrolled(model.cluster.keys.diff.top, motion, usize::from(model.height / 4))
         },
-        refreshed: |model, page, _| show(model, model.keys.history.comparison(), page),
+        refreshed: |model, page, _| show(model, model.cluster.keys.history.comparison(), page),
         ..PaneSpec::DEFAULT
     },
     ..ObjectKind::new("diff", Screen::KeyHistory, || t!("value"))
@@ -38,10 +40,13 @@ pub static BACKUP_DIFF: ObjectKind = ObjectKind {
     words: || t!("value"),
     screen: Screen::Backup,
     mirrors: Some(&DIFF),
-    pane: PaneSpec { refreshed: |model, page, _| show(model, model.keys.browser.comparison(), page), ..DIFF.pane },
+    pane: PaneSpec {
+        refreshed: |model, page, _| show(model, model.cluster.keys.browser.comparison(), page),
+        ..DIFF.pane
+    },
     ..DIFF
 };
 
 fn show(model: &mut Model, comparison: Option<Comparison>, page: usize) {
-    model.keys.diff.show(comparison.unwrap_or_default(), layout::value_width(model.width, true).into(), page);
+    model.cluster.keys.diff.show(comparison.unwrap_or_default(), layout::value_width(model.width, true).into(), page);
 }

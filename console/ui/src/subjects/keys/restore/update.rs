@@ -9,7 +9,8 @@ use shared_time::WallTime;
 
 use super::query::{Preview, Query, Reply, Selection};
 use crate::actions::AnyAction;
-use crate::model::{Model, Overlay};
+use crate::model::Model;
+use crate::model::place::Overlay;
 use crate::msg::{Effect, Screen};
 use crate::subjects::keys::backup::contents::Backup;
 use crate::subjects::keys::state::Reading;
@@ -18,60 +19,64 @@ use crate::subjects::keys::versions::state::KeyHistory;
 use crate::update::{dialog, navigation, task};
 
 pub fn open_backup(model: &mut Model, backup: Arc<Backup>) {
-    model.keys.browser.backup = Some(backup);
-    model.screen = Screen::Backup;
+    model.cluster.keys.browser.backup = Some(backup);
+    model.place.screen = Screen::Backup;
 }
 
 /// On Keys the open folder; in a history, the folder above, which need not exist any more.
 pub(crate) fn open_folder_history(model: &mut Model) {
-    let is_in_history = model.screen == Screen::KeyHistory;
-    let folder = if is_in_history { model.keys.history.keys.parent() } else { Selection::prefix(&model.keys.folder) };
+    let is_in_history = model.place.screen == Screen::KeyHistory;
+    let folder = if is_in_history {
+        model.cluster.keys.history.keys.parent()
+    } else {
+        Selection::prefix(&model.cluster.keys.folder)
+    };
     open_history(model, folder);
 }
 
 pub(crate) fn open_selected_history(model: &mut Model) {
-    match model.keys.selected() {
+    match model.cluster.keys.selected() {
         Some(name) => open_history(model, Selection { name: name.to_owned(), is_prefix: name.ends_with('/') }),
         None => open_folder_history(model),
     }
 }
 
 fn open_history(model: &mut Model, keys: Selection) {
-    model.keys.history = KeyHistory::of(keys);
-    model.keys.reading = None;
-    if model.screen != Screen::KeyHistory {
+    model.cluster.keys.history = KeyHistory::of(keys);
+    model.cluster.keys.reading = None;
+    if model.place.screen != Screen::KeyHistory {
         navigation::push(model, &VERSIONS.whole_list());
     }
-    model.overlay = Overlay::None;
+    model.place.overlay = Overlay::None;
     navigation::focus(model, &VERSIONS);
 }
 
 pub(crate) fn next_list(model: &mut Model) -> Vec<Effect> {
-    if model.screen == Screen::Backup {
-        model.keys.browser.next_section();
-    } else if model.keys.history.keys.is_prefix {
-        model.keys.history.next_view();
+    if model.place.screen == Screen::Backup {
+        model.cluster.keys.browser.next_section();
+    } else if model.cluster.keys.history.keys.is_prefix {
+        model.cluster.keys.history.next_view();
     } else {
         return dialog::reject(model, t!("a key has one list: H opens its folder").to_owned());
     }
-    model.keys.reading = None;
+    model.cluster.keys.reading = None;
     Vec::new()
 }
 
 pub(crate) fn effects(model: &mut Model) -> Option<Effect> {
     let wanted = wanted(model);
-    if wanted.as_ref() == model.keys.reading.as_ref().map(|reading| &reading.query) {
+    if wanted.as_ref() == model.cluster.keys.reading.as_ref().map(|reading| &reading.query) {
         return None;
     }
-    model.keys.reading = wanted.clone().map(|query| Reading { query, answered_at: None, failure: None });
+    model.cluster.keys.reading = wanted.clone().map(|query| Reading { query, answered_at: None, failure: None });
     Some(Effect::Query { agent: task::agent_with_token(model), query: wanted? })
 }
 
 fn wanted(model: &Model) -> Option<Query> {
-    let keys = &model.keys;
-    let is_restoring = model.task.as_ref().is_some_and(|run| run.task.is_restore() && !run.has_ended());
-    match (model.form().map(|form| &form.action), model.screen) {
-        _ if is_restoring || !model.is_live() => None,
+    let keys = &model.cluster.keys;
+    let is_restoring = model.cluster.task.as_ref().is_some_and(|run| run.task.is_restore() && !run.has_ended());
+    match (model.form().map(|form| &form.action), model.place.screen) {
+        _ if is_restoring || !model.cluster.is_live() => None,
         (Some(AnyAction::Restore(restore)), _) => restore.awaited().cloned().map(Query::Preview),
         (_, Screen::KeyHistory) => Some(Query::History { keys: keys.history.keys.clone(), view: keys.history.view }),
         (_, Screen::Backup) => {
@@ -86,7 +91,7 @@ pub(crate) fn replied(model: &mut Model, at: WallTime, query: &Query, reply: Rep
     if wanted(model).as_ref() != Some(query) {
         return false;
     }
-    let keys = &mut model.keys;
+    let keys = &mut model.cluster.keys;
     let Some(reading) = &mut keys.reading else { return false };
     reading.answered_at = Some(at);
     match (reply, query) {

@@ -21,13 +21,13 @@ pub(super) struct Departure {
 
 impl Departure {
     pub(super) fn of(model: &Model, node: &str) -> Self {
-        let status_before = model.members.find(Pool::Lan, node).map(|member| member.state.status);
+        let status_before = model.cluster.members.find(Pool::Lan, node).map(|member| member.state.status);
         Self { status_before, was_in_raft: is_in_raft(model, node) }
     }
 
     pub(super) fn follow(&self, model: &Model, operation: &mut Operation) {
         let now = model.now;
-        let member = model.members.find(Pool::Lan, &operation.subject);
+        let member = model.cluster.members.find(Pool::Lan, &operation.subject);
         let prunes = matches!(operation.request, ChangeRequest::ForceLeave { prune: true, .. });
         let status = member.map(|member| member.state.status);
         if let Some(status) = status.filter(|status| Some(*status) != self.status_before) {
@@ -58,8 +58,8 @@ impl Departure {
             };
             return operation.end(now, Mark::Good, text);
         }
-        let is_own = operation.kind() == OperationKind::Leave && model.agent_node() == operation.subject;
-        let is_cut = matches!(model.agent().map(|agent| &agent.connection), Some(ConnectionState::Lost { .. }));
+        let is_own = operation.kind() == OperationKind::Leave && model.cluster.agent_node() == operation.subject;
+        let is_cut = matches!(model.cluster.agent().map(|agent| &agent.connection), Some(ConnectionState::Lost { .. }));
         if is_own && is_cut && operation.accepted.is_some() {
             let node = &operation.subject;
             let text = t!("{node} left and its agent stopped; no other agent is connected to confirm it", node);
@@ -70,5 +70,5 @@ impl Departure {
 }
 
 fn is_in_raft(model: &Model, node: &str) -> bool {
-    model.raft.peers.iter().any(|peer| peer.node == node)
+    model.cluster.raft.peers.iter().any(|peer| peer.node == node)
 }

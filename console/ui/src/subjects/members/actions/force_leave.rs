@@ -63,7 +63,7 @@ impl DialogAction for ForceLeave {
     }
 
     fn impact(&self, model: &Model) -> Option<QuorumImpact> {
-        impact::leaving(&model.servers, &self.node, true)
+        impact::leaving(&model.cluster.servers, &self.node, true)
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
@@ -83,7 +83,7 @@ impl DialogAction for ForceLeave {
             lines.push(vec![mark, view.text(format!(" {words}"))]);
         }
         lines.push(Vec::new());
-        let has_leader = model.raft.leader_info().is_some();
+        let has_leader = model.cluster.raft.leader_info().is_some();
         lines.extend(view.sentences(&consequences::force_leave(has_leader)));
         lines
     }

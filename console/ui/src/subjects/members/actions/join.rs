@@ -43,12 +43,15 @@ pub struct Join {
 }
 
 fn open(model: &Model) -> Result<Opening, String> {
-    let is_uncertain =
-        model.agent().is_some_and(|agent| agent.route != Route::Direct && agent.kind == Some(AgentKind::HashiCorp));
+    let is_uncertain = model
+        .cluster
+        .agent()
+        .is_some_and(|agent| agent.route != Route::Direct && agent.kind == Some(AgentKind::HashiCorp));
     if is_uncertain {
         return Err(t!("a proxy may lead a join to any agent: use a node's own address or ssh://").to_owned());
     }
-    Ok(Join { addresses: TextField::long(""), pool: model.members.pool, probe_result: None, members_before: 0 }.into())
+    Ok(Join { addresses: TextField::long(""), pool: model.cluster.members.pool, probe_result: None, members_before: 0 }
+        .into())
 }
 
 impl DialogAction for Join {
@@ -57,7 +60,7 @@ impl DialogAction for Join {
     }
 
     fn title(&self, model: &Model) -> Title {
-        let rest = t!("through {node}, {address}", node = model.agent_node(), address = agent_address(model));
+        let rest = t!("through {node}, {address}", node = model.cluster.agent_node(), address = agent_address(model));
         Title { rest, ..Title::default() }
     }
 
@@ -122,20 +125,20 @@ impl DialogAction for Join {
         let mut addresses = self.valid_addresses().into_iter();
         // Without an address yet, this is the start of the command.
         let first = self.request(addresses.next().unwrap_or_default());
-        let command = command_at(model, model.agent_node(), agent_address(model), false, &first);
+        let command = command_at(model, model.cluster.agent_node(), agent_address(model), false, &first);
         Some(addresses.fold(command, |command, address| format!("{command} {}", quoted(address))))
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
         Some(Plan::Send(Delivery {
-            to: Destination { agent: model.active, address: None },
-            node: Some(model.agent_node().to_owned()),
+            to: Destination { agent: model.cluster.active, address: None },
+            node: Some(model.cluster.agent_node().to_owned()),
             requests: self.valid_addresses().into_iter().map(|address| self.request(address)).collect(),
         }))
     }
 
     fn begin(&mut self, model: &mut Model) {
-        self.members_before = model.members.count(self.pool);
+        self.members_before = model.cluster.members.count(self.pool);
     }
 
     fn operation_title(&self, operation: &Operation) -> String {
@@ -147,8 +150,8 @@ impl DialogAction for Join {
         let Some(accepted) = operation.accepted else { return expire(model, operation, false) };
         let address = &operation.subject;
         let host = address.rsplit_once(':').filter(|_| address.matches(':').count() == 1).map_or(&**address, |it| it.0);
-        let count = model.members.count(self.pool);
-        let joined = model.members.of(self.pool).find(|member| {
+        let count = model.cluster.members.count(self.pool);
+        let joined = model.cluster.members.of(self.pool).find(|member| {
             member.state.status == MemberStatus::Alive && (member.state.address == host || member.state.name == host)
         });
         let came = count.saturating_sub(self.members_before);
@@ -209,7 +212,7 @@ impl Join {
             }
         }
         let host = full.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
-        let known = model.members.of(self.pool).filter(|m| m.state.address == host || m.node() == host);
+        let known = model.cluster.members.of(self.pool).filter(|m| m.state.address == host || m.node() == host);
         // Several members can have had this address. Prefers one that is alive.
         let known = known.min_by_key(|m| m.state.status);
         let (mark, text) = match known {

@@ -45,7 +45,7 @@ impl DialogAction for Leave {
     }
 
     fn title(&self, model: &Model) -> Title {
-        let cluster = model.datacenter.as_deref().unwrap_or(t!("the cluster"));
+        let cluster = model.cluster.datacenter.as_deref().unwrap_or(t!("the cluster"));
         Title {
             target: self.agent.node.clone(),
             rest: t!(": it leaves {cluster} and its agent process STOPS", cluster),
@@ -81,7 +81,7 @@ impl DialogAction for Leave {
     }
 
     fn impact(&self, model: &Model) -> Option<QuorumImpact> {
-        impact::leaving(&model.servers, &self.agent.node, false)
+        impact::leaving(&model.cluster.servers, &self.agent.node, false)
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
@@ -97,7 +97,7 @@ impl DialogAction for Leave {
             t!(", or run the command below on its host"),
         ));
         lines.push(Vec::new());
-        let removes_dead = model.raft.autopilot_limits.map(|limits| limits.removes_dead);
+        let removes_dead = model.cluster.raft.autopilot_limits.map(|limits| limits.removes_dead);
         lines.extend(view.sentences(&consequences::leave(self.impact(model).is_some(), removes_dead)));
         lines
     }

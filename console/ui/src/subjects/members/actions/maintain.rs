@@ -70,7 +70,7 @@ fn target(model: &Model) -> Option<(String, Option<ServiceInstance>)> {
 
 /// Why maintenance mode is unavailable for this node, if it is.
 fn unavailable_reason(model: &Model, node: &str) -> Option<String> {
-    match model.members.find(Pool::Lan, node).map(|member| member.state.status) {
+    match model.cluster.members.find(Pool::Lan, node).map(|member| member.state.status) {
         Some(status) if OperationKind::Maintain.applies_to(status) => None,
         Some(status) => {
             let word = status_word(status);
@@ -222,7 +222,7 @@ impl Maintain {
     }
 
     fn is_on(&self, model: &Model) -> bool {
-        model.checks.is_in_maintenance(&self.agent.node, self.scope().map(|service| service.id.as_str()))
+        model.cluster.checks.is_in_maintenance(&self.agent.node, self.scope().map(|service| service.id.as_str()))
     }
 
     /// `web on web-1`, or only the node.

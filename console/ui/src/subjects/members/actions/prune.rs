@@ -48,11 +48,11 @@ impl DialogAction for Prune {
     }
 
     fn impact(&self, model: &Model) -> Option<QuorumImpact> {
-        impact::leaving(&model.servers, &self.node, true)
+        impact::leaving(&model.cluster.servers, &self.node, true)
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let has_leader = view.model().raft.leader_info().is_some();
+        let has_leader = view.model().cluster.raft.leader_info().is_some();
         let mut lines = view.impact(self);
         lines.extend(match view.blocked_reason() {
             Some(why) => view.marked(Mark::Failed, why),

@@ -22,7 +22,7 @@ use crate::view::dialog::{DialogView, Line};
 const RETURN_US: u64 = 75_000_000;
 
 pub(crate) const DEFINITION: Definition = Definition {
-    offered_if: Some(|model| model.screen == Screen::Raft && open(model).is_ok()),
+    offered_if: Some(|model| model.place.screen == Screen::Raft && open(model).is_ok()),
     usage: |program, _| Some(format!("{program} operator raft remove-peer -id=ID")),
     ..Definition::new(|| t!("Remove from Raft"), open)
 };
@@ -72,7 +72,7 @@ impl DialogAction for RemovePeer {
     }
 
     fn impact(&self, model: &Model) -> Option<QuorumImpact> {
-        impact::leaving(&model.servers, &self.raft_id, true)
+        impact::leaving(&model.cluster.servers, &self.raft_id, true)
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
@@ -84,7 +84,7 @@ impl DialogAction for RemovePeer {
             return lines;
         }
         let up = find_server(model, &self.raft_id).and_then(|row| row.up);
-        let has_leader = model.raft.leader_info().is_some();
+        let has_leader = model.cluster.raft.leader_info().is_some();
         lines.extend(view.sentences(&consequences::remove_peer(name, up, has_leader)));
         lines
     }
@@ -102,9 +102,9 @@ impl DialogAction for RemovePeer {
         let now = model.now;
         let is_there = find_server(model, &self.raft_id).is_some();
         let name = operation.subject.clone();
-        let member = model.members.find(Pool::Lan, &name).map(|member| member.state.status);
+        let member = model.cluster.members.find(Pool::Lan, &name).map(|member| member.state.status);
         let runs = matches!(member, Some(MemberStatus::Alive | MemberStatus::Suspect));
-        let quorum = Quorum::of(&model.servers);
+        let quorum = Quorum::of(&model.cluster.servers);
         let voters = quorum.voters;
         let need = quorum.need();
         let up = quorum.up;

@@ -31,7 +31,7 @@ const TRANSFER_US: u64 = 15_000_000;
 const FIRST_COMMIT_US: u64 = 1_000_000;
 
 pub(crate) const DEFINITION: Definition = Definition {
-    offered_if: Some(|model| model.screen == Screen::Raft && open(model).is_ok()),
+    offered_if: Some(|model| model.place.screen == Screen::Raft && open(model).is_ok()),
     needs_local_agent: true,
     usage: |program, _| Some(format!("{program} operator raft transfer-leader")),
     ..Definition::new(|| t!("Transfer leadership"), open)
@@ -49,13 +49,13 @@ pub struct Transfer {
 }
 
 fn open(model: &Model) -> Result<Opening, String> {
-    if model.raft.leader_info().is_none() {
+    if model.cluster.raft.leader_info().is_none() {
         return Err(t!("there is no leader: nothing to transfer").to_owned());
     }
     if transfer_targets(model).next().is_none() {
         return Err(t!("there is no other voter to transfer to").to_owned());
     }
-    let from = model.raft.leader_name().unwrap_or_default().to_owned();
+    let from = model.cluster.raft.leader_name().unwrap_or_default().to_owned();
     let target = selected_server(model).filter(|row| row.in_raft).map(|row| row.id.clone());
     let mut action = Transfer { from, target, leader_before: None, term_before: None };
     if action.blocked_reason(model).is_some() {
@@ -101,15 +101,15 @@ impl DialogAction for Transfer {
     }
 
     fn retarget(&mut self, model: &Model) -> bool {
-        let leader = model.raft.leader_name().unwrap_or_default();
+        let leader = model.cluster.raft.leader_name().unwrap_or_default();
         std::mem::replace(&mut self.from, leader.to_owned()) != leader
     }
 
     fn blocked_reason(&self, model: &Model) -> Option<String> {
-        if model.raft.leader_info().is_none() {
+        if model.cluster.raft.leader_info().is_none() {
             return Some(t!("there is no leader: wait for the election").to_owned());
         }
-        if !model.raft.has_leader() {
+        if !model.cluster.raft.has_leader() {
             return Some(t!("the leader has no quorum: it cannot transfer the leadership").to_owned());
         }
         let target = self.target.as_deref()?;
@@ -121,7 +121,7 @@ impl DialogAction for Transfer {
             () if row.role == ServerRole::Leader => Some(t!("{name} leads already", name)),
             () if row.vote != Some(true) => Some(t!("{name} has no vote", name)),
             () if row.up == Some(false) => {
-                let member = model.members.find(Pool::Lan, &row.node);
+                let member = model.cluster.members.find(Pool::Lan, &row.node);
                 let word = member.map_or("down", |member| status_word(member.state.status));
                 Some(t!("{name} is {word}: it cannot lead", name, word))
             }
@@ -140,7 +140,7 @@ impl DialogAction for Transfer {
         } else {
             lines.extend(view.sentences(&consequences::successor(None)));
         }
-        let last_gap = match model.raft.last_outage {
+        let last_gap = match model.cluster.raft.last_outage {
             Some(OutageDuration::Millis(ms)) => Some(ms),
             Some(OutageDuration::Unknown) | None => None,
         };
@@ -158,7 +158,7 @@ impl DialogAction for Transfer {
 
     fn begin(&mut self, model: &mut Model) {
         self.leader_before = leader(model);
-        self.term_before = model.raft.term;
+        self.term_before = model.cluster.raft.term;
     }
 
     fn operation_title(&self, _operation: &Operation) -> String {
@@ -179,13 +179,14 @@ impl DialogAction for Transfer {
             }
             return;
         };
-        let name = model.raft.leader_name().unwrap_or_default().to_owned();
-        let is_new_term = model.raft.term > self.term_before;
-        let term = model.raft.term.filter(|_| is_new_term).map_or(String::new(), |term| t!(" term {term}", term));
+        let name = model.cluster.raft.leader_name().unwrap_or_default().to_owned();
+        let is_new_term = model.cluster.raft.term > self.term_before;
+        let term =
+            model.cluster.raft.term.filter(|_| is_new_term).map_or(String::new(), |term| t!(" term {term}", term));
         let wanted = self.target.as_deref().filter(|to| *to != leads);
         if self.leader_before.as_ref() != Some(&leads) {
-            let since = model.raft.leader_info().and_then(|leader| leader.since);
-            let gap = match outage_before(model, model.raft.term) {
+            let since = model.cluster.raft.leader_info().and_then(|leader| leader.since);
+            let gap = match outage_before(model, model.cluster.raft.term) {
                 Some(OutageDuration::Millis(ms)) => t!(", no writes for {time}", time = format::millis(ms)),
                 None if since.is_some_and(|since| now.micros_since(since) < FIRST_COMMIT_US) => return,
                 Some(OutageDuration::Unknown) | None => String::new(),
@@ -238,7 +239,7 @@ impl Transfer {
 
 /// `from srv-1, which leads term 41 for 3h12m`
 fn current_leader(model: &Model) -> String {
-    let raft = &model.raft;
+    let raft = &model.cluster.raft;
     let Some(name) = raft.leader_name() else { return t!("no server leads now").to_owned() };
     let term = raft.term.map_or(String::new(), |term| t!(" term {term}", term));
     let since = raft.leader_info().and_then(|leader_info| leader_info.since);
@@ -249,25 +250,25 @@ fn current_leader(model: &Model) -> String {
 
 /// Voters other than the leader, in row order.
 fn transfer_targets(model: &Model) -> impl Iterator<Item = &ServerRow> {
-    model.servers.iter().filter(|row| row.vote == Some(true) && model.raft.leader_id() != Some(&row.id))
+    model.cluster.servers.iter().filter(|row| row.vote == Some(true) && model.cluster.raft.leader_id() != Some(&row.id))
 }
 
 /// Raft ID of the leader, or its name or address while the ID is unknown.
 fn leader(model: &Model) -> Option<String> {
-    let info = model.raft.leader_info()?;
+    let info = model.cluster.raft.leader_info()?;
     info.id.clone().or_else(|| info.node.clone()).or_else(|| info.address.clone())
 }
 
 /// How long no write succeeded before the leader of this term committed; `None` until it has.
 fn outage_before(model: &Model, term: Option<u64>) -> Option<OutageDuration> {
     let won = |election: &&Election| Some(election.term) == term && election.outcome == Outcome::Won;
-    model.raft.elections.newest().find(won)?.outage
+    model.cluster.raft.elections.newest().find(won)?.outage
 }
 
 /// The version of the agent in use, if it is one of HashiCorp's that has no endpoint for a leadership transfer.
 pub fn version_without_transfer(model: &Model) -> Option<&str> {
-    model.agent().filter(|agent| agent.kind == Some(AgentKind::HashiCorp))?;
-    let version = &model.identity()?.version;
+    model.cluster.agent().filter(|agent| agent.kind == Some(AgentKind::HashiCorp))?;
+    let version = &model.cluster.identity()?.version;
     let mut numbers = version.split('.').map(|part| part.parse::<u32>().ok());
     ((numbers.next()??, numbers.next()??) < TRANSFER_SINCE).then_some(version)
 }

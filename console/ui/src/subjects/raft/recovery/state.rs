@@ -15,16 +15,16 @@ pub const FILE: &str = "peers.json";
 
 /// Whether the recovery pane is offered.
 pub fn is_due(model: &Model) -> bool {
-    let has_peers = model.servers.iter().any(|row| row.in_raft);
-    let is_stuck = match model.verdict() {
+    let has_peers = model.cluster.servers.iter().any(|row| row.in_raft);
+    let is_stuck = match model.cluster.verdict() {
         Verdict::NoQuorum { .. } => true,
         Verdict::NoLeader { .. } | Verdict::Unseen { .. } => {
-            model.raft.leaderless_ms(model.now).is_none_or(|ms| ms > LEADERLESS_MS)
+            model.cluster.raft.leaderless_ms(model.now).is_none_or(|ms| ms > LEADERLESS_MS)
         }
-        _ => !model.is_live(),
+        _ => !model.cluster.is_live(),
     };
     // A removed agent does not need a new cluster.
-    has_peers && is_stuck && !model.is_outside_raft()
+    has_peers && is_stuck && !model.cluster.is_outside_raft()
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -42,7 +42,7 @@ pub struct Plan<'m> {
 
 impl<'m> Plan<'m> {
     pub fn of(model: &'m Model) -> Self {
-        let mut rows: Vec<&ServerRow> = model.servers.iter().filter(|row| row.in_raft).collect();
+        let mut rows: Vec<&ServerRow> = model.cluster.servers.iter().filter(|row| row.in_raft).collect();
         rows.sort_by_key(|row| row.up != Some(true));
         let survivors = || rows.iter().copied().filter(|row| row.up == Some(true));
         // A survivor with an unknown index may be ahead.
@@ -54,7 +54,7 @@ impl<'m> Plan<'m> {
         let lost = rows.iter().copied().filter(|row| row.up != Some(true));
         let ahead =
             lost.max_by_key(|row| row.progress.last_log).filter(|row| last.is_some() && row.progress.last_log > last);
-        Self { quorum: Quorum::of(&model.servers), furthest, ahead, seen, rows }
+        Self { quorum: Quorum::of(&model.cluster.servers), furthest, ahead, seen, rows }
     }
 
     /// The missing voters that are not known to have stopped, if they are enough to go on as a cluster of their own.
@@ -95,6 +95,7 @@ mod tests {
     use shared_cluster::raft::ServerProgress;
 
     use super::*;
+    use crate::model::cluster::Cluster;
 
     /// Servers by state and last index: `u12` is up, `x9` down, `l3` a live learner; `u` has no index.
     fn model(spec: &str) -> Model {
@@ -108,7 +109,8 @@ mod tests {
             progress: ServerProgress { term: Some(1), last_log: word[1..].parse().ok(), ..ServerProgress::default() },
             ..ServerRow::default()
         };
-        Model { servers: spec.split(' ').enumerate().map(row).collect(), ..Model::default() }
+        let servers = spec.split(' ').enumerate().map(row).collect();
+        Model { cluster: Cluster { servers, ..Cluster::default() }, ..Model::default() }
     }
 
     #[track_caller]

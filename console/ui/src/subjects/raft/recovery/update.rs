@@ -6,7 +6,8 @@ use shared_text::t;
 use shared_time::WallTime;
 
 use super::state::{FILE, Plan};
-use crate::model::{Model, StatusMessage};
+use crate::model::Model;
+use crate::model::place::StatusMessage;
 use crate::msg::Effect;
 use crate::subjects::events::state::{Kind, NewEntry};
 
@@ -15,7 +16,7 @@ pub(crate) fn save(model: &mut Model) -> Vec<Effect> {
         Some(text) => vec![Effect::Save { name: FILE.to_owned(), text }],
         None => {
             let text = t!("there is no peers.json to save: no live voter with a known ID").to_owned();
-            model.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
+            model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
             Vec::new()
         }
     }
@@ -28,7 +29,7 @@ pub(crate) fn saved(model: &mut Model, at: WallTime, result: Result<String, Stri
         Ok(place) => (Mark::Good, Level::Info, t!("saved as {place}", place)),
         Err(why) => (Mark::Failed, Level::Warn, t!("not saved: {why}", why)),
     };
-    model.status_message = Some(StatusMessage { at, mark, text: text.clone() });
-    model.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text });
+    model.place.status_message = Some(StatusMessage { at, mark, text: text.clone() });
+    model.cluster.event_log.push(NewEntry { at, node: "you".into(), kind: Kind::Action, level, mark, text });
     true
 }

@@ -63,7 +63,7 @@ impl RecoveryView<'_> {
         let plan = self.plan;
         let theme = self.scene.theme;
         let mut lines = Vec::new();
-        if let Some(rows) = plan.other_side(&self.scene.model.raft) {
+        if let Some(rows) = plan.other_side(&self.scene.model.cluster.raft) {
             let names = rows.iter().map(|row| row.name()).collect::<Vec<_>>().join(", ");
             let text = t!(
                 "{names} may be running, with a leader, behind a partition. Check on their hosts first: these steps \

@@ -1,0 +1,72 @@
+//! An agent that the console is connected to, or has found.
+
+use std::collections::BTreeSet;
+
+use shared_api::address;
+use shared_events::{CertificateExpiry, Protection};
+use shared_time::WallTime;
+
+use super::discovery::Discovered;
+use crate::connection::{AgentKind, ConnectionState, Identity, Listing, RetryJoin, Route};
+use crate::subjects::raft::witness::Witness;
+
+/// An agent that was given at the start, or discovered.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Agent {
+    pub address: String,
+    pub connection: ConnectionState,
+    /// Time of the last event or response.
+    pub last_contact: Option<WallTime>,
+    /// Time when the connection was lost, while it is.
+    pub lost_at: Option<WallTime>,
+    /// Its address has refused connections since this time.
+    pub refused_since: Option<WallTime>,
+    pub witness: Option<Witness>,
+    pub rtt_us: Option<u64>,
+    pub kind: Option<AgentKind>,
+    /// Version of a Quorate agent, such as `0.1.0`.
+    pub version: Option<String>,
+    pub identity: Option<Identity>,
+    /// Start time of a Quorate agent's process.
+    pub started: Option<WallTime>,
+    /// The protection of a Quorate agent.
+    pub protection: Option<Protection>,
+    pub certificates: Vec<CertificateExpiry>,
+    pub retry_join: RetryJoin,
+    /// The lists of which this agent says that ACLs hide rows.
+    pub filtered: BTreeSet<Listing>,
+    /// Found in the member list. Connected with the settings of another agent.
+    pub discovered: Option<Discovered>,
+    pub route: Route,
+    /// Whether the token may change anything, and when that was last asked.
+    pub can_write: Option<bool>,
+    pub authorized_at: Option<WallTime>,
+    /// Go's count of allocations, during a rolling restart.
+    pub allocations: Option<u64>,
+}
+
+impl Agent {
+    pub fn is_balancer(&self) -> bool {
+        matches!(self.route, Route::Balancer(_))
+    }
+
+    /// It is read through another agent or a balancer.
+    pub fn is_relayed(&self) -> bool {
+        address::node(&self.address).is_some()
+    }
+
+    /// Whether it can be the agent in use.
+    pub fn can_be_used(&self) -> bool {
+        self.discovered.is_none() || !self.is_relayed()
+    }
+
+    /// Its data are those of another datacenter, by `?dc=`.
+    pub fn is_remote(&self) -> bool {
+        address::datacenter(&self.address).is_some()
+    }
+
+    /// Whether this node, and no other, answers at its address.
+    pub fn is_node(&self, node: &str) -> bool {
+        !self.is_balancer() && self.identity.as_ref().is_some_and(|identity| identity.node == node)
+    }
+}

@@ -1,0 +1,228 @@
+//! The knowledge of one datacenter, and the operations that were started on it.
+//!
+//! Each list keeps its filter, order and selection beside its rows, to which they refer.
+
+use std::collections::{BTreeMap, HashMap};
+
+use shared_cluster::impact::Impact;
+use shared_cluster::quorum::Verdict;
+use shared_cluster::server::ServerRow;
+use shared_events::{Event, Pool};
+
+use super::agent::Agent;
+use super::discovery::Discovery;
+use super::operation::Operations;
+use super::task::TaskRun;
+use crate::connection::{AgentId, AgentKind, ConnectionState, Identity, Listing};
+use crate::job::Lookup;
+use crate::kind::detail::Field;
+use crate::kind::resource::Resources;
+use crate::msg::{CatalogWatch, PollError, Source};
+use crate::subjects::checks::state::Checks;
+use crate::subjects::compare::state::Compare;
+use crate::subjects::doctor::state::Doctor;
+use crate::subjects::events::state::EventLog;
+use crate::subjects::instances::state::Instances;
+use crate::subjects::keys::state::KeyValues;
+use crate::subjects::members::state::Members;
+use crate::subjects::metrics::state::Metrics;
+use crate::subjects::network::state::Network;
+use crate::subjects::overview::attention::Attention;
+use crate::subjects::raft::state::Raft;
+use crate::subjects::services::state::{HealthCounts, Service, Services};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Cluster {
+    pub agents: Vec<Agent>,
+    /// The agent whose data is on screen.
+    pub active: AgentId,
+    /// Datacenter of the displayed data. An agent of another datacenter replaces that data.
+    pub datacenter: Option<String>,
+
+    pub discovery: Discovery,
+    pub members: Members,
+    pub network: Network,
+    pub compare: Compare,
+    pub raft: Raft,
+    pub checks: Checks,
+    pub services: Services,
+    pub instances: Instances,
+    /// Left out of recordings and of the history, because values may be secrets.
+    pub keys: KeyValues,
+    pub resources: Resources,
+    pub doctor: Doctor,
+    pub metrics: Metrics,
+    /// The lookup for the open overlay, and its result once that has arrived. Left out like `keys`.
+    pub lookup: Option<(Lookup, Option<Vec<Field>>)>,
+    /// Last value sent with [`crate::msg::Effect::Watch`].
+    pub catalog_watch: CatalogWatch,
+    pub event_log: EventLog,
+    pub past_events: PastEvents,
+    /// Endpoints whose last request failed.
+    pub poll_errors: BTreeMap<Source, PollError>,
+    /// Highest event sequence number that was logged, by origin node and boot ID. Prevents duplicate entries when
+    /// several agents relay one event.
+    pub last_seqs: HashMap<(String, String), u64>,
+    /// A snapshot is arriving. Its events describe state and are not logged as new.
+    pub is_loading_snapshot: bool,
+    /// Snapshot events that are applied at the end of the snapshot.
+    pub deferred_events: Vec<Event>,
+    /// Events of agents other than the active one, held back until the displayed cluster is known.
+    pub other_agents_events: Vec<Event>,
+    /// Reason for the current snapshot, until it is logged.
+    pub reset_reason: Option<String>,
+
+    // Derived from the fields above by `update::refresh_derived`.
+    pub servers: Vec<ServerRow>,
+    pub impacts: Vec<Impact>,
+    pub attention: Attention,
+
+    /// Operations that were started here, with their progress.
+    pub operations: Operations,
+    /// Left out like `keys`: an undo holds a value.
+    pub task: Option<TaskRun>,
+    /// Last value sent with [`crate::msg::Effect::WatchProcesses`].
+    pub process_watch: Vec<AgentId>,
+    /// A token was asked for because the agent refused. Later ones are asked for by a key.
+    pub was_token_asked: bool,
+}
+
+impl Cluster {
+    pub fn agent(&self) -> Option<&Agent> {
+        self.agents.get(usize::from(self.active.0))
+    }
+
+    pub fn agent_mut(&mut self, id: AgentId) -> Option<&mut Agent> {
+        self.agents.get_mut(usize::from(id.0))
+    }
+
+    /// Whether another agent could be the one in use.
+    pub fn has_other_agent(&self) -> bool {
+        self.agents.iter().filter(|agent| agent.can_be_used()).count() > 1
+    }
+
+    pub fn identity(&self) -> Option<&Identity> {
+        self.agent()?.identity.as_ref()
+    }
+
+    /// Node name of an agent; empty until known.
+    pub fn node_of(&self, id: AgentId) -> &str {
+        let identity = self.agents.get(usize::from(id.0)).and_then(|agent| agent.identity.as_ref());
+        identity.map_or("", |identity| identity.node.as_str())
+    }
+
+    /// Whether a node belongs to the displayed cluster.
+    pub fn knows_node(&self, node: &str) -> bool {
+        !node.is_empty()
+            && (self.raft.peers.iter().any(|peer| peer.node == node) || self.members.find(Pool::Lan, node).is_some())
+    }
+
+    /// Node name of the active agent; empty until known.
+    pub fn agent_node(&self) -> &str {
+        self.identity().map_or("", |identity| identity.node.as_str())
+    }
+
+    /// The program that has Consul's commands on the host of the agent in use.
+    pub fn program(&self) -> &'static str {
+        if self.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp) { "consul" } else { "agent" }
+    }
+
+    pub fn is_live(&self) -> bool {
+        self.agent().is_some_and(|agent| matches!(agent.connection, ConnectionState::Live { .. }))
+    }
+
+    /// At least one snapshot was received, however old.
+    pub fn has_data(&self) -> bool {
+        self.members.known || self.raft.peers_known
+    }
+
+    /// Whether the agent in use refuses what every token of an operator may read.
+    pub fn is_refused(&self) -> bool {
+        match self.agent().map(|agent| &agent.connection) {
+            Some(ConnectionState::Live { .. }) => self.is_forbidden(Source::Identity),
+            Some(ConnectionState::Lost { error, .. }) => error.needs_token(),
+            _ => false,
+        }
+    }
+
+    /// The last request to this endpoint got a 403.
+    pub fn is_forbidden(&self, source: Source) -> bool {
+        self.poll_errors.get(&source) == Some(&PollError::Forbidden)
+    }
+
+    /// Whether the cluster has access control, so that lists lack what the token may not read. Gossip says so.
+    pub fn has_access_control(&self) -> bool {
+        let is_on = |tag: &String| tag == "1";
+        self.is_refused() || self.members.lan().any(|member| member.state.tags.get("acls").is_some_and(is_on))
+    }
+
+    pub fn set_filtered(&mut self, agent: AgentId, list: Listing, is_filtered: bool) {
+        let Some(agent) = self.agent_mut(agent) else { return };
+        if is_filtered {
+            agent.filtered.insert(list)
+        } else {
+            agent.filtered.remove(&list)
+        };
+    }
+
+    /// The token may not read any member: with `node:read`, an agent lists at least itself.
+    pub fn sees_no_members(&self) -> bool {
+        self.members.known && self.members.counts.total() == 0
+    }
+
+    /// Whether an empty list of services or checks means that the token may not read them: every server has some.
+    pub fn may_hide_catalog(&self) -> bool {
+        self.sees_no_members() || self.has_access_control()
+    }
+
+    /// The token may not read any service: every server registers one.
+    pub fn sees_no_services(&self) -> bool {
+        self.services.count() == 0 && self.may_hide_catalog()
+    }
+
+    /// The token may not read any check: every node has one.
+    pub fn sees_no_checks(&self) -> bool {
+        self.checks.rows().is_empty() && self.may_hide_catalog()
+    }
+
+    /// The instances of a service by health. A service has at least one, unless the token may not read their nodes.
+    pub fn counts_of(&self, service: &Service) -> Option<HealthCounts> {
+        service.counts.filter(|counts| counts.total() > 0 || !self.may_hide_catalog())
+    }
+
+    pub fn verdict(&self) -> Verdict {
+        if self.is_catching_up() { Verdict::Waiting } else { Verdict::of(&self.servers, &self.raft) }
+    }
+
+    /// Whether the token may read which servers have a vote.
+    pub fn are_votes_known(&self) -> bool {
+        self.servers.iter().all(|server| !server.in_raft || server.vote.is_some())
+    }
+
+    /// The console is connected again, and the picture is still that from before.
+    pub fn is_catching_up(&self) -> bool {
+        self.is_live() && self.raft.unobserved_since.is_some()
+    }
+
+    /// The active agent is a server outside the Raft configuration, and no other agent shows the cluster.
+    pub fn is_outside_raft(&self) -> bool {
+        self.verdict() == Verdict::NotInRaft
+    }
+
+    /// The verdict rests on one agent, in a cluster that has more servers.
+    pub fn has_one_witness(&self) -> bool {
+        let is_alone = |peer| self.raft.report_of(peer).is_some();
+        self.raft.reports.len() == 1 && !self.raft.peers.iter().all(is_alone)
+    }
+}
+
+/// The events that a Quorate agent has buffered from before the console connected.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum PastEvents {
+    #[default]
+    Awaited,
+    /// Received, but not in the event log yet.
+    Pending(Box<EventLog>),
+    Logged,
+    Unavailable,
+}
