@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use console_ui::connection::{ConnectionError, ConnectionState, Listing};
 use console_ui::polled::Polled;
+use serde_json::json;
 
+use crate::dev_agent::DevAgent;
 use crate::fake_agent::{FakeAgent, Reply, Request, TestClient, hashicorp, status};
 use crate::fixture;
 use crate::pty::run_without_terminal;
@@ -115,4 +117,22 @@ fn title_of_a_list_says_that_rows_are_hidden() {
         scenario.polled(60_200, Polled::FilteredByAcls { list, is_filtered: false });
         assert_hides(&mut scenario, &["ACLs hide"]);
     }
+}
+
+#[test]
+fn roles_are_listed_on_screen_and_for_scripts() {
+    let agent = DevAgent::start("");
+    agent.put("acl/policy", r#"{"Name": "app"}"#);
+    let body = r#"{"Name": "deployer", "Policies": [{"Name": "app"}], "ServiceIdentities": [{"ServiceName": "web"}]}"#;
+    let id = &agent.put("acl/role", body)["ID"];
+
+    let (code, output) = agent.run(&["roles", "--json"]);
+    let expected = json!([{"name": "deployer", "grants": "app service:web", "description": null, "id": id}]);
+    assert_eq!((code, serde_json::from_str(&output).ok()), (Some(0), Some(expected)), "{output}");
+
+    let console = agent.console();
+    console.press("0\t\t\t\t");
+    console.wait_for_text("deployer");
+    console.press("\r");
+    console.wait_for_text("grants        service:web");
 }

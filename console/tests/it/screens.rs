@@ -6,6 +6,7 @@
 use console_ui::polled::Polled;
 use console_ui::subjects::access::auth_methods::AUTH_METHODS;
 use console_ui::subjects::access::policies::POLICIES;
+use console_ui::subjects::access::roles::ROLES;
 use console_ui::subjects::access::sessions::SESSIONS;
 use console_ui::subjects::access::tokens::TOKENS;
 use console_ui::subjects::metrics::state::Sample;
@@ -294,6 +295,8 @@ pub(crate) fn working_day() -> Scenario {
     scenario.polled(180_000, fixture::listed(&TOKENS, &token));
     scenario.polled(180_000, fixture::listed(&POLICIES, &json!([{"ID": fixture::IDS[2], "Name": "app"}])));
     scenario.polled(180_000, fixture::listed(&AUTH_METHODS, &json!([{"Name": "nomad", "Type": "jwt"}])));
+    let role = json!([{"ID": "1", "Name": "deployer", "Policies": [{"Name": "app"}]}]);
+    scenario.polled(180_000, fixture::listed(&ROLES, &role));
     scenario
 }
 
@@ -302,6 +305,7 @@ fn metrics_and_access() {
     for size in [(120, 36), (80, 24)] {
         check("working_day", working_day, &["1", "9", "0"], size);
     }
+    check("working_day", working_day, &["0 tab tab tab tab"], (80, 24));
 }
 
 #[test]

@@ -46,4 +46,5 @@ pub(crate) static KINDS: &[&ObjectKind] = &[
     &access::tokens::TOKENS,
     &access::policies::POLICIES,
     &access::auth_methods::AUTH_METHODS,
+    &access::roles::ROLES,
 ];

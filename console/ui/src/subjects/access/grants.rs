@@ -5,6 +5,7 @@ use shared_api::acl::{Link, NodeIdentity, ServiceIdentity, TemplatedPolicy};
 use shared_text::t;
 
 use super::policies::POLICIES;
+use super::roles::ROLES;
 use crate::kind::ObjectKind;
 use crate::kind::detail::Field;
 
@@ -22,7 +23,7 @@ impl Grants {
     /// The policies, then the roles and identities with their kinds. Each has the kind and the key of its object.
     fn all(&self) -> impl Iterator<Item = (String, Option<(&'static ObjectKind, &String)>)> {
         let policies = self.policies.iter().flatten().map(|it| (it.name.clone(), Some((&POLICIES, &it.id))));
-        let roles = self.roles.iter().flatten().map(|it| (format!("role:{}", it.name), None));
+        let roles = self.roles.iter().flatten().map(|it| (format!("role:{}", it.name), Some((&ROLES, &it.id))));
         let services = self.service_identities.iter().flatten().map(|it| format!("service:{}", it.service));
         let nodes = self.node_identities.iter().flatten().map(|it| format!("node:{}", it.node));
         let templates = self.templated_policies.iter().flatten().map(TemplatedPolicy::label);

@@ -4,6 +4,7 @@ pub mod actions;
 pub mod auth_methods;
 mod grants;
 pub mod policies;
+pub mod roles;
 pub mod sessions;
 pub mod tokens;
 pub(crate) mod view;

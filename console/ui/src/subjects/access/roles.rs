@@ -1,0 +1,67 @@
+//! Roles, and what they grant.
+
+use serde::{Deserialize, Serialize};
+use shared_text::t;
+
+use super::grants::Grants;
+use crate::kind::ObjectKind;
+use crate::kind::column::Column;
+use crate::kind::detail::{Detail, Field};
+use crate::kind::resource::Resource;
+use crate::kind::verb::ListVerb;
+
+pub static ROLES: ObjectKind = ObjectKind {
+    command: |_| Some(("acl role list", String::new())),
+    verb: Some(ListVerb::new("roles", "list the roles")),
+    ..super::definition::<RoleRow>("roles", || t!("roles"))
+};
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct RoleRow {
+    #[serde(rename = "ID")]
+    id: String,
+    name: String,
+    description: String,
+    #[serde(flatten)]
+    grants: Grants,
+}
+
+impl Resource for RoleRow {
+    const PATH: &'static str = "/v1/acl/roles";
+    const PERMISSION: &'static str = "acl:read";
+    const NEEDS_ACLS: bool = true;
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::<Self>::new("NAME", &["name"], (8, 32), |_, row| row.name.as_str().into()).strong().searched(),
+        Column::<Self>::new("GRANTS", &["grants", "policy"], (10, 10), |_, row| row.grants.text().into())
+            .more(|row, test| row.grants.any_name(test))
+            .searched()
+            .grows(),
+        Column::<Self>::new("DESCRIPTION", &["description"], (11, 40), |_, row| row.description.as_str().into())
+            .searched()
+            .rank(1),
+        Column::<Self>::new("ID", &["id"], (8, 36), |_, row| row.id.as_str().into()).faint().rank(2),
+    ];
+
+    fn kind() -> &'static ObjectKind {
+        &ROLES
+    }
+
+    fn title_and_hint() -> (&'static str, &'static str) {
+        (t!("Roles"), t!("enter detail"))
+    }
+
+    fn id(&self) -> &str {
+        &self.id
+    }
+
+    fn detail(&self) -> Detail {
+        let mut fields = vec![Field::new("ID", &self.id), Field::new(t!("description"), &self.description)];
+        fields.extend(self.grants.fields());
+        Detail::new(&self.name, fields)
+    }
+
+    fn copied(&self) -> Vec<String> {
+        vec![self.id.clone(), self.name.clone()]
+    }
+}
