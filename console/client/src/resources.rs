@@ -11,7 +11,6 @@ use shared_client::Answer;
 
 use crate::agent_session::AgentSession;
 use crate::blocking_query::BlockingQuery;
-use crate::request_error::decode_error;
 use crate::selection;
 
 pub(crate) async fn follow(session: &AgentSession) -> ConnectionError {
@@ -24,8 +23,7 @@ async fn watch(session: &AgentSession, kind: &'static ObjectKind, request: ListR
     let select = |watch: &CatalogWatch| watch.lists.contains(&kind).then_some(());
     let decode = move |answer: Answer| {
         async move {
-            let body = answer.bytes().await?;
-            let response = (request.decode)(&body).map_err(|error| decode_error(request.path, &error))?;
+            let response = answer.large_json_by(|mut body| (request.decode)(&mut body), request.decode).await?;
             Ok(Polled::List(response).into())
         }
         .boxed()

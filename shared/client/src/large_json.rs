@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::{Answer, BODY_BYTES_MAX, Error, decode};
+use crate::{Answer, BODY_BYTES_MAX, Error, from_go_json};
 
 /// A smaller body is decoded as a whole, which is faster and needs no thread.
 const WHOLE_BYTES_MAX: usize = 1 << 20;
@@ -17,13 +17,23 @@ const QUEUED_CHUNKS_MAX: usize = 16;
 impl Answer {
     /// As [`Self::json`], for lists that grow with the datacenter.
     pub async fn large_json<T: DeserializeOwned + Send + 'static>(self) -> Result<T, Error> {
+        self.large_json_by(from_go_json, |body| serde_json::from_reader(BufReader::new(body))).await
+    }
+
+    /// The same with the caller's decoders, for a whole body and for a stream.
+    pub async fn large_json_by<T: Send + 'static>(
+        self,
+        whole: impl FnOnce(&[u8]) -> serde_json::Result<T>,
+        stream: fn(&mut dyn Read) -> serde_json::Result<T>,
+    ) -> Result<T, Error> {
         let url = self.url.clone();
         let (sender, decoded) = oneshot::channel();
-        let decoder = move |body: Chunks| drop(sender.send(serde_json::from_reader::<_, T>(BufReader::new(body))));
-        if let Some(body) = self.read_or_stream(Box::new(decoder)).await? {
-            return decode(url, &body);
-        }
-        match decoded.await {
+        let decoder = move |mut body: Chunks| drop(sender.send(stream(&mut body)));
+        let decoded = match self.read_or_stream(Box::new(decoder)).await? {
+            Some(body) => Ok(whole(&body)),
+            None => decoded.await,
+        };
+        match decoded {
             Ok(decoded) => decoded.map_err(|error| Error::Decode { url, cause: error.to_string() }),
             Err(_) => Err(Error::Decode { url, cause: "the decoding thread failed".to_owned() }),
         }

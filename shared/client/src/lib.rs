@@ -471,12 +471,15 @@ fn too_large(url: String) -> Error {
 }
 
 fn decode<T: DeserializeOwned>(url: String, body: &[u8]) -> Result<T, Error> {
-    // Go encodes an empty list or map as null.
-    let read = match serde_json::from_slice(body) {
+    from_go_json(body).map_err(|error| Error::Decode { url, cause: error.to_string() })
+}
+
+/// Go encodes an empty list or map as null.
+fn from_go_json<T: DeserializeOwned>(body: &[u8]) -> serde_json::Result<T> {
+    match serde_json::from_slice(body) {
         Err(error) if body.trim_ascii() == b"null" => {
             serde_json::from_slice(b"[]").or_else(|_| serde_json::from_slice(b"{}")).map_err(|_| error)
         }
         read => read,
-    };
-    read.map_err(|error| Error::Decode { url, cause: error.to_string() })
+    }
 }

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::io::{BufReader, Read};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
@@ -89,12 +90,13 @@ pub struct ListRequest {
     pub path: &'static str,
     pub permission: &'static str,
     pub(crate) needs_acls: bool,
-    pub decode: fn(&[u8]) -> serde_json::Result<ListResponse>,
+    pub decode: fn(&mut dyn Read) -> serde_json::Result<ListResponse>,
 }
 
-fn decode<R: Resource>(body: &[u8]) -> serde_json::Result<ListResponse> {
-    let rows: Vec<R> = serde_json::from_slice(body)?;
-    Ok(ListResponse { kind: R::kind(), rows: Arc::new(rows) })
+fn decode<R: Resource>(body: &mut dyn Read) -> serde_json::Result<ListResponse> {
+    // Go encodes an empty list as null.
+    let rows: Option<Vec<R>> = serde_json::from_reader(BufReader::new(body))?;
+    Ok(ListResponse { kind: R::kind(), rows: Arc::new(rows.unwrap_or_default()) })
 }
 
 /// A `Vec` of any [`Resource`].
@@ -142,7 +144,7 @@ impl<'de> Deserialize<'de> for ListResponse {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (kind, rows) = <(&ObjectKind, serde_json::Value)>::deserialize(deserializer)?;
         let request = kind.request.ok_or_else(|| Error::custom(format!("{kind:?} has no request")))?;
-        (request.decode)(rows.to_string().as_bytes()).map_err(Error::custom)
+        (request.decode)(&mut rows.to_string().as_bytes()).map_err(Error::custom)
     }
 }
 

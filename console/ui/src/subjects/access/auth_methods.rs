@@ -61,6 +61,6 @@ impl Resource for AuthMethod {
 }
 
 fn binding_rules(_: &str, body: &[u8]) -> serde_json::Result<Vec<Field>> {
-    let rules: Vec<BindingRule> = serde_json::from_slice(body)?;
+    let rules = serde_json::from_slice::<Option<Vec<BindingRule>>>(body)?.unwrap_or_default();
     Ok(Field::list(t!("grants"), rules.iter().map(|rule| (format!("{}  {}", rule.target(), rule.selector), None))))
 }

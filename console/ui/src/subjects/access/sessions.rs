@@ -92,7 +92,7 @@ struct HeldKey {
 }
 
 fn held_keys(id: &str, body: &[u8]) -> serde_json::Result<Vec<Field>> {
-    let all: Vec<HeldKey> = serde_json::from_slice(body)?;
+    let all = serde_json::from_slice::<Option<Vec<HeldKey>>>(body)?.unwrap_or_default();
     let held = all.iter().filter(|it| it.session == id);
     Ok(Field::list(t!("holds"), held.map(|it| (it.key.clone(), Some(key_ref(&it.key))))))
 }
