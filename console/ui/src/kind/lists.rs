@@ -70,6 +70,10 @@ pub trait List: Sync {
     /// Whether the row at a position matches the filter. Rows that do not are visible during a search.
     fn matches(&self, model: &Model, at: usize) -> bool;
     fn select(&self, model: &mut Model, at: usize);
+    /// Marks the selected row, or removes its mark. False if there is none, or the list takes no marks.
+    fn toggle_mark(&self, _: &mut Model) -> bool {
+        false
+    }
     fn selected_id(&self, model: &Model) -> Option<RowId>;
     /// Selects a row at the next refresh, or when the rows arrive.
     fn select_id(&self, model: &mut Model, id: &RowId);
@@ -170,6 +174,8 @@ pub trait Rows: Sync + 'static {
     const SORT: Option<usize>;
     /// Arranged before each frame. Only for lists that are short.
     const CHANGES_OFTEN: bool = false;
+    /// An action takes several rows. The first column is then [`mark_column`].
+    const TAKES_MARKS: bool = false;
 
     fn table(model: &Model) -> &TableState<Self::Key>;
     fn table_mut(model: &mut Model) -> &mut TableState<Self::Key>;
@@ -211,6 +217,17 @@ pub fn row_at<R: Rows>(model: &Model, at: usize) -> Option<&R::Row> {
 
 pub fn selected<R: Rows>(model: &Model) -> Option<&R::Row> {
     R::row(model, R::table(model).selected()?)
+}
+
+pub(crate) fn is_marked<R: Rows>(model: &Model, row: &R::Row) -> bool {
+    R::table(model).marked.iter().any(|key| R::is(row, key))
+}
+
+/// Shows the marks while there are any.
+pub(crate) const fn mark_column<R: Rows>() -> Column<R::Row> {
+    Column::<R::Row>::new("", &[], (1, 1), |model, row| if is_marked::<R>(model, row) { "*" } else { "" }.into())
+        .title(|model| (!R::table(model).marked.is_empty()).then_some("".into()))
+        .strong()
 }
 
 impl<R: Rows> List for R {
@@ -304,6 +321,17 @@ impl<R: Rows> List for R {
     fn select(&self, model: &mut Model, at: usize) {
         let key = row_at::<R>(model, at).map(R::key);
         R::table_mut(model).select(at, key);
+    }
+
+    fn toggle_mark(&self, model: &mut Model) -> bool {
+        let Some(key) = selected::<R>(model).filter(|_| R::TAKES_MARKS).map(R::key) else { return false };
+        let marked = &mut R::table_mut(model).marked;
+        if marked.contains(&key) {
+            marked.retain(|other| *other != key);
+        } else {
+            marked.push(key);
+        }
+        true
     }
 
     fn selected_id(&self, model: &Model) -> Option<RowId> {

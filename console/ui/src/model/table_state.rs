@@ -23,6 +23,8 @@ pub struct TableSettings {
 pub struct TableState<K> {
     pub settings: TableSettings,
     pub list: ListState<K>,
+    /// The rows that the user has chosen for the next action.
+    pub marked: Vec<K>,
     /// Indexes of the visible rows, in sort order.
     order: Vec<usize>,
     is_outdated: bool,
@@ -35,6 +37,7 @@ impl<K> Default for TableState<K> {
         Self {
             settings: TableSettings::default(),
             list: ListState::default(),
+            marked: Vec::new(),
             order: Vec::new(),
             is_outdated: true,
             arranged_by: None,

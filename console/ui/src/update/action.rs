@@ -15,7 +15,7 @@ use crate::model::place::{Overlay, StatusMessage};
 use crate::msg::{Action, CopyFormat, Effect, Motion, Screen, Zoom};
 use crate::subjects::keys::restore;
 use crate::subjects::raft::recovery;
-use crate::subjects::{compare, events, instances};
+use crate::subjects::{compare, events};
 use crate::text_field::Edit;
 
 pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
@@ -74,7 +74,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
             return vec![Effect::AskToken];
         }
         Action::OpenDialog(kind) => return dialog::open(model, kind),
-        Action::Mark => instances::kind::toggle_mark(model),
+        Action::Mark => selection::toggle_mark(model),
         Action::Dialog(key) => return dialog::key(model, key),
         // Handled by `update`, which knows both present and past.
         Action::TimeTravel(_) | Action::Play(_) | Action::Back | Action::Quit => {}

@@ -1,10 +1,22 @@
 //! Moves and refreshes the selection of a pane.
 
+use shared_text::t;
+
+use super::dialog;
 use crate::kind::ObjectKind;
 use crate::model::Model;
 use crate::model::list::SelectionMode;
 use crate::model::place::Overlay;
 use crate::msg::Motion;
+
+/// Marks the selected row, or removes its mark, and goes to the next one.
+pub(super) fn toggle_mark(model: &mut Model) {
+    if model.focused().list.is_some_and(|list| list.toggle_mark(model)) {
+        select(model, Motion::Down);
+    } else {
+        dialog::reject(model, t!("no instance is selected: press tab for the instances").to_owned());
+    }
+}
 
 /// Keeps this node selected on all screens, because an operation was started on it.
 pub(super) fn pin(model: &mut Model, node: &str) {

@@ -24,11 +24,11 @@ use crate::model::panes::Layout;
 use crate::model::screens::KeySet;
 use crate::model::table_state::TableState;
 use crate::model::{Model, Recording};
-use crate::msg::{Motion, NodeAgent, Screen, Source};
+use crate::msg::{NodeAgent, Screen, Source};
 use crate::subjects::checks::check_history::{CELLS, cells};
 use crate::subjects::services::state::InstanceKey;
 use crate::subjects::services::{self, layout};
-use crate::update::{dialog, navigation, selection};
+use crate::update::navigation;
 
 pub static INSTANCES: ObjectKind = ObjectKind {
     sources: &[Source::Instances],
@@ -95,18 +95,15 @@ pub static INSTANCES: ObjectKind = ObjectKind {
     ..ObjectKind::new("instances", Screen::Services, || t!("instances"))
 };
 
-struct InstanceRows;
+pub(super) struct InstanceRows;
 
 impl Rows for InstanceRows {
     type Row = Instance;
     type Key = InstanceKey;
 
+    const TAKES_MARKS: bool = true;
     const COLUMNS: &'static [Column<Instance>] = &[
-        Column::<Instance>::new("", &[], (1, 1), |model, row| {
-            if model.cluster.instances.marked.contains(&row.key()) { "*" } else { "" }.into()
-        })
-        .title(|model| (!model.cluster.instances.marked.is_empty()).then_some("".into()))
-        .strong(),
+        lists::mark_column::<Self>(),
         Column::<Instance>::new("NODE", &["node"], (6, 32), |_, row| row.node.as_str().into()).strong().searched(),
         // An ID that equals the service name adds nothing. If a node has several instances, only the ID tells them
         // apart.
@@ -200,19 +197,6 @@ pub fn mark(instance: &Instance) -> Mark {
 
 pub(crate) fn instance_ref(service: &str, node: &str, id: &str) -> ObjectRef {
     ObjectRef { scope: service.to_owned(), ..INSTANCES.object((node, id)) }
-}
-
-/// Marks the selected instance, or removes its mark, and goes to the next one.
-pub(crate) fn toggle_mark(model: &mut Model) {
-    let Some(key) = model.cluster.instances.selected().filter(|_| model.focused() == &INSTANCES).map(|row| row.key())
-    else {
-        dialog::reject(model, t!("no instance is selected: press tab for the instances").to_owned());
-        return;
-    };
-    if !model.cluster.instances.marked.remove(&key) {
-        model.cluster.instances.marked.insert(key);
-    }
-    selection::select(model, Motion::Down);
 }
 
 /// The agent that knows the check definitions of the selected instance. Only Quorate agents report them.

@@ -167,8 +167,6 @@ pub struct Instances {
     /// Texts that filters search, derived from the rows before they are filtered.
     pub texts: Arc<SearchTexts>,
     pub table: TableState<InstanceKey>,
-    /// Chosen for the next deregistration.
-    pub marked: HashSet<InstanceKey>,
 }
 
 impl Instances {
@@ -198,9 +196,6 @@ impl Instances {
 
     /// Selects another service, or none.
     pub fn select_service(&mut self, name: &str) {
-        if self.service != name {
-            self.marked.clear();
-        }
         if self.service != name {
             let mut next = Self { service: name.to_owned(), ..Self::default() };
             next.table.settings = TableSettings { filter: Filter::default(), ..self.table.settings.clone() };

@@ -9,8 +9,9 @@ use shared_text::t;
 use crate::actions::own_agent::node_agent_address;
 use crate::actions::{Definition, DialogAction, Opening, Plan};
 use crate::job::{InstanceAt, Job};
+use crate::kind::lists;
 use crate::model::Model;
-use crate::subjects::instances::kind::INSTANCES;
+use crate::subjects::instances::kind::{INSTANCES, InstanceRows};
 use crate::subjects::instances::state::Instance;
 use crate::view::dialog::{DialogView, Line};
 
@@ -42,8 +43,8 @@ fn open(model: &Model) -> Result<Opening, String> {
 /// The marked instances, or else the selected one.
 fn instances(model: &Model) -> Vec<InstanceAt> {
     let instances = &model.cluster.instances;
-    let marked = instances.rows().iter().filter(|row| instances.marked.contains(&row.key()));
-    let selected = instances.selected().filter(|_| instances.marked.is_empty() && model.focused() == &INSTANCES);
+    let marked = instances.rows().iter().filter(|row| lists::is_marked::<InstanceRows>(model, row));
+    let selected = instances.selected().filter(|_| instances.table.marked.is_empty() && model.focused() == &INSTANCES);
     let at = |row: &Instance| {
         let lives = model.cluster.members.find(Pool::Lan, &row.node).is_some_and(|member| is_up(member.state.status));
         InstanceAt {
@@ -82,7 +83,7 @@ impl DialogAction for Deregister {
     }
 
     fn begin(&mut self, model: &mut Model) {
-        model.cluster.instances.marked.clear();
+        model.cluster.instances.table.marked.clear();
     }
 }
 
