@@ -425,3 +425,12 @@ fn changes_of_agents_are_refused_through_another_datacenter() {
         assert_shows(&mut scenario, &["this needs an agent of that datacenter"]);
     }
 }
+
+#[test]
+fn cancel_can_be_chosen_after_the_words_are_typed() {
+    let mut scenario = fixture::single();
+    scenario.press("2 L");
+    scenario.type_text("lose quorum");
+    assert_eq!(scenario.press("backtab enter"), []);
+    assert!(scenario.model.place.dialog.is_none());
+}

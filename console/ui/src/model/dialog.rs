@@ -162,7 +162,11 @@ impl Form {
     }
 
     /// Moves the focus to the action once the words are complete, and away from it while they are not.
-    pub fn follow_typed_words(&mut self) {
+    pub fn follow_typed_words(&mut self, focus_before: Field) {
+        let has_chosen_cancel = self.focus == Field::Cancel && focus_before != Field::Cancel;
+        if has_chosen_cancel {
+            return;
+        }
         if matches!(self.confirmation, Confirmation::Words(_)) && matches!(self.focus, Field::Cancel | Field::Do) {
             self.focus = if self.is_unlocked() { Field::Do } else { Field::Cancel };
         }

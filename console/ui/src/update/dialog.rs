@@ -157,8 +157,9 @@ fn with_form<T>(model: &mut Model, change: impl FnOnce(&mut Form, &Model) -> T) 
 fn input(model: &mut Model, change: impl FnOnce(&mut Form, &Model)) -> Vec<Effect> {
     let probe = with_form(model, |form, model| {
         let before = form.probe();
+        let focus = form.focus;
         change(form, model);
-        form.follow_typed_words();
+        form.follow_typed_words(focus);
         let probe = form.probe();
         if probe == before {
             return None;
