@@ -188,7 +188,8 @@ impl Console {
     }
 
     pub(crate) fn resize(&self, rows: u16, cols: u16) {
-        self.screen.parser.lock().expect("no panic").screen_mut().set_size(rows, cols);
+        // With one row the emulator panics when a line of the previous, wider frame wraps.
+        self.screen.parser.lock().expect("no panic").screen_mut().set_size(rows.max(2), cols);
         self.terminal.resize(PtySize { rows, cols, pixel_width: 0, pixel_height: 0 }).expect("another size");
     }
 
