@@ -104,3 +104,23 @@ fn a_key_is_selected_when_its_folder_arrives() {
     scenario.screen(120, 36);
     assert_eq!(scenario.model.cluster.keys.selected(), Some("app/b"));
 }
+
+#[test]
+fn a_key_that_is_newer_than_the_last_look_at_its_folder_is_selected() {
+    let mut scenario = fixture::three();
+    scenario.press("8");
+    scenario.polled(61_000, Polled::Keys { folder: String::new(), names: vec!["a".into()] });
+    scenario.press("1 :");
+    scenario.type_text("goto /b");
+    scenario.screen(120, 36);
+    scenario.send(Msg::LookedUp { lookup: Lookup::Keys, details: vec![Field::new("", "b")] });
+    scenario.press("enter");
+    scenario.polled(62_000, Polled::Keys { folder: String::new(), names: vec!["a".into(), "b".into()] });
+    scenario.screen(120, 36);
+    assert_eq!(scenario.model.cluster.keys.selected(), Some("b"));
+}
+
+#[test]
+fn a_list_that_is_null_has_no_rows() {
+    assert_eq!(fixture::listed(&TOKENS, &json!(null)), fixture::listed(&TOKENS, &json!([])));
+}

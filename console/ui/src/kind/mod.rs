@@ -52,6 +52,8 @@ pub struct ObjectKind {
     pub sources: &'static [Source],
     /// Asks for more data while its screen is open.
     pub(crate) watch: fn(&Model, &mut CatalogWatch),
+    /// False while its rows are left over from the last time that its screen was open.
+    pub(crate) is_watched: fn(&Model) -> bool,
     /// Its responses are neither recorded nor kept in the history.
     pub(crate) is_confidential: bool,
     /// Whether it is incomplete if ACLs hide rows of this response.
@@ -109,6 +111,7 @@ impl ObjectKind {
             request: None,
             sources: &[],
             watch: |_, _| {},
+            is_watched: |_| true,
             is_confidential: false,
             depends_on: |_, _| false,
             list: None,

@@ -7,6 +7,9 @@ use crate::model::Model;
 use crate::model::place::Overlay;
 use crate::msg::{Effect, Screen};
 
+/// Links can form a circle. The oldest hops are forgotten.
+const TRAIL_MAX: usize = 256;
+
 /// Opens a screen as its key does, which ends the trail.
 pub(crate) fn show_screen(model: &mut Model, screen: Screen) {
     model.place.screen = screen;
@@ -48,6 +51,9 @@ pub fn follow(model: &mut Model, target: &ObjectRef) -> Vec<Effect> {
 /// Remembers the selected object before another list is opened.
 pub(crate) fn push(model: &mut Model, target: &ObjectRef) {
     let from = model.focused().selected(model);
+    if model.place.trail.len() >= TRAIL_MAX {
+        model.place.trail.remove(0);
+    }
     model.place.trail.push(Hop { from, to: target.clone() });
     model.place.overlay = Overlay::None;
 }
@@ -77,6 +83,10 @@ pub(crate) fn open_detail(model: &mut Model) -> Vec<Effect> {
 /// Selects an object, and clears a filter that hides it.
 fn reveal(model: &mut Model, target: &ObjectRef) -> Vec<Effect> {
     model.place.pinned_node = None;
+    // Old rows may lack the target, and another row would take its place.
+    if !(target.kind.is_watched)(model) {
+        (target.kind.set_scope)(model, &target.scope);
+    }
     select(model, target);
     let mut effects = refresh_derived(model);
     let is_missing = target.id.is_some() && target.kind.selected(model) != *target;

@@ -82,6 +82,7 @@ pub(super) fn run(model: &mut Model) -> Vec<Effect> {
         (Run::Action(action), None) => {
             if !works_here && let Some(screen) = screen_for(shown, action) {
                 shown.place.screen = screen;
+                shown.place.trail.clear();
             }
             update(model, Msg::Action(action))
         }

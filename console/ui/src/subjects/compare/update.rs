@@ -43,6 +43,7 @@ pub(crate) fn choose(model: &mut Model) -> Vec<Effect> {
 pub(crate) fn show(model: &mut Model) {
     model.place.focus.insert(Screen::Network, &COMPARE);
     model.place.screen = Screen::Network;
+    model.place.trail.clear();
     model.place.zoomed = false;
 }
 

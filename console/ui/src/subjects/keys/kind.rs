@@ -25,6 +25,7 @@ pub static KEYS: ObjectKind = ObjectKind {
     is_confidential: true,
     depends_on: |_, listing| *listing == Listing::Keys,
     list: Some(&KeyRows),
+    is_watched: |model| model.cluster.catalog_watch.keys.is_some(),
     scope: |model| &model.cluster.keys.folder,
     set_scope: |model, folder| model.cluster.keys.open(folder, None),
     actions: &[KeySet::KeyValues, KeySet::FolderHistory],
