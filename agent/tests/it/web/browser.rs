@@ -34,20 +34,29 @@ pub(crate) struct Browser {
     _profile: TempDir,
 }
 
+/// None if its port is taken: it picks one for IPv6, and then needs the same for IPv4.
+fn start_driver() -> Option<(Child, u16)> {
+    let driver = Command::new("chromedriver").arg("--port=0").stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
+    let mut driver = driver.expect("chromedriver is installed (Debian: chromium-driver)");
+    let mut output = String::new();
+    for line in BufReader::new(driver.stdout.take().expect("a pipe")).lines().map_while(Result::ok) {
+        if let Some(port) = line.strip_prefix("ChromeDriver was started successfully on port ") {
+            return Some((driver, port.trim_end_matches('.').parse().expect("a port")));
+        }
+        output += &line;
+    }
+    let status = driver.wait();
+    assert!(output.contains("port not available"), "chromedriver has ended with {status:?}: {output}");
+    None
+}
+
 impl Browser {
     /// Starts a browser whose reader prefers `language`.
     pub(crate) fn start(language: &str) -> Self {
         reserve_core();
-        let driver = Command::new("chromedriver").arg("--port=0").stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
-        let mut driver = driver.expect("chromedriver is installed (Debian: chromium-driver)");
-        let lines = BufReader::new(driver.stdout.take().expect("a pipe")).lines();
-        let port = lines.map_while(Result::ok).find_map(|line| {
-            line.strip_prefix("ChromeDriver was started successfully on port ")?
-                .trim_end_matches('.')
-                .parse::<u16>()
-                .ok()
-        });
-        let address = format!("127.0.0.1:{}", port.expect("a port of chromedriver"));
+        let (driver, port) =
+            eventually("a free port for chromedriver", start_driver, Option::is_some).expect("started");
+        let address = format!("127.0.0.1:{port}");
         let profile = scratch();
         let mut flags: Vec<String> = FLAGS.iter().map(ToString::to_string).collect();
         flags.push(format!("--user-data-dir={}", profile.path().display()));
