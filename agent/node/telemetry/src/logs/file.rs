@@ -11,7 +11,7 @@ use agent_runtime::clock;
 use shared_time::Moment;
 
 const NAME: &str = "consul.log";
-/// Of the nanoseconds in the name of an older file.
+/// The length of the time, in nanoseconds, in the name of an older file.
 const TIME_DIGITS: usize = 19;
 const AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
 
