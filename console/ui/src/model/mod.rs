@@ -181,6 +181,7 @@ impl Model {
     /// The kind of the focused pane.
     pub fn focused(&self) -> &'static ObjectKind {
         let chosen = self.place.focus.get(&self.place.screen).copied();
+        // `KINDS` is a fixed table, with a row for each screen.
         chosen.or_else(|| ObjectKind::on(self.place.screen).next()).expect("every screen has a kind")
     }
 
