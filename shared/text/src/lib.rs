@@ -1,4 +1,4 @@
-//! Texts in the reader's language. English texts are the keys of the table in `chinese.toml`.
+//! Texts in the reader's language. English texts are the keys of the table in the folder `chinese`.
 //!
 //! `t!("quit")` translates a fixed text, `t!("{node} leads", node)` one with values, and [`translate`] a text from a
 //! static table. Names, log lines, commands, filter fields and everything printed for scripts stay as they are.
@@ -18,10 +18,20 @@ use std::sync::{LazyLock, OnceLock};
 
 pub use language::Language;
 
+/// One table, in a file for each area. Values such as `{node}` may stand in another order than in English.
+pub const CHINESE_TOML: &str = concat!(
+    include_str!("chinese/actions.toml"),
+    include_str!("chinese/cluster.toml"),
+    include_str!("chinese/connection.toml"),
+    include_str!("chinese/events.toml"),
+    include_str!("chinese/screens.toml"),
+    include_str!("chinese/web.toml"),
+);
+
 /// Set once at the start. English if it is not set.
 static LANGUAGE: OnceLock<Language> = OnceLock::new();
 static CHINESE: LazyLock<HashMap<String, String>> =
-    LazyLock::new(|| toml::from_str(include_str!("chinese.toml")).expect("a test reads the table"));
+    LazyLock::new(|| toml::from_str(CHINESE_TOML).expect("a test reads the table"));
 
 thread_local! {
     /// Set while [`with_language`] runs.
