@@ -1,7 +1,7 @@
 //! Reads what only an open overlay shows.
 
-use console_ui::job::Lookup;
 use console_ui::kind::detail::Field;
+use console_ui::lookup::Lookup;
 use console_ui::subjects::keys::state::NAMES_MAX;
 use shared_client::{Client, Error, Settings};
 use shared_cluster::diagnosis::Datacenter;

@@ -17,7 +17,7 @@ use console_config::options::Options;
 use console_doctor::{Examination, examine};
 use console_platform::{SignalAction, Signals, StarReport, clock};
 use console_ui::connection::{AgentId, ConnectionState};
-use console_ui::job::Lookup;
+use console_ui::lookup::Lookup;
 use console_ui::model::discovery::Discover;
 use console_ui::model::history::Chapter;
 use console_ui::model::{Model, Preferences, Recording, Setup, TerminalCapabilities};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use console_ui::job::Lookup;
 use console_ui::kind::ObjectKind;
 use console_ui::kind::detail::Field;
 use console_ui::kind::object::ObjectRef;
+use console_ui::lookup::Lookup;
 use console_ui::model::screens::{INNER_SCREENS, SCREENS};
 use console_ui::msg::{Msg, Screen};
 use console_ui::polled::Polled;

@@ -1,9 +1,9 @@
 //! The command palette: what it finds, and what it runs.
 
 use console_ui::actions::AnyAction;
-use console_ui::job::Lookup;
 use console_ui::keymap::{self, TABLE, commands};
 use console_ui::kind::detail::Field;
+use console_ui::lookup::Lookup;
 use console_ui::model::place::Overlay;
 use console_ui::model::screens::SCREENS;
 use console_ui::msg::{Action, DemoAction, Effect, Msg, Screen};

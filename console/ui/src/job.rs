@@ -1,9 +1,8 @@
-//! Jobs and lookups: work that the model hands to the client, as plain data.
+//! Jobs: work that the model hands to the client, as plain data.
 
 use serde::{Deserialize, Serialize};
 use shared_cluster::mark::Mark;
 
-use crate::kind::ObjectKind;
 use crate::subjects::keys::restore::query::Preview;
 
 /// One step of a [task](crate::model::task). It may take many requests.
@@ -94,17 +93,4 @@ pub struct KeyChange {
     pub flags: u64,
     pub before: Option<Vec<u8>>,
     pub after: Option<Vec<u8>>,
-}
-
-/// Data that only the open overlay shows.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Lookup {
-    /// More fields of an object, by the request of its kind.
-    Object { kind: &'static ObjectKind, id: String },
-    /// The names of all keys, for the palette.
-    Keys,
-    /// The name and the summary of each datacenter, for the palette.
-    Datacenters,
-    /// The status changes of these checks in the recording of this machine.
-    CheckHistory { node: String, checks: Vec<String> },
 }

@@ -10,6 +10,7 @@ pub mod connection;
 pub mod job;
 pub mod keymap;
 pub mod kind;
+pub mod lookup;
 pub mod model;
 pub mod msg;
 pub mod polled;

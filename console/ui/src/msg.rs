@@ -13,9 +13,10 @@ use shared_time::WallTime;
 
 use crate::change_request::{AddressProbe, ProbeResult, Response};
 use crate::connection::{AgentId, ConnectionError, ConnectionState, Destination, Route};
-use crate::job::{Job, Lookup, MigrationEvent, Outcome};
+use crate::job::{Job, MigrationEvent, Outcome};
 use crate::kind::ObjectKind;
 use crate::kind::detail::Field;
+use crate::lookup::Lookup;
 use crate::model::discovery::Discover;
 use crate::polled::Polled;
 use crate::subjects::doctor::state::Diagnosis;

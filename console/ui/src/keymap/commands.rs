@@ -4,15 +4,16 @@
 
 use shared_cluster::change_request::quoted;
 use shared_cluster::member::status_word;
-use shared_cluster::operation::{OperationKind, Task};
+use shared_cluster::operation::OperationKind;
 use shared_events::MemberStatus;
 use shared_text::{t, translate};
 
+use super::operations::without_keys;
 use super::{Binding, Group, TABLE, key_name};
 use crate::actions::{self, target};
-use crate::job::Lookup;
 use crate::kind::ObjectKind;
 use crate::kind::detail::Field;
+use crate::lookup::Lookup;
 use crate::model::Model;
 use crate::model::screens::{self, SCREENS, ScreenRow};
 use crate::msg::{Action, CopyFormat, Screen, TimeStep, Zoom};
@@ -239,26 +240,6 @@ pub fn all(model: &Model) -> Vec<Command> {
         }
     }
     commands
-}
-
-/// Tasks that are too rare for a key.
-fn without_keys(model: &Model) -> impl Iterator<Item = Command> {
-    let tasks = [
-        (Task::Restart, t!("restart or upgrade the servers one by one")),
-        (Task::Migrate, t!("replace the servers of Consul by those of Quorate, or go back")),
-        (Task::Snapshot, t!("save a snapshot and verify it")),
-        (Task::RotateKey, t!("rotate the gossip key, step by step")),
-        (Task::Datacenters, t!("show all datacenters, and find a service in them")),
-    ];
-    let works = |(task, _): &(Task, &str)| {
-        model.moment.is_none() && (matches!(task, Task::Snapshot | Task::Datacenters) || !model.setup.read_only)
-    };
-    tasks.into_iter().filter(works).map(|(task, help)| {
-        let action = Action::OpenDialog(OperationKind::Task(task));
-        let name = name(action);
-        let help = help.to_owned();
-        Command { name, run: Run::Action(action), takes: Argument::None, argument: None, help, key: String::new() }
-    })
 }
 
 fn show(row: &ScreenRow) -> Command {

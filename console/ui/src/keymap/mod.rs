@@ -4,6 +4,8 @@
 
 pub mod commands;
 pub mod key_name;
+mod key_set;
+mod operations;
 mod table;
 pub mod unbound;
 
@@ -15,11 +17,12 @@ use crate::actions;
 use crate::model::Model;
 use crate::model::panes::Layout;
 use crate::model::place::Overlay;
-use crate::model::screens::{self, KeySet, ScreenRow};
+use crate::model::screens::{self, ScreenRow};
 use crate::msg::{Action, DialogKey, Motion, PaletteKey, Screen};
 use crate::subjects::raft::recovery;
 use crate::text_field::Edit;
 
+pub use key_set::KeySet;
 pub use table::{Binding, Group, TABLE, Valid};
 pub use unbound::{reason, unbound};
 

@@ -1,10 +1,14 @@
 //! The key table: one row per key or pair of keys, with its actions, its help text and the state in which it works.
 
-use crossterm::event::{KeyCode, KeyModifiers};
-use shared_cluster::operation::{OperationKind, Task};
+use std::sync::LazyLock;
 
-use crate::model::screens::{KeySet, SCREENS};
-use crate::msg::{Action, CopyFormat, DemoAction, Motion, PlaySpeed, Screen, TimeStep, Zoom};
+use crossterm::event::{KeyCode, KeyModifiers};
+use shared_cluster::operation::OperationKind;
+
+use super::operations::OPERATIONS;
+use crate::keymap::KeySet;
+use crate::model::screens::SCREENS;
+use crate::msg::{Action, CopyFormat, Motion, PlaySpeed, Screen, TimeStep, Zoom};
 
 /// Help section of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +74,7 @@ pub struct Binding {
 const NONE: KeyModifiers = KeyModifiers::NONE;
 const CONTROL: KeyModifiers = KeyModifiers::CONTROL;
 
-const fn c(c: char, action: Action) -> (KeyCode, KeyModifiers, Action) {
+pub(super) const fn c(c: char, action: Action) -> (KeyCode, KeyModifiers, Action) {
     (KeyCode::Char(c), NONE, action)
 }
 
@@ -94,7 +98,9 @@ const SCREEN_KEYS: [(KeyCode, KeyModifiers, Action); SCREENS.len()] = {
 };
 
 /// All keys in the order of the help.
-pub const TABLE: &[Binding] = &[
+pub static TABLE: LazyLock<Vec<Binding>> = LazyLock::new(|| [VIEWING, OPERATIONS, GENERAL].concat());
+
+const VIEWING: &[Binding] = &[
     Binding {
         keys: "j k ↑ ↓",
         presses: &[
@@ -368,206 +374,9 @@ pub const TABLE: &[Binding] = &[
         group: Group::Look,
         valid: Valid::Past,
     },
-    Binding {
-        keys: "J",
-        presses: &[c('J', Action::OpenDialog(OperationKind::Join))],
-        help: "join another agent",
-        footer: Some("join"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::Join, KeySet::Nodes),
-    },
-    Binding {
-        keys: "L",
-        presses: &[c('L', Action::OpenDialog(OperationKind::Leave))],
-        help: "make the node leave and stop its agent",
-        footer: Some("leave"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::Leave, KeySet::Nodes),
-    },
-    Binding {
-        keys: "X",
-        presses: &[c('X', Action::OpenDialog(OperationKind::ForceLeave))],
-        help: "force-leave a failed member",
-        footer: Some("force-leave"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::ForceLeave, KeySet::Nodes),
-    },
-    Binding {
-        keys: "P",
-        presses: &[c('P', Action::OpenDialog(OperationKind::Prune))],
-        help: "remove a left or failed member from the list",
-        footer: Some("prune"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::Prune, KeySet::Nodes),
-    },
-    Binding {
-        keys: "T",
-        presses: &[c('T', Action::OpenDialog(OperationKind::Transfer))],
-        help: "transfer the leadership",
-        footer: Some("transfer"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::Transfer, KeySet::Nodes),
-    },
-    Binding {
-        keys: "R",
-        presses: &[c('R', Action::OpenDialog(OperationKind::RemovePeer))],
-        help: "remove a server from Raft",
-        footer: Some("remove peer"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::RemovePeer, KeySet::Nodes),
-    },
-    Binding {
-        keys: "e",
-        presses: &[c('e', Action::OpenDialog(OperationKind::WriteKey))],
-        help: "edit the value in $EDITOR",
-        footer: Some("edit"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::WriteKey, KeySet::KeyValues),
-    },
-    Binding {
-        keys: "E",
-        presses: &[c('E', Action::OpenDialog(OperationKind::CreateKey))],
-        help: "new key",
-        footer: Some("new"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::CreateKey, KeySet::KeyValues),
-    },
-    Binding {
-        keys: "X",
-        presses: &[c('X', Action::OpenDialog(OperationKind::DeleteKey))],
-        help: "delete the key",
-        footer: Some("delete"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::DeleteKey, KeySet::KeyValues),
-    },
-    Binding {
-        keys: "U",
-        presses: &[c('U', Action::OpenDialog(OperationKind::Task(Task::Undo)))],
-        help: "undo your last change of a key",
-        footer: Some("undo"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::Task(Task::Undo), KeySet::KeyValues),
-    },
-    Binding {
-        keys: "C",
-        presses: &[c('C', Action::OpenDialog(OperationKind::Task(Task::CopyKeys)))],
-        help: "copy the key or folder",
-        footer: None,
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::Task(Task::CopyKeys), KeySet::KeyValues),
-    },
-    Binding {
-        keys: "V",
-        presses: &[c('V', Action::OpenDialog(OperationKind::Task(Task::MoveKeys)))],
-        help: "move the key or folder",
-        footer: None,
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::Task(Task::MoveKeys), KeySet::KeyValues),
-    },
-    Binding {
-        keys: "O",
-        presses: &[c('O', Action::OpenDialog(OperationKind::Task(Task::ExportKeys)))],
-        help: "save the key or folder with its values",
-        footer: None,
-        group: Group::Look,
-        valid: Valid::Reading(KeySet::KeyValues),
-    },
-    Binding {
-        keys: "m",
-        presses: &[c('m', Action::Mark)],
-        help: "mark the instance for X",
-        footer: None,
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::Task(Task::Deregister), KeySet::Instances),
-    },
-    Binding {
-        keys: "X",
-        presses: &[c('X', Action::OpenDialog(OperationKind::Task(Task::Deregister)))],
-        help: "deregister the marked or selected instances",
-        footer: Some("deregister"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::Task(Task::Deregister), KeySet::Instances),
-    },
-    Binding {
-        keys: "X",
-        presses: &[c('X', Action::OpenDialog(OperationKind::Task(Task::EndSession)))],
-        help: "end the session",
-        footer: Some("end session"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::Task(Task::EndSession), KeySet::Sessions),
-    },
-    Binding {
-        keys: "W",
-        presses: &[c('W', Action::OpenDialog(OperationKind::Task(Task::ExplainToken)))],
-        help: "why the token is refused",
-        footer: Some("why refused"),
-        group: Group::Look,
-        valid: Valid::Reading(KeySet::Tokens),
-    },
-    Binding {
-        keys: "M",
-        presses: &[c('M', Action::OpenDialog(OperationKind::Maintain))],
-        help: "maintenance on or off",
-        footer: Some("maintenance"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::Maintain, KeySet::Maintenance),
-    },
-    Binding {
-        keys: "K",
-        presses: &[c('K', Action::Demo(DemoAction::Kill))],
-        help: "kill the process",
-        footer: Some("kill"),
-        group: Group::Demo,
-        valid: Valid::Demo,
-    },
-    Binding {
-        keys: "H",
-        presses: &[c('H', Action::Demo(DemoAction::Pause))],
-        help: "pause or resume the process",
-        footer: Some("pause"),
-        group: Group::Demo,
-        valid: Valid::Demo,
-    },
-    Binding {
-        keys: "B",
-        presses: &[c('B', Action::Demo(DemoAction::Start))],
-        help: "restart the process",
-        footer: Some("start"),
-        group: Group::Demo,
-        valid: Valid::Demo,
-    },
-    Binding {
-        keys: "C",
-        presses: &[c('C', Action::Demo(DemoAction::Isolate))],
-        help: "isolate from the network, or reconnect",
-        footer: Some("isolate"),
-        group: Group::Demo,
-        valid: Valid::Demo,
-    },
-    Binding {
-        keys: "R",
-        presses: &[c('R', Action::OpenDialog(OperationKind::Task(Task::RestoreKeys)))],
-        help: "restore the state of this row",
-        footer: Some("restore"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::Task(Task::RestoreKeys), KeySet::Restore),
-    },
-    Binding {
-        keys: "U",
-        presses: &[c('U', Action::OpenDialog(OperationKind::Task(Task::RestoreBefore)))],
-        help: "restore the state before this write",
-        footer: Some("undo"),
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::Task(Task::RestoreBefore), KeySet::Versions),
-    },
-    Binding {
-        keys: "F",
-        presses: &[c('F', Action::OpenDialog(OperationKind::Task(Task::RestoreFolder)))],
-        help: "restore the folder to before this write",
-        footer: None,
-        group: Group::Change,
-        valid: Valid::Change(OperationKind::Task(Task::RestoreFolder), KeySet::Versions),
-    },
+];
+
+const GENERAL: &[Binding] = &[
     Binding {
         keys: "b",
         presses: &[c('b', Action::Show(Screen::Backup))],

@@ -4,9 +4,10 @@ use crossterm::event::{KeyEvent, KeyEventKind};
 use shared_text::{t, translate};
 
 use super::{Binding, TABLE, Valid, key_name, modifiers};
+use crate::keymap::KeySet;
 use crate::model::Model;
 use crate::model::panes::Layout;
-use crate::model::screens::{INNER_SCREENS, KeySet, SCREENS};
+use crate::model::screens::{INNER_SCREENS, SCREENS};
 
 /// Why a key does nothing now.
 pub fn unbound(model: &Model, key: KeyEvent) -> Option<String> {

@@ -25,10 +25,10 @@ use shared_text::t;
 use verb::ListVerb;
 
 use crate::connection::Listing;
-use crate::job::Lookup;
+use crate::keymap::KeySet;
+use crate::lookup::Lookup;
 use crate::model::Model;
 use crate::model::export::Sheet;
-use crate::model::screens::KeySet;
 use crate::msg::{CatalogWatch, Effect, Screen, Source};
 use crate::subjects::KINDS;
 use crate::update::navigation;

@@ -15,7 +15,7 @@ use super::column::Column;
 use super::detail::Detail;
 use super::lists::{self, Rows};
 use super::pane::PaneSpec;
-use crate::job::Lookup;
+use crate::lookup::Lookup;
 use crate::model::Model;
 use crate::model::table_state::TableState;
 use crate::msg::Screen;

@@ -1,5 +1,6 @@
 //! The table of screens: one row per screen, with its key, its title and the keys that work on it.
 
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::msg::Screen;
 use crate::subjects::events::state::Kind;
@@ -23,35 +24,6 @@ impl ScreenRow {
     pub fn has(&self, keys: KeySet) -> bool {
         self.keys.contains(&keys) || ObjectKind::on(self.screen).any(|kind| kind.actions.contains(&keys))
     }
-}
-
-/// Groups of keys that work on some screens only; `keymap` has the keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeySet {
-    Filter,
-    Sort,
-    /// Tab to the next pane, or to the other gossip pool.
-    Tab,
-    /// Zoom of a pane.
-    Zoom,
-    /// Operations on nodes, faults in demo nodes, impact.
-    Nodes,
-    Maintenance,
-    Timeline,
-    /// Follow, freeze, level and kinds of the event log.
-    EventLog,
-    /// Editing keys, and the format of their values.
-    KeyValues,
-    /// Marking and deregistering service instances.
-    Instances,
-    Sessions,
-    Tokens,
-    /// Opening the history of a folder.
-    FolderHistory,
-    /// The rows of the history of keys.
-    Versions,
-    /// The lists from which keys are restored.
-    Restore,
 }
 
 /// All screens, in the order of the tabs.

@@ -1,8 +1,8 @@
 //! Requests what only the open overlay shows.
 
-use crate::job::Lookup;
 use crate::keymap::commands;
 use crate::kind::detail::Field;
+use crate::lookup::Lookup;
 use crate::model::Model;
 use crate::model::place::Overlay;
 use crate::msg::Effect;

@@ -5,12 +5,12 @@ use std::time::Duration;
 use shared_api::session::Session;
 use shared_text::t;
 
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, DetailRequest, Field};
 use crate::kind::resource::{self, Resource};
 use crate::kind::verb::ListVerb;
-use crate::model::screens::KeySet;
 use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::MEMBERS;
 

@@ -5,12 +5,12 @@ use shared_text::t;
 
 use super::auth_methods::AUTH_METHODS;
 use super::grants::Grants;
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::Column;
 use crate::kind::detail::{Detail, Field};
 use crate::kind::resource::Resource;
 use crate::kind::verb::ListVerb;
-use crate::model::screens::KeySet;
 
 pub static TOKENS: ObjectKind = ObjectKind {
     actions: &[KeySet::Tokens],

@@ -7,6 +7,7 @@ use shared_text::t;
 
 use super::state::{Check, CheckKey};
 use crate::connection::Listing;
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, Field, age_text};
@@ -14,7 +15,6 @@ use crate::kind::lists::Rows;
 use crate::kind::object::ServiceInstance;
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
-use crate::model::screens::KeySet;
 use crate::model::table_state::TableState;
 use crate::msg::{Screen, Source};
 use crate::subjects::instances::kind::instance_ref;

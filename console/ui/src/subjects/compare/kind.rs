@@ -4,11 +4,11 @@ use shared_text::t;
 
 use super::state::View;
 use super::view;
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
 use crate::model::list::scrolled;
-use crate::model::screens::KeySet;
 use crate::msg::Screen;
 use crate::update::navigation;
 

@@ -10,6 +10,7 @@ use shared_time::WallTime;
 
 use super::state::{Entry, Kind, level_word};
 use super::view;
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Heading, SortKey, Value};
 use crate::kind::detail::{Detail, Field};
@@ -19,7 +20,6 @@ use crate::kind::pane::PaneSpec;
 use crate::kind::verb::{ListVerb, PastRows};
 use crate::model::Model;
 use crate::model::list::SelectionMode;
-use crate::model::screens::KeySet;
 use crate::model::table_state::TableSettings;
 use crate::msg::{Effect, Motion, Screen};
 use crate::subjects::elections::kind::election_detail;

@@ -5,6 +5,7 @@ use shared_text::t;
 
 use super::{layout, view};
 use crate::connection::Listing;
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::Column;
 use crate::kind::lists::Rows;
@@ -14,7 +15,6 @@ use crate::model::Model;
 use crate::model::export::Sheet;
 use crate::model::list::scrolled;
 use crate::model::panes::Layout;
-use crate::model::screens::KeySet;
 use crate::model::table_state::TableState;
 use crate::msg::{Screen, Source};
 use crate::update::navigation;

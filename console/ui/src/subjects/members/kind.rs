@@ -15,6 +15,7 @@ use super::detail::{CATALOG_NODE, member_detail, node_lookup};
 use super::state::{Member, Suspicion};
 use super::view;
 use crate::connection::Listing;
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::Detail;
@@ -23,7 +24,6 @@ use crate::kind::pane::PaneSpec;
 use crate::kind::verb::ListVerb;
 use crate::model::Model;
 use crate::model::panes::Layout;
-use crate::model::screens::KeySet;
 use crate::model::table_state::TableState;
 use crate::msg::{Screen, Source};
 

@@ -4,10 +4,10 @@ use shared_events::Pool;
 use shared_text::t;
 
 use super::{layout, view};
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
-use crate::model::screens::KeySet;
 use crate::msg::Screen;
 use crate::subjects::members::detail::{member_detail, node_lookup};
 

@@ -5,12 +5,12 @@ use shared_cluster::mark::Mark;
 use shared_text::t;
 
 use super::view;
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, Field, age_text};
 use crate::kind::lists::Rows;
 use crate::kind::pane::PaneSpec;
-use crate::model::screens::KeySet;
 use crate::model::table_state::TableState;
 use crate::model::{Model, panes};
 use crate::msg::Screen;

@@ -10,6 +10,7 @@ use shared_cluster::wording;
 use shared_text::t;
 
 use super::view;
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, Field, age_text};
@@ -18,7 +19,6 @@ use crate::kind::pane::PaneSpec;
 use crate::kind::verb::ListVerb;
 use crate::model::Model;
 use crate::model::panes::{self, Layout};
-use crate::model::screens::KeySet;
 use crate::model::table_state::TableState;
 use crate::msg::Screen;
 use crate::subjects::members::detail::{member_detail, node_lookup};

@@ -5,12 +5,12 @@ use shared_text::t;
 
 use super::contents::Section;
 use super::state::BackupRow;
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::lists::Rows;
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
-use crate::model::screens::KeySet;
 use crate::model::table_state::TableState;
 use crate::msg::Screen;
 use crate::subjects::keys::restore::kind::BACKUP_DIFF;

@@ -1,0 +1,1 @@
+//! An operator's questions that take several reads and change nothing.

@@ -1,0 +1,30 @@
+//! The groups of keys that a screen or a kind of object supports.
+
+/// Groups of keys that work on some screens only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeySet {
+    Filter,
+    Sort,
+    /// Tab to the next pane, or to the other gossip pool.
+    Tab,
+    /// Zoom of a pane.
+    Zoom,
+    /// Operations on nodes, faults in demo nodes, impact.
+    Nodes,
+    Maintenance,
+    Timeline,
+    /// Follow, freeze, level and kinds of the event log.
+    EventLog,
+    /// Editing keys, and the format of their values.
+    KeyValues,
+    /// Marking and deregistering service instances.
+    Instances,
+    Sessions,
+    Tokens,
+    /// Opening the history of a folder.
+    FolderHistory,
+    /// The rows of the history of keys.
+    Versions,
+    /// The lists from which keys are restored.
+    Restore,
+}

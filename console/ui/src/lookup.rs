@@ -1,0 +1,18 @@
+//! Lookups: data that the client reads once, for an overlay.
+
+use serde::{Deserialize, Serialize};
+
+use crate::kind::ObjectKind;
+
+/// Data that only the open overlay shows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Lookup {
+    /// More fields of an object, by the request of its kind.
+    Object { kind: &'static ObjectKind, id: String },
+    /// The names of all keys, for the palette.
+    Keys,
+    /// The name and the summary of each datacenter, for the palette.
+    Datacenters,
+    /// The status changes of these checks in the recording of this machine.
+    CheckHistory { node: String, checks: Vec<String> },
+}
