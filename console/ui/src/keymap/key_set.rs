@@ -17,10 +17,13 @@ pub enum KeySet {
     EventLog,
     /// Editing keys, and the format of their values.
     KeyValues,
-    /// Marking and deregistering service instances.
+    /// Deregistering service instances.
     Instances,
+    /// Removing nodes from the catalog.
+    CatalogNodes,
     Sessions,
     Tokens,
+    Policies,
     /// Opening the history of a folder.
     FolderHistory,
     /// The rows of the history of keys.
