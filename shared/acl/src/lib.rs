@@ -3,19 +3,23 @@
 
 mod authorizer;
 mod denial;
+mod permission;
 mod read_filter;
 mod rules;
 mod templates;
 mod tokens;
 mod translate;
+mod validation;
 
 pub use self::authorizer::{Authorizer, DefaultPolicy, DownPolicy, TokenInfo};
 pub use self::denial::{Denial, Holder};
+pub use self::permission::{MatchingRule, Permission};
 pub use self::read_filter::ReadFilter;
 pub use self::rules::{Rules, RulesError, SyntaxError};
 pub use self::templates::{TEMPLATES, Template};
 pub use self::tokens::AclTokens;
 pub use self::translate::translate;
+pub use self::validation::{InvalidRules, validate};
 
 /// Whether two secrets are equal. The time that it takes depends on their lengths alone.
 pub fn is_same_secret(one: &str, other: &str) -> bool {

@@ -188,7 +188,7 @@ impl Rules {
 }
 
 impl NamedRule {
-    fn new(resource: Resource, name: &str, is_prefix: bool, access: Access) -> Self {
+    pub(super) fn new(resource: Resource, name: &str, is_prefix: bool, access: Access) -> Self {
         Self { resource, name: name.to_owned(), is_prefix, access }
     }
 }

@@ -34,6 +34,8 @@ impl Health {
 
 /// ID of the check that follows the gossip status of a node.
 pub const SERF_HEALTH: &str = "serfHealth";
+/// The service that the leader registers for each server.
+pub const SERVER_SERVICE: &str = "consul";
 /// IDs that Consul gives to maintenance checks: of a node, and the prefix for a service instance.
 const NODE_MAINTENANCE: &str = "_node_maintenance";
 const SERVICE_MAINTENANCE: &str = "_service_maintenance:";

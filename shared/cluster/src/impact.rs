@@ -85,11 +85,13 @@ pub fn impacts(servers: &[ServerRow]) -> Vec<Impact> {
 
 /// The result of a crash after which these voters are left.
 fn crash(left: Quorum) -> CrashResult {
-    match () {
-        () if left.up + left.unseen < left.need() => CrashResult::NoQuorum,
+    if left.up + left.unseen < left.need() {
+        CrashResult::NoQuorum
+    } else if left.healthy() < left.need() {
         // A voter that is behind may catch up in time, or never.
-        () if left.healthy() < left.need() => CrashResult::Unknown,
-        () => CrashResult::QuorumHolds { spare: left.spare() },
+        CrashResult::Unknown
+    } else {
+        CrashResult::QuorumHolds { spare: left.spare() }
     }
 }
 
@@ -116,33 +118,45 @@ pub struct QuorumImpact {
 
 /// Effect of removing a server, given by node name or Raft ID. `None` if it is not in the Raft configuration.
 pub fn leaving(servers: &[ServerRow], server: &str, forced: bool) -> Option<QuorumImpact> {
-    let me = servers.iter().find(|row| row.in_raft && (row.node == server || row.id == server))?;
+    leaving_all(servers, &[server.to_owned()], forced)
+}
+
+/// Joint effect of removing these nodes. `None` if none of them is in the Raft configuration.
+pub fn leaving_all(servers: &[ServerRow], nodes: &[String], forced: bool) -> Option<QuorumImpact> {
+    let find = |name: &String| servers.iter().find(|row| row.in_raft && (row.node == *name || row.id == *name));
+    let is_removed = |row: &ServerRow| nodes.iter().filter_map(find).any(|found| std::ptr::eq(found, row));
+    let removed: Vec<&ServerRow> = servers.iter().filter(|row| is_removed(row)).collect();
+    if removed.is_empty() {
+        return None;
+    }
     let now = Quorum::of(servers);
     let is_hidden = now.unseen > 0 || servers.iter().any(|row| row.in_raft && row.vote.is_none());
     let mut after = now;
-    if me.vote == Some(true) {
+    for row in removed.iter().filter(|row| row.vote == Some(true)) {
         after.voters -= 1;
-        match me.up {
+        match row.up {
             Some(true) => {
                 after.up -= 1;
-                after.unhealthy -= usize::from(me.is_up_and_unhealthy());
+                after.unhealthy -= usize::from(row.is_up_and_unhealthy());
             }
             Some(false) => {}
             None => after.unseen -= 1,
         }
     }
     let decides = |quorum: Quorum| quorum.voters > 0 && quorum.healthy() >= quorum.need();
-    let has_vote = me.vote != Some(false);
+    let votes = removed.iter().filter(|row| row.vote != Some(false)).count();
+    let has_vote = votes > 0;
     let is_lost = has_vote && !decides(after);
     let later = if forced {
-        has_vote.then(|| (Alternative::AfterRejoin, Quorum { voters: after.voters + 1, up: after.up + 1, ..after }))
+        has_vote
+            .then(|| (Alternative::AfterRejoin, Quorum { voters: after.voters + votes, up: after.up + votes, ..after }))
     } else {
-        let down = servers.iter().find(|row| row.vote == Some(true) && row.up == Some(false) && row.id != me.id);
+        let down = servers.iter().find(|row| row.vote == Some(true) && row.up == Some(false) && !is_removed(row));
         let with = Quorum { up: after.up + 1, ..after };
         down.filter(|_| is_lost && decides(with))
             .map(|row| (Alternative::AfterRecovery { first: row.name().to_owned() }, with))
     };
-    let leads = me.role == ServerRole::Leader;
+    let leads = removed.iter().any(|row| row.role == ServerRole::Leader);
     Some(QuorumImpact { now, after, later, is_lost, is_hidden, leads })
 }
 
@@ -273,5 +287,13 @@ mod tests {
         check_impact("Lf?", &[CrashResult::Unknown, CrashResult::Unknown, CrashResult::Unknown]);
         let holds = CrashResult::QuorumHolds { spare: 0 };
         check_impact("Lfb", &[CrashResult::Unknown, CrashResult::Unknown, holds]);
+    }
+
+    #[test]
+    fn servers_that_may_each_leave_can_lose_the_quorum_together() {
+        let servers = servers("Lfffx");
+        let nodes: Vec<String> = servers[1..4].iter().map(|row| row.node.clone()).collect();
+        let is_lost = |count: usize| leaving_all(&servers, &nodes[..count], false).map(|impact| impact.is_lost);
+        assert_eq!([0, 1, 2, 3].map(is_lost), [None, Some(false), Some(false), Some(true)]);
     }
 }

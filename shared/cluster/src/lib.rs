@@ -5,14 +5,17 @@
 //! removing servers). [`election`] is the log of elections, [`diagnosis`] has the rules that find problems,
 //! [`attention`] their list for a screen, [`operation`] the confirmation that a change needs.
 //! [`locks`] tells who holds a lock or lost it, [`registration`] which agents have not registered with the servers.
+//! [`service_impact`] and [`dependents`] have what an action breaks, [`inquiry`] the form of an operator's questions.
 //! [`wording`] has the words. All of them are pure: time and data are arguments.
 
 pub mod attention;
 pub mod change_request;
+pub mod dependents;
 pub mod diagnosis;
 pub mod election;
 pub mod health;
 pub mod impact;
+pub mod inquiry;
 pub mod leadership;
 pub mod locks;
 pub mod mark;
@@ -22,5 +25,6 @@ pub mod quorum;
 pub mod raft;
 pub mod registration;
 pub mod server;
+pub mod service_impact;
 pub mod timeline;
 pub mod wording;

@@ -53,13 +53,12 @@ impl ValueFormat {
 
 /// Why a name cannot be that of a key.
 pub fn name_error(name: &str) -> Option<&'static str> {
-    match () {
-        () if name.is_empty() || name.ends_with('/') => Some(t!("the name is missing")),
-        () if name.starts_with('/') || name.contains("//") => {
-            Some(t!("Consul's API cannot address names with an empty part: a name begins without / and has no //"))
-        }
-        () => None,
+    if name.is_empty() || name.ends_with('/') {
+        return Some(t!("the name is missing"));
     }
+    let has_empty_part = name.starts_with('/') || name.contains("//");
+    has_empty_part
+        .then(|| t!("Consul's API cannot address names with an empty part: a name begins without / and has no //"))
 }
 
 /// The value in its lines. Nothing is wrapped.

@@ -2,4 +2,5 @@
 
 pub mod diff;
 pub mod key_value;
+pub mod secret;
 pub mod syntax;

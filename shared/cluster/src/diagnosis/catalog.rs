@@ -8,7 +8,7 @@ use shared_text::{format, t};
 use super::Severity::{Advice, Warning};
 use super::{AgentFacts, CatalogNode, CheckReport, FINDINGS_MAX, Facts, Finding, Outage, Severity, names};
 use crate::change_request::quoted;
-use crate::health::{Health, SERF_HEALTH, is_maintenance};
+use crate::health::{Health, SERF_HEALTH, SERVER_SERVICE, is_maintenance};
 use crate::mark::Mark;
 use crate::wording;
 
@@ -16,8 +16,6 @@ use crate::wording;
 const LONG_CRITICAL_US: u64 = 600_000_000;
 /// The default of `kv_max_value_size`.
 const VALUE_BYTES_MAX: usize = 512 << 10;
-/// The service that the leader registers for each server.
-const SERVER_SERVICE: &str = "consul";
 
 /// Why an agent does not write its registrations, and the fix.
 fn sync_obstacle(facts: &Facts<'_>, agent: &AgentFacts) -> (&'static str, String) {
@@ -139,8 +137,12 @@ fn of_check(check: &CheckReport<'_>, severity: Severity, remark: &str, fix: Stri
         "" => check.id,
         service => service,
     };
-    let evidence =
-        format!("{}  {}{remark}", check.node, if check.output.is_empty() { check.health.word() } else { check.output });
+    let state = match check.output {
+        reason if is_maintenance(check.id) => wording::maintenance(reason),
+        "" => check.health.word().to_owned(),
+        output => output.to_owned(),
+    };
+    let evidence = format!("{}  {state}{remark}", check.node);
     let finding = Finding::new(severity, subject, evidence, fix).since(check.since);
     let finding = match wording::check_mark(check.id, check.health) {
         mark if is_maintenance(check.id) => finding.marked(mark, "maint"),

@@ -78,6 +78,7 @@ pub struct CheckReport<'a> {
     /// Service name; empty for a node check.
     pub service: &'a str,
     pub health: Health,
+    /// For a maintenance check: the reason, which Consul keeps in the notes.
     pub output: &'a str,
     pub since: Option<WallTime>,
     /// Number of recent status changes, if there are enough to report flapping.

@@ -67,10 +67,12 @@ impl Datacenter {
 
     /// All that is known of it, in one line.
     pub fn summary(&self) -> (Mark, String) {
-        let (mut mark, verdict) = match () {
-            () if !self.error.is_empty() => (Mark::Warning, self.error.clone()),
-            () if self.leader.is_empty() => (Mark::Warning, t!("no leader").to_owned()),
-            () => (Mark::Good, t!("leader {address}", address = self.leader)),
+        let (mut mark, verdict) = if !self.error.is_empty() {
+            (Mark::Warning, self.error.clone())
+        } else if self.leader.is_empty() {
+            (Mark::Warning, t!("no leader").to_owned())
+        } else {
+            (Mark::Good, t!("leader {address}", address = self.leader))
         };
         let acls = self.acls.as_ref().map(|acls| match acls {
             Acls::Primary => t!("primary").to_owned(),

@@ -28,7 +28,6 @@ pub use facts::{
 pub use federation::{Acls, Datacenter};
 pub use passed_checks::passed_checks;
 use serde::Serialize;
-use shared_text::t;
 use shared_time::WallTime;
 pub use symptoms::{Symptom, Symptoms, Trouble};
 
@@ -216,12 +215,7 @@ pub fn is_transient(finding: &Finding) -> bool {
 
 /// `a, b, c, d, e and 7 more`
 pub fn names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    let mut names = names.into_iter();
-    let listed = names.by_ref().take(NAMES_MAX).collect::<Vec<_>>().join(", ");
-    match names.count() {
-        0 => listed,
-        more => t!("{listed} and {more} more", listed, more),
-    }
+    crate::wording::first_names(names, NAMES_MAX)
 }
 
 /// Joins the parts of the evidence that are known.

@@ -29,6 +29,23 @@ pub fn servers(count: usize) -> String {
     if count == 1 { t!("{count} server", count) } else { t!("{count} servers", count) }
 }
 
+/// `a, b and 7 more`
+pub fn first_names<'a>(names: impl IntoIterator<Item = &'a str>, named_max: usize) -> String {
+    let mut names = names.into_iter();
+    let listed = names.by_ref().take(named_max).collect::<Vec<_>>().join(", ");
+    match names.count() {
+        0 => listed,
+        more => t!("{listed} and {more} more", listed, more),
+    }
+}
+
+/// `in maintenance: kernel update`
+pub fn maintenance(reason: &str) -> String {
+    // Consul: a long text stands in for a missing reason.
+    let is_missing = reason.is_empty() || reason.contains("but no reason was provided");
+    if is_missing { t!("in maintenance").to_owned() } else { t!("in maintenance: {reason}", reason) }
+}
+
 /// `waiting for 3 servers, 2 are here`
 pub fn forming(expected: usize, here: usize) -> String {
     let expected = servers(expected);

@@ -706,8 +706,11 @@ fn the_list_of_a_screen_is_sorted_limited_and_without_repetitions() {
     cluster.lose(2, ServerRole::Down, Some(MemberStatus::Failed));
     (cluster.members[2].status, cluster.members[3].name) = (MemberStatus::Failed, "a_b".into());
     cluster.checks.push(failing("_node_maintenance", None, None));
-    let expected =
-        ["failed srv-3: server 10.0.0.3", "maint web-1: web-1  refused", "name a_b: '_' is invalid in DNS names"];
+    let expected = [
+        "failed srv-3: server 10.0.0.3",
+        "maint web-1: web-1  in maintenance: refused",
+        "name a_b: '_' is invalid in DNS names",
+    ];
     assert_eq!(rows(&cluster), expected);
     cluster
         .members

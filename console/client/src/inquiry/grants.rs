@@ -1,0 +1,177 @@
+//! Resolves tokens to their rules as the servers do, and keeps the origin of each rule.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde_json::Value;
+use shared_acl::{Authorizer, DefaultPolicy, Permission, Resource, Rules, Template};
+use shared_api::acl::{Link, NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy, Token};
+use shared_client::{Client, Error};
+use shared_cluster::dependents::ANONYMOUS;
+use shared_text::t;
+
+use super::InquiryError;
+use super::reader::{datacenters, read_all};
+
+/// A policy or identity of a token.
+#[derive(Clone)]
+pub(super) struct Grant {
+    pub(super) name: String,
+    /// None if they cannot be parsed.
+    pub(super) rules: Option<Arc<Rules>>,
+    /// It is valid in this datacenter.
+    pub(super) is_valid: bool,
+}
+
+impl Grant {
+    pub(super) fn new(name: String, rules: Option<Rules>, is_valid: bool) -> Self {
+        Self { name, rules: rules.map(Arc::new), is_valid }
+    }
+
+    /// Whether its own rules grant the permission, wherever they are valid.
+    pub(super) fn grants(&self, permission: &Permission) -> bool {
+        permission.is_granted(self.rules.as_deref(), DefaultPolicy::Deny)
+    }
+
+    /// Its part in the decision, as a sentence.
+    pub(super) fn describe(&self, permission: &Permission) -> String {
+        let name = &self.name;
+        if !self.is_valid {
+            t!("{name} is not valid in this datacenter", name)
+        } else if self.grants(permission) {
+            t!("{name} grants it", name)
+        } else if self.rules.as_ref().is_some_and(|rules| permission.deciding_rule(rules).is_some()) {
+            t!("{name} has a rule for it that grants less or denies", name)
+        } else {
+            t!("{name} has no rule for it", name)
+        }
+    }
+}
+
+pub(super) struct Decision<'a> {
+    pub(super) is_granted: bool,
+    /// The deciding rule with its origin. None if the default policy decides.
+    pub(super) rule: Option<(String, &'a Grant)>,
+}
+
+pub(super) fn decide<'a>(
+    permission: &Permission,
+    grants: &'a [Grant],
+    default: DefaultPolicy,
+) -> Result<Decision<'a>, InquiryError> {
+    let is_granted = permission.is_granted(valid_rules(grants)?, default);
+    let valid = grants.iter().filter(|grant| grant.is_valid);
+    let matching = valid.filter_map(|grant| Some((permission.deciding_rule(grant.rules.as_ref()?)?, grant)));
+    let deciding = matching.max_by(|(one, _), (other, _)| one.cmp(other));
+    Ok(Decision { is_granted, rule: deciding.map(|(rule, grant)| (rule.text, grant)) })
+}
+
+fn valid_rules(grants: &[Grant]) -> Result<Vec<&Rules>, InquiryError> {
+    let valid = grants.iter().filter(|grant| grant.is_valid);
+    valid.map(|grant| grant.rules.as_deref().ok_or_else(|| InquiryError::UnknownRules(grant.name.clone()))).collect()
+}
+
+/// Whether no rule hides one of these resources from the token. Needs `acl:read`.
+pub(super) async fn reads_all(client: &Client, token: &Token, resources: &[Resource]) -> Result<bool, InquiryError> {
+    let resolver = Resolver::for_token(client, token).await?;
+    let authorizer = Authorizer::new(valid_rules(&resolver.grants(token))?, resolver.default);
+    Ok(resources.iter().all(|resource| authorizer.reads_all(*resource)))
+}
+
+/// The roles and policies that some tokens link to, by ID.
+pub(super) struct Resolver {
+    pub(super) datacenter: String,
+    pub(super) default: DefaultPolicy,
+    roles: BTreeMap<String, Role>,
+    policies: BTreeMap<String, Grant>,
+}
+
+impl Resolver {
+    pub(super) async fn for_token(client: &Client, token: &Token) -> Result<Self, Error> {
+        let roles = if token.roles.is_empty() { Vec::new() } else { client.get("/v1/acl/roles").json().await? };
+        Self::read(client, &[token], roles).await
+    }
+
+    /// Consul: the list of policies lacks their rules, so each linked one is read.
+    pub(super) async fn read(client: &Client, tokens: &[&Token], roles: Vec<Role>) -> Result<Self, Error> {
+        let mut resolver = Self {
+            datacenter: datacenters(client).await?.into_iter().next().unwrap_or_default(),
+            default: default_policy(client).await?,
+            roles: roles.into_iter().map(|role| (role.id.clone(), role)).collect(),
+            policies: BTreeMap::new(),
+        };
+        let mut paths = BTreeSet::new();
+        for token in tokens {
+            let links = resolver.roles_of(token).flat_map(|role| &role.policies).chain(&token.policies);
+            paths.extend(links.map(|link| format!("/v1/acl/policy/{}", link.id)));
+        }
+        let reads = paths.iter().map(|path| client.get(path).json::<Policy>()).collect();
+        for policy in read_all(reads).await? {
+            let name = t!("the policy {name}", name = policy.name);
+            let grant = Grant::new(name, Rules::parse_stored(&policy.rules).ok(), resolver.is_in(&policy.datacenters));
+            resolver.policies.insert(policy.id, grant);
+        }
+        Ok(resolver)
+    }
+
+    pub(super) fn grants(&self, token: &Token) -> Vec<Grant> {
+        let mut grants =
+            self.expand(&token.policies, &token.service_identities, &token.node_identities, &token.templated_policies);
+        for role in self.roles_of(token) {
+            let of_role =
+                self.expand(&role.policies, &role.service_identities, &role.node_identities, &role.templated_policies);
+            grants.extend(of_role);
+        }
+        if !token.rules.is_empty() {
+            let rules = shared_acl::translate(&token.rules).ok().and_then(|text| Rules::parse_stored(&text).ok());
+            grants.push(Grant::new(t!("the legacy token").to_owned(), rules, true));
+        }
+        grants
+    }
+
+    fn roles_of<'a>(&'a self, token: &'a Token) -> impl Iterator<Item = &'a Role> {
+        token.roles.iter().filter_map(|link| self.roles.get(&link.id))
+    }
+
+    fn expand(
+        &self,
+        policies: &[Link],
+        services: &[ServiceIdentity],
+        nodes: &[NodeIdentity],
+        templated: &[TemplatedPolicy],
+    ) -> Vec<Grant> {
+        let policies = policies.iter().filter_map(|link| self.policies.get(&link.id).cloned());
+        let services = services.iter().map(|it| {
+            let name = t!("the service identity {name}", name = it.service);
+            Grant::new(name, Some(Rules::of_service(&it.service)), self.is_in(&it.datacenters))
+        });
+        let nodes = nodes.iter().map(|it| {
+            let name = t!("the node identity {name}", name = it.node);
+            Grant::new(name, Some(Rules::of_node(&it.node)), it.datacenter == self.datacenter)
+        });
+        let templated = templated.iter().map(|it| {
+            let text = Template::named(&it.template_name).and_then(|template| template.render(it.name()));
+            let rules = text.and_then(|text| Rules::parse_stored(&text).ok());
+            Grant::new(t!("the policy {name}", name = it.label()), rules, self.is_in(&it.datacenters))
+        });
+        policies.chain(services).chain(nodes).chain(templated).collect()
+    }
+
+    fn is_in(&self, datacenters: &[String]) -> bool {
+        datacenters.is_empty() || datacenters.contains(&self.datacenter)
+    }
+}
+
+/// The default policy of the servers. Consul before 1.12 reports only that of the agent.
+async fn default_policy(client: &Client) -> Result<DefaultPolicy, Error> {
+    let expanded: Value = client.get(&format!("/v1/acl/token/{ANONYMOUS}")).query("expanded", true).json().await?;
+    let denies = match expanded["AgentACLDefaultPolicy"].as_str().filter(|policy| !policy.is_empty()) {
+        Some(policy) => policy == "deny",
+        None => {
+            let itself: Value = client.get("/v1/agent/self").json().await?;
+            let config = &itself["DebugConfig"];
+            [config, &config["ACLResolverSettings"]].iter().any(|it| it["ACLDefaultPolicy"] == "deny")
+        }
+    };
+    Ok(if denies { DefaultPolicy::Deny } else { DefaultPolicy::Allow })
+}

@@ -1,0 +1,89 @@
+//! Reads lists from the leader, and finds out whether ACLs have hidden rows of them.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde::de::DeserializeOwned;
+use shared_acl::Resource;
+use shared_api::query::{DEFAULT_ACL_POLICY, FILTERED_BY_ACLS};
+use shared_client::{Client, Error, Request};
+use shared_cluster::dependents::ANONYMOUS;
+use shared_cluster::service_impact::Visibility;
+
+use super::{InquiryError, grants};
+use crate::json;
+
+/// Requests at a time. Each takes one of the connections that an agent allows this host.
+const IN_FLIGHT_MAX: usize = 4;
+
+pub(super) struct Reader<'a> {
+    pub(super) client: &'a Client,
+    is_filtered: AtomicBool,
+    /// Consul: 1.8 has neither the header for hidden rows nor that for the default policy, which later ones always send.
+    reports_filtering: AtomicBool,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(client: &'a Client) -> Self {
+        Self { client, is_filtered: AtomicBool::new(false), reports_filtering: AtomicBool::new(false) }
+    }
+
+    pub(super) async fn get<T: DeserializeOwned + Default + Send + 'static>(&self, path: &str) -> Result<T, Error> {
+        self.send(self.client.get(path)).await
+    }
+
+    pub(super) async fn send<T: DeserializeOwned + Default + Send + 'static>(
+        &self,
+        request: Request<'_>,
+    ) -> Result<T, Error> {
+        let answer = request.send_any().await?;
+        self.is_filtered.fetch_or(answer.header(FILTERED_BY_ACLS) == Some("true"), Ordering::Relaxed);
+        self.reports_filtering.fetch_or(answer.header(DEFAULT_ACL_POLICY).is_some(), Ordering::Relaxed);
+        match answer.status() {
+            200 => answer.large_json().await,
+            // Consul: a folder without keys. A proxy that does not know the path sends no index.
+            404 if answer.index().is_some() => Ok(T::default()),
+            _ => Err(answer.into_error().await),
+        }
+    }
+
+    /// Whether the responses so far, which list these resources, were complete.
+    pub(super) async fn visibility(&self, resources: &[Resource]) -> Visibility {
+        if self.is_filtered.load(Ordering::Relaxed) {
+            return Visibility::Filtered;
+        }
+        let is_complete = match json::token(self.client.get("/v1/acl/token/self")).await {
+            // Consul: requests without a token never get the header for hidden rows.
+            Ok(token) if token.accessor_id != ANONYMOUS && self.reports_filtering.load(Ordering::Relaxed) => true,
+            Ok(token) => grants::reads_all(self.client, &token, resources).await.unwrap_or(false),
+            Err(error) => are_acls_off(&error),
+        };
+        if is_complete { Visibility::Complete } else { Visibility::MayBeFiltered }
+    }
+}
+
+/// Consul: the endpoints of ACLs then answer with 401 and this word. A proxy's 401 lacks it.
+pub(super) fn are_acls_off(error: &Error) -> bool {
+    matches!(error, Error::Status { code: 401, body } if body.contains("disabled"))
+}
+
+/// Runs a few of the reads at a time, and returns their results in order.
+pub(super) async fn read_all<T>(reads: Vec<impl Future<Output = Result<T, Error>>>) -> Result<Vec<T>, Error> {
+    stream::iter(reads).buffered(IN_FLIGHT_MAX).try_collect().await
+}
+
+pub(super) async fn within<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, InquiryError>>,
+) -> Result<T, InquiryError> {
+    tokio::time::timeout(limit, work).await.unwrap_or(Err(InquiryError::TimedOut(limit)))
+}
+
+/// The names of all datacenters. The first is the one that the client's requests go to.
+pub(super) async fn datacenters(client: &Client) -> Result<Vec<String>, Error> {
+    let mut names: Vec<String> = client.gateway().get("/v1/catalog/datacenters").json().await?;
+    let chosen = shared_api::address::datacenter(client.address());
+    names.sort_by_key(|name| Some(name.as_str()) != chosen);
+    Ok(names)
+}

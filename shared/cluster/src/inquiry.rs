@@ -1,0 +1,95 @@
+//! The questions that an operator can ask, and the one form of their answers: a summary and a list.
+
+use serde::{Deserialize, Serialize};
+use shared_text::t;
+
+use crate::mark::Mark;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Question {
+    WhoMay,
+    Dns,
+    Search,
+    CompareFolder,
+}
+
+impl Question {
+    pub const ALL: [Self; 4] = [Self::WhoMay, Self::Dns, Self::Search, Self::CompareFolder];
+
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|question| question.name() == name)
+    }
+
+    /// The name of the command and of the verb.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::WhoMay => "who-may",
+            Self::Dns => "dns",
+            Self::Search => "search",
+            Self::CompareFolder => "diff",
+        }
+    }
+
+    pub fn help(self) -> &'static str {
+        match self {
+            Self::WhoMay => t!("list the tokens that have a permission"),
+            Self::Dns => t!("ask DNS, and explain each instance"),
+            Self::Search => t!("find a text in the values of keys"),
+            Self::CompareFolder => t!("compare a folder with a datacenter, context or backup"),
+        }
+    }
+
+    /// The placeholders of the arguments.
+    pub const fn usage(self) -> &'static str {
+        match self {
+            Self::WhoMay => "PERMISSION",
+            Self::Dns => "NAME [TYPE]",
+            Self::Search => "[FOLDER/] TEXT",
+            Self::CompareFolder => "FOLDER OTHER",
+        }
+    }
+
+    /// An example of the arguments.
+    pub const fn example(self) -> &'static str {
+        match self {
+            Self::WhoMay => "key:write app/db",
+            Self::Dns => "web.service.consul SRV",
+            Self::Search => "config/ db.internal",
+            Self::CompareFolder => "config/ dc2",
+        }
+    }
+}
+
+/// An answer can have parts of values, so it must not be recorded.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Answer {
+    /// The first line is the verdict. It has [`Mark::Good`] if something was found, or if nothing differs.
+    pub summary: Vec<(Mark, String)>,
+    pub titles: [String; 3],
+    pub rows: Vec<AnswerRow>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AnswerRow {
+    pub mark: Mark,
+    pub cells: [String; 3],
+    pub subject: Subject,
+    /// Labels and texts. A text without a label continues the one before it.
+    pub details: Vec<(String, String)>,
+}
+
+/// The object that a row links to.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Subject {
+    #[default]
+    None,
+    /// Has the accessor.
+    Token(String),
+    Key(String),
+    Node(String),
+    Instance {
+        service: String,
+        node: String,
+        id: String,
+    },
+}
