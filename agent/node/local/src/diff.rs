@@ -385,6 +385,7 @@ mod tests {
         let result = CheckResult { status: CheckStatus::Critical, output: "a".to_owned() };
         let mut catalog = Catalog::default();
         let mut state = registered(web(80));
+        state.update_check("service:w:1", CheckResult { output: "first".to_owned(), ..result }, at(0), None);
         catalog.sync(&mut state);
         state.update_check("service:w:1", result, at(1), Some(at(9)));
         assert_eq!(catalog.sync(&mut state), [""; 0]);

@@ -280,7 +280,7 @@ impl LocalState {
     }
 
     /// Records a check result. A change of status is out of sync at once; a change of output alone at `defer_until`, if
-    /// given.
+    /// given. The first output is not deferred: a check starts as critical, so its first failure changes no status.
     pub fn update_check(
         &mut self,
         check_id: &str,
@@ -293,10 +293,11 @@ impl LocalState {
             return CheckChange::Nothing;
         }
         let before = check.status;
+        let is_first_output = check.output.is_empty() && !self.outputs_due.contains_key(check_id);
         (check.status, check.output) = (result.status, result.output);
         self.update_critical_since(check_id, result.status, now);
         match defer_until {
-            Some(due) if before == result.status => {
+            Some(due) if before == result.status && !is_first_output => {
                 self.outputs_due.entry(check_id.to_owned()).or_insert(due);
                 CheckChange::OutputDeferred
             }
@@ -364,6 +365,15 @@ mod tests {
         assert_eq!((state.is_in_sync(&check), state.next_output_due()), (false, None));
         assert_eq!(state.update_check("c", result(Passing, "d"), at(1), None), CheckChange::Output);
         assert_eq!(state.update_check("unknown", result(Passing, "d"), at(1), None), CheckChange::Nothing);
+    }
+
+    #[test]
+    fn only_the_first_output_is_out_of_sync_at_once() {
+        let at = Moment::from_micros;
+        let mut state = state();
+        let changes = ["refused", "", "refused"]
+            .map(|output| state.update_check("c", result(CheckStatus::Critical, output), at(1), Some(at(9))));
+        assert_eq!(changes, [CheckChange::Output, CheckChange::OutputDeferred, CheckChange::OutputDeferred]);
     }
 
     #[test]
