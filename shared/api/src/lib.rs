@@ -9,6 +9,7 @@ pub mod address;
 pub mod agent;
 pub mod ca;
 pub mod catalog;
+pub mod changes;
 pub mod coordinate;
 pub mod encoding;
 pub mod event;

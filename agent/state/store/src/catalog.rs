@@ -6,10 +6,12 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use shared_api::changes::{Action, Kind, Object};
 
 use super::address_index::AddressIndex;
 use super::changes::{Changes, Topic};
 use super::command::{CheckFields, CheckStatus, Deregistration, NodeFields, Registration, ServiceFields};
+use super::log_position::LogPosition;
 use super::modify_index::{NodeIndexes, ServiceIndexes, TableIndexes};
 use super::name::{Name, fold, is_same};
 use super::node_checks::NodeChecks;
@@ -169,6 +171,8 @@ impl WriteTxn<'_> {
         if !id.is_empty() {
             self.catalog.node_ids.insert(id, Arc::clone(name));
         }
+        let action = if self.catalog.nodes.contains_key(&**name) { Action::Updated } else { Action::Created };
+        self.record(Object::node(&fields.name), action);
         let node = Arc::new(Node { fields, create_index, modify_index: self.index });
         let old_ip = self.catalog.nodes.get(&**name).and_then(|row| row.node.ip());
         self.catalog.addresses.move_node(name, old_ip, node.ip());
@@ -201,6 +205,7 @@ impl WriteTxn<'_> {
             self.remove_instance(&fold(&old.fields.name).into(), node, &id);
         }
         let old_ip = old.as_ref().and_then(|old| old.ip());
+        let action = if old.is_some() { Action::Updated } else { Action::Created };
         let create_index = old.map_or(self.index, |old| old.create_index);
         let Some(row) = self.catalog.nodes.get_mut(&**node) else { return };
         let row = Arc::make_mut(row);
@@ -208,6 +213,7 @@ impl WriteTxn<'_> {
         let record = Arc::new(Service { node: name, fields, create_index, modify_index: self.index });
         row.services.insert(Arc::clone(&id), Arc::clone(&record));
         self.catalog.addresses.move_service(node, &id, old_ip, record.ip());
+        self.record_service(&record, action);
         if !self.catalog.services.contains_key(&*service) {
             let indexes = ServiceIndexes { checks: self.catalog.indexes.checks, ..ServiceIndexes::default() };
             self.catalog.services.insert(Arc::clone(&service), Arc::new(ServiceRow { indexes, ..Default::default() }));
@@ -263,6 +269,8 @@ impl WriteTxn<'_> {
             self.touch_check(node, &old);
             let id = fold(&old.fields.id).into();
             self.catalog.status_changes.record(node, &id, old.fields.status, check.fields.status);
+        } else {
+            self.record_check(&check, Action::Created);
         }
         self.touch_check(node, &check);
     }
@@ -278,6 +286,7 @@ impl WriteTxn<'_> {
             self.remove_check(name, id);
         }
         self.catalog.nodes.remove(&**name);
+        self.record(Object::node(&row.node.fields.name), Action::Deleted);
         self.catalog.addresses.move_node(name, row.node.ip(), None);
         let id = fold(&row.node.fields.id);
         if self.catalog.node_ids.get(&*id) == Some(name) {
@@ -299,6 +308,7 @@ impl WriteTxn<'_> {
         let Some(row) = self.catalog.nodes.get_mut(&**node) else { return };
         let Some(removed) = Arc::make_mut(row).services.remove(id) else { return };
         self.catalog.addresses.move_service(node, &id.into(), removed.ip(), None);
+        self.record_service(&removed, Action::Deleted);
         self.touch_node_services(node);
         self.remove_instance(&fold(&removed.fields.name).into(), node, &id.into());
         self.touch_service_names();
@@ -324,7 +334,23 @@ impl WriteTxn<'_> {
         }
         let Some(removed) = Arc::make_mut(row).checks.remove(id) else { return };
         self.touch_check(node, &removed);
+        self.record_check(&removed, Action::Deleted);
         self.lost.push(Lost::Check { node: Arc::clone(node), id: removed.fields.id.clone(), is_critical: false });
+    }
+
+    fn record(&mut self, object: Object, action: Action) {
+        self.changes.record(LogPosition { index: self.index, time: self.catalog.status_changes.now }, object, action);
+    }
+
+    fn record_service(&mut self, service: &Service, action: Action) {
+        self.record(Object::on_node(Kind::Service, &service.node, &service.fields.id, &service.fields.name), action);
+    }
+
+    /// Skips the gossip check, which comes and goes with its node.
+    fn record_check(&mut self, check: &Check, action: Action) {
+        if check.fields.id != SERF_HEALTH {
+            self.record(Object::on_node(Kind::Check, &check.node, &check.fields.id, &check.service_name), action);
+        }
     }
 
     fn services_on(&self, node: &Name) -> Vec<Name> {

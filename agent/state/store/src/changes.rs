@@ -4,10 +4,13 @@
 
 use std::collections::BTreeSet;
 
+use shared_api::changes::{Action, Change, Object};
+use shared_time::WallTime;
 use uuid::Uuid;
 
 use super::Store;
 use super::command::CheckStatus;
+use super::log_position::LogPosition;
 use super::notice::SessionNotice;
 
 /// The unit of notification. Names of the catalog are folded to lower case; keys are not.
@@ -83,6 +86,8 @@ pub struct Changes {
     pub everything: bool,
     /// In order.
     pub notices: Vec<SessionNotice>,
+    /// The changed objects for `/v1/changes`, in order.
+    pub objects: Vec<Change>,
     /// Restores of a snapshot that were not finished.
     pub restores_dropped: u32,
 }
@@ -103,7 +108,12 @@ impl Changes {
         self.topics.extend(other.topics);
         self.everything |= other.everything;
         self.notices.append(&mut other.notices);
+        self.objects.append(&mut other.objects);
         self.restores_dropped += other.restores_dropped;
+    }
+
+    pub(super) fn record(&mut self, at: LogPosition, object: Object, action: Action) {
+        self.objects.push(Change::new(object, action, at.index, WallTime::from_micros(at.time)));
     }
 
     pub(super) fn touch(&mut self, topic: Topic) {

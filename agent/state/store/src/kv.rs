@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet, Vector};
+use shared_api::changes::{Action, Object};
 use shared_api::kv_history::Operation;
 use uuid::Uuid;
 
@@ -213,6 +214,7 @@ impl Kv {
         let (create_index, before) = old.map_or((at.index, None), |old| (old.create_index, old.session));
         self.history.record(at, operation, &entry.key, old, changes);
         changes.touch(Topic::KvKey(entry.key.clone()));
+        changes.record(at, Object::key(&entry.key), Action::Written);
         self.deleted.remove(entry.key.as_str());
         if before != entry.session
             && let Some(before) = before
@@ -246,6 +248,7 @@ impl Kv {
         }
         self.history.record(at, operation, key, Some(&removed), changes);
         changes.touch(Topic::KvKey(key.to_owned()));
+        changes.record(at, Object::key(key), Action::Deleted);
         self.add_tombstone(Tombstone { key: key.into(), index: at.index, at: at.time });
         self.index = at.index;
         Some(removed)

@@ -166,9 +166,10 @@ impl Store {
                 Outcome::Done
             }
             Command::Authored(authored) => {
-                self.kv.history.author = Some(authored.author);
+                self.kv.history.author = Some(Arc::clone(&authored.author));
                 let outcome = self.execute(at, authored.command, changes);
                 self.kv.history.author = None;
+                changes.objects.iter_mut().for_each(|change| change.author = Some(Arc::clone(&authored.author)));
                 outcome
             }
         }

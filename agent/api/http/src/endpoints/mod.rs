@@ -4,6 +4,7 @@ mod acl;
 pub(crate) mod agent;
 mod ca;
 mod catalog;
+mod changes;
 mod convert;
 mod coordinate;
 mod kv;

@@ -5,8 +5,8 @@ use axum::response::Response;
 use futures_util::future::BoxFuture;
 
 use super::{
-    acl, agent, ca, catalog, coordinate, kv, operator, prepared_query, session, snapshot, status, txn, unsupported,
-    user_event,
+    acl, agent, ca, catalog, changes, coordinate, kv, operator, prepared_query, session, snapshot, status, txn,
+    unsupported, user_event,
 };
 use crate::handler::access::Needs;
 use crate::handler::error::ErrorResponse;
@@ -165,7 +165,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/agent/members"                        GET                 : ByRequest     => agent::members [Relayed],
     "/v1/agent/metrics"                        GET                 : AgentRead     => agent::metrics::metrics [Relayed],
     "/v1/agent/metrics/stream"                 GET                 : AgentRead     => agent::metrics::stream,
-    "/v1/agent/monitor"                        GET                 : AgentRead     => agent::monitor::monitor,
+    "/v1/agent/monitor"                        GET                 : AgentRead     => agent::monitor::monitor [Relayed],
     "/v1/agent/reload"                         PUT                 : AgentWrite    => agent::reload,
     "/v1/agent/self"                           GET                 : AgentRead     => agent::self_info [Relayed],
     "/v1/agent/service/deregister/"            PUT                 : ByRequest     => agent::register::deregister_service [RejectsNs],
@@ -185,6 +185,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = endpoints![
     "/v1/catalog/register"                     PUT                 : ByRequest     => catalog::register::register [RejectsNs],
     "/v1/catalog/service/"                     GET                 : ByRequest     => catalog::service [FastPath RejectsNs],
     "/v1/catalog/services"                     GET                 : ByRequest     => catalog::services [FastPath RejectsNs Relayed],
+    "/v1/changes"                              GET                 : ByRequest     => changes::list [RejectsNs],
     "/v1/config"                               PUT                 : Nothing       => unsupported::config_put,
     "/v1/config/"                              GET DELETE          : ByRequest     => unsupported::config [RejectsNs],
     "/v1/connect/ca/configuration"             GET PUT             : ByRequest     => ca::configuration,

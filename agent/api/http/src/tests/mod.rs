@@ -4,6 +4,7 @@ mod access_control;
 mod acl;
 mod agent_register;
 mod catalog;
+mod changes;
 mod connections;
 mod coordinate;
 mod dashboard;

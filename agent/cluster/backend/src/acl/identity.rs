@@ -96,7 +96,7 @@ impl<'a> Permissions<'a> {
             return Ok(Grant::Part { token, selection: Some(Box::new(delegating.service)) });
         }
         let Some(token) = self.authorizer(view)? else { return Ok(Grant::Whole) };
-        match permission.extent(&token, access.settings().is_some_and(|settings| settings.needs_list))? {
+        match permission.extent(&token, self.needs_list())? {
             Extent::Whole => Ok(Grant::Whole),
             Extent::Part => Ok(Grant::Part { token, selection: None }),
         }
@@ -117,6 +117,11 @@ impl<'a> Permissions<'a> {
         let mut rendered =
             names.into_iter().filter(is_its).filter_map(|name| agent_query_rules::render(fields, &name).ok());
         rendered.find(|rendered| rendered.service.service == service)
+    }
+
+    /// `acl.enable_key_list_policy`
+    pub(crate) fn needs_list(self) -> bool {
+        self.0.and_then(|(_, access)| access.settings()).is_some_and(|settings| settings.needs_list)
     }
 
     /// Whether the first token belongs to another datacenter.

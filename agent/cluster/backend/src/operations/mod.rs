@@ -17,6 +17,7 @@ use crate::{AttemptError, Consistency, Error, Expected, RequestKind};
 
 pub mod acl;
 pub mod ca;
+pub mod changes;
 mod forwarded;
 mod health_estimate;
 pub mod keyring;

@@ -38,6 +38,8 @@ pub struct Invocation<'a> {
     /// None: everything is allowed.
     pub token: Option<&'a Authorizer>,
     pub is_secondary: bool,
+    /// `acl.enable_key_list_policy`
+    pub(super) needs_list: bool,
     /// The deadline for a leader.
     pub(super) hold_until: Moment,
 }
@@ -88,8 +90,13 @@ impl LocalServer {
         }
         drop(view);
         let Some(handler) = self.handler::<O>() else { return O::without_handler() };
-        let invocation =
-            Invocation { server: self, token: token.as_deref(), is_secondary: permissions.is_secondary(), hold_until };
+        let invocation = Invocation {
+            server: self,
+            token: token.as_deref(),
+            is_secondary: permissions.is_secondary(),
+            needs_list: permissions.needs_list(),
+            hold_until,
+        };
         handler.handle_boxed(operation, invocation).await
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Only the leader executes writes and reads that are not stale; `route` makes sure of that.
 
+mod author_quota;
 mod bootstrap;
 mod clock_watch;
 pub(crate) mod freshness;
@@ -11,6 +12,7 @@ pub(crate) mod latencies;
 mod raft;
 mod read;
 mod read_gate;
+mod recent_changes;
 pub(crate) mod request_limits;
 pub(crate) mod session_ttl;
 pub(crate) mod token_expiry;
@@ -39,6 +41,7 @@ use uuid::Uuid;
 
 use crate::routing::federation::Federation;
 use crate::routing::route::LocalRole;
+use crate::server::author_quota::AuthorQuota;
 use crate::server::handlers::Handlers;
 use crate::server::latencies::Latencies;
 use crate::server::read_gate::ReadGate;
@@ -56,6 +59,7 @@ pub struct LocalServer {
     watches: Watches,
     gate: ReadGate,
     clock_watch: Mutex<clock_watch::ClockWatch>,
+    author_quota: Mutex<AuthorQuota>,
     servers: crate::ServerPool,
     options: Options,
     /// The last term that this server led in and in which it applied everything acknowledged before.
@@ -85,6 +89,7 @@ impl LocalServer {
         let server = Self {
             gate: ReadGate::new(is_restored.then_some(&store)),
             clock_watch: Mutex::default(),
+            author_quota: Mutex::new(AuthorQuota::new(clock::now())),
             raft,
             state,
             watches,
@@ -102,6 +107,7 @@ impl LocalServer {
             data_dir: OnceLock::new(),
         };
         raft::install(&server);
+        server.set_handler(server.watches.change_recorder());
         server
     }
 

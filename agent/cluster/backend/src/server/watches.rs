@@ -16,6 +16,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
 
+use super::recent_changes::ChangeRecorder;
+
 const SHARDS: usize = 64;
 
 /// The most blocking queries at once. A watch takes a few hundred bytes, less than the rest of its request.
@@ -47,6 +49,8 @@ struct Registry {
     refused: AtomicU64,
     observers: Mutex<Vec<OnApplied>>,
     acl_changes: watch::Sender<()>,
+    /// Unlike the observers, it exists before Raft replays its log.
+    change_recorder: ChangeRecorder,
 }
 
 #[derive(Default)]
@@ -79,6 +83,7 @@ impl Watches {
         let registry = Arc::clone(&self.0);
         Arc::new(move |store, changes| {
             registry.observers.lock().iter().for_each(|observer| observer(store, changes));
+            registry.change_recorder.record(store, changes);
             if changes.restores_dropped > 0 {
                 metrics::counter!("quorate.snapshot.restores_dropped").increment(changes.restores_dropped.into());
                 tracing::warn!(target: "agent.server.snapshot", "dropped an unfinished restore of a snapshot");
@@ -88,6 +93,10 @@ impl Watches {
             }
             registry.wake(changes);
         })
+    }
+
+    pub(super) fn change_recorder(&self) -> ChangeRecorder {
+        self.0.change_recorder.clone()
     }
 
     pub(crate) fn observe(&self, observer: OnApplied) {
@@ -178,6 +187,7 @@ impl Default for Registry {
             refused: AtomicU64::new(0),
             observers: Mutex::default(),
             acl_changes: watch::Sender::default(),
+            change_recorder: ChangeRecorder::default(),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use agent_raft::WriteError;
 use agent_runtime::clock;
-use agent_store::command::{AclCommand, Command, EncodedCommand, KvCommand, Outcome, SessionCommand};
+use agent_store::command::{AclCommand, Command, EncodedCommand, HISTORY_FORMAT, KvCommand, Outcome, SessionCommand};
 use futures_util::FutureExt;
 use shared_acl::TokenInfo;
 use shared_time::{Moment, WallTime};
@@ -50,7 +50,10 @@ impl LocalServer {
             Decision::Outcome(outcome) => return Ok((0, outcome)),
         }
         let is_recorded = view.may_record(command);
-        let author = token.as_ref().filter(|_| is_recorded).and_then(|token| token.token());
+        let is_listed = |author: &TokenInfo| {
+            view.format() >= HISTORY_FORMAT && self.author_quota.lock().admits(&author.accessor, command, clock::now())
+        };
+        let author = token.as_ref().and_then(|token| token.token()).filter(|author| is_recorded || is_listed(author));
         let adapted = if is_secondary { keeping_replicated_acls(command, &view) } else { None };
         drop(view);
         if is_recorded && restores_by_time(command) {
@@ -64,7 +67,13 @@ impl LocalServer {
                 .login_validator
                 .get()
                 .ok_or_else(|| AttemptError::refused("this server does not support logins"))?;
-            let invocation = Invocation { server: self, token: token.as_deref(), is_secondary, hold_until };
+            let invocation = Invocation {
+                server: self,
+                token: token.as_deref(),
+                is_secondary,
+                needs_list: permissions.needs_list(),
+                hold_until,
+            };
             *login = validator.complete(login.clone(), invocation).await?;
         }
         let (index, outcome) = self.write_as(author, proposed).await?;

@@ -16,6 +16,7 @@ use crate::acl::identity::Identity;
 use crate::operations::Operation;
 use crate::operations::acl::{LogIn, ReplicationStatus};
 use crate::operations::ca::{ConfigureCa, CreateCa, SignIntermediate, SignLeaf};
+use crate::operations::changes::ListChanges;
 use crate::operations::raft::{ListPeers, Reconfigure, RemovePeer, ServerHealth};
 use crate::operations::session::RenewSession;
 use crate::operations::snapshot::{OpenSnapshot, OpenedSnapshot, ReadSnapshot};
@@ -50,6 +51,9 @@ impl Backend {
     pub(crate) fn dispatch(self, origin: Origin, request: Request) -> Dispatched {
         let done = |()| written((0, Outcome::Done));
         match request {
+            Request::Call { method, min_index, .. } if method == ListChanges::METHOD => {
+                self.operation(origin, ListChanges { after: min_index }, ListChanges::response)
+            }
             Request::Call { method, arguments, consistency, min_index, wait_ms } => {
                 let Some(row) = calls::find(&method) else {
                     return refusal(format!("a server runs an earlier version without {method}: upgrade it"));

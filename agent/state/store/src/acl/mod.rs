@@ -3,6 +3,7 @@
 //! Tokens and roles refer to policies and roles by ID. A deleted one stays among the references and is left out when
 //! they are read, as in Consul, so that its deletion is one change however many tokens have it.
 
+mod diff;
 mod error;
 mod identity;
 mod login;
@@ -87,6 +88,7 @@ impl Acl {
         if command.exceeds_earlier_limits(at.time) {
             return Outcome::refused(&AclError::EarlierLimits);
         }
+        let before = self.tables();
         let outcome = match self.execute(at, command) {
             Ok(Change::None) => return Outcome::Done,
             Ok(Change::Unchanged(outcome)) => return Outcome::Acl(Box::new(outcome)),
@@ -96,6 +98,7 @@ impl Acl {
         };
         self.index = at.index;
         changes.touch(Topic::Acl);
+        self.changed_since(&before).for_each(|(object, action)| changes.record(at, object, action));
         outcome
     }
 

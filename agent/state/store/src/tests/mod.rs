@@ -2,6 +2,7 @@
 
 mod acl;
 mod acl_formats;
+mod changed_objects;
 mod digest;
 mod expansion;
 mod formats;

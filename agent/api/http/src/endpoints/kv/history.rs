@@ -133,7 +133,7 @@ fn age(text: &str) -> Result<i64, Error> {
     age.map(shared_go::duration::to_nanos).ok_or_else(|| invalid("max-age", "a duration of at least 1s, as 720h"))
 }
 
-fn number(request: &ApiRequest, name: &str, min: u64, max: u64) -> Result<Option<u64>, Error> {
+pub(crate) fn number(request: &ApiRequest, name: &str, min: u64, max: u64) -> Result<Option<u64>, Error> {
     let Some(text) = request.params.get(name) else { return Ok(None) };
     let number = text.parse().ok().filter(|number| (min..=max).contains(number));
     number.map(Some).ok_or_else(|| invalid(name, &format!("a number from {min} to {max}")))
@@ -144,7 +144,7 @@ fn invalid(name: &str, expected: &str) -> Error {
 }
 
 /// Consul's endpoints answer a refusal of the servers with status 500, which clients would retry.
-fn conflict(error: Error) -> Error {
+pub(crate) fn conflict(error: Error) -> Error {
     if let Error::Backend(backend) = &error
         && let agent_backend::Error::Refused(reason) = backend.origin()
     {

@@ -1,0 +1,31 @@
+//! `/v1/changes`: the objects that changed in the last hour. Quorate's own.
+
+use agent_backend::operations::changes::ListChanges;
+use axum::response::Response;
+use shared_api::changes::{Kind, Object};
+
+use super::kv::history::{conflict, number};
+use crate::handler::error::ErrorResponse;
+use crate::handler::request::ApiRequest;
+use crate::handler::response;
+
+pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let after = number(&request, "after", 0, u64::MAX)?.unwrap_or(0);
+    let mut recent = request.backend.perform(ListChanges { after }).await.map_err(|error| conflict(error.into()))?;
+    let blocked = &request.context.requests.block_endpoints;
+    recent.changes.retain(|change| !blocked.iter().any(|prefix| path(&change.object).starts_with(prefix)));
+    response::json(&request, &recent)
+}
+
+/// The path by which `block_endpoints` hides an object.
+fn path(Object { kind, id, name, node }: &Object) -> String {
+    match kind {
+        Kind::Node => format!("/v1/catalog/node/{node}"),
+        Kind::Service => format!("/v1/catalog/service/{name}"),
+        Kind::Check => format!("/v1/health/node/{node}"),
+        Kind::Key => format!("/v1/kv/{id}"),
+        Kind::Token => "/v1/acl/tokens".to_owned(),
+        Kind::Policy => "/v1/acl/policies".to_owned(),
+        Kind::Role => "/v1/acl/roles".to_owned(),
+    }
+}

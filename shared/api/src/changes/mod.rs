@@ -1,0 +1,117 @@
+//! `/v1/changes`: the objects that changed in the last hour. Quorate's own. A change has no value and no secret.
+
+mod log;
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use shared_time::WallTime;
+
+pub use self::log::{ChangeLog, WINDOW_US};
+use crate::kv_history::Author;
+
+/// The description of a token is cut to this length.
+const NAME_CHARS_MAX: usize = 256;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RecentChanges {
+    /// The `after` of the next request.
+    pub index: u64,
+    /// Changes before this time may be missing.
+    pub since: WallTime,
+    /// The time of the newest change that was dropped for lack of room.
+    pub dropped_until: Option<WallTime>,
+    /// The token may not see all changes.
+    pub filtered: bool,
+    /// Oldest first.
+    pub changes: Vec<Change>,
+}
+
+/// One action on one object, with its repetitions. Index, time and author are those of the last one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Change {
+    pub object: Arc<Object>,
+    pub action: Action,
+    pub index: u64,
+    pub time: WallTime,
+    pub count: u64,
+    pub first_time: WallTime,
+    pub author: Option<Arc<Author>>,
+    /// The latest other authors of the repetitions.
+    pub earlier_authors: Vec<Arc<Author>>,
+}
+
+impl Change {
+    pub fn new(object: Object, action: Action, index: u64, time: WallTime) -> Self {
+        let object = Arc::new(object);
+        Self { object, action, index, time, count: 1, first_time: time, author: None, earlier_authors: Vec::new() }
+    }
+
+    pub fn key(&self) -> ChangeKey {
+        (Arc::clone(&self.object), self.action)
+    }
+
+    /// Newest first.
+    pub fn authors(&self) -> impl Iterator<Item = &Arc<Author>> {
+        self.author.iter().chain(&self.earlier_authors)
+    }
+}
+
+/// Changes with the same key are folded into one.
+pub type ChangeKey = (Arc<Object>, Action);
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Object {
+    pub kind: Kind,
+    /// The key, the name of a node, the accessor of a token, or the ID of anything else.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// The service of an instance or check, the description of a token, or the name of a policy or role.
+    pub name: String,
+    /// Empty outside the catalog.
+    pub node: String,
+}
+
+impl Object {
+    pub fn key(key: &str) -> Self {
+        Self { kind: Kind::Key, id: key.to_owned(), name: String::new(), node: String::new() }
+    }
+
+    pub fn node(node: &str) -> Self {
+        Self::on_node(Kind::Node, node, node, "")
+    }
+
+    pub fn on_node(kind: Kind, node: &str, id: &str, service: &str) -> Self {
+        Self { kind, id: id.to_owned(), name: service.to_owned(), node: node.to_owned() }
+    }
+
+    pub fn of_acl(kind: Kind, id: String, name: &str) -> Self {
+        Self { kind, id, name: name.chars().take(NAME_CHARS_MAX).collect(), node: String::new() }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    Node,
+    /// An instance of a service.
+    Service,
+    Check,
+    Key,
+    Token,
+    Policy,
+    Role,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Action {
+    Created,
+    Updated,
+    /// A key was created or updated.
+    Written,
+    Deleted,
+}
