@@ -145,6 +145,7 @@ fn check_policy_is_read_from_the_nodes_own_agent() {
         interval_ms: Some(10_000),
         timeout_ms: Some(5_000),
         ttl_ms: None,
+        target: None,
     };
     scenario.polled(590_100, Polled::AgentChecks { node: "db-1".into(), checks: vec![state] });
     assert_shows(&mut scenario, &["http, every 10s, timeout 5s, deregisters after 1m0s critical"]);

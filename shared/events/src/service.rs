@@ -62,6 +62,9 @@ pub struct CheckState {
     pub timeout_ms: Option<u64>,
     #[serde(rename = "TTLMs", skip_serializing_if = "Option::is_none", default)]
     pub ttl_ms: Option<u64>,
+    /// The address that is probed, or the URL without user, password and query.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub target: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,6 +130,7 @@ mod tests {
             interval_ms: Some(10_000),
             timeout_ms: None,
             ttl_ms: None,
+            target: None,
         };
         let body = Body::Check(CheckEvent::StatusChanged { state, from: CheckStatus::Passing });
         let text = serde_json::to_string(&body).expect("JSON");

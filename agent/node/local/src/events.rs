@@ -73,8 +73,31 @@ pub(super) fn check_info(check: &Check, source: Source) -> CheckInfo {
     match check.probe() {
         Probe::Ttl { ttl } => CheckInfo { ttl: Some(ttl), ..info },
         Probe::Alias { .. } | Probe::Fixed => info,
-        _ => CheckInfo { interval: Some(check.interval()), timeout: Some(check.timeout()), ..info },
+        probe => CheckInfo {
+            interval: Some(check.interval()),
+            timeout: Some(check.timeout()),
+            target: target(probe),
+            ..info
+        },
     }
+}
+
+/// A script has none, since its arguments may hold secrets.
+fn target(probe: Probe) -> Option<String> {
+    match probe {
+        Probe::Http(http) => without_secrets(&http.url),
+        Probe::Tcp { address, .. } | Probe::H2Ping { address, .. } | Probe::Udp { address } => Some(address),
+        Probe::Grpc { target, .. } => Some(target),
+        _ => None,
+    }
+}
+
+/// Removes user, password and query from a URL. `None` if a password might have an unescaped separator.
+fn without_secrets(url: &str) -> Option<String> {
+    let (scheme, rest) = url.split_once("://")?;
+    let (user, place) = rest.rsplit_once('@').unwrap_or(("", rest));
+    let place = place.split(['?', '#']).next()?;
+    (!user.contains(['/', '?', '#'])).then(|| format!("{scheme}://{place}"))
 }
 
 pub(super) fn service_state(fields: &ServiceFields, source: Source) -> ServiceState {
@@ -108,6 +131,7 @@ pub(super) fn check_state(state: &LocalState, id: &str) -> Option<CheckState> {
         interval_ms: info.interval.map(millis),
         timeout_ms: info.timeout.map(millis),
         ttl_ms: info.ttl.map(millis),
+        target: info.target.clone(),
     })
 }
 
@@ -123,5 +147,16 @@ pub(super) fn status(status: CheckStatus) -> shared_events::CheckStatus {
         CheckStatus::Passing => shared_events::CheckStatus::Passing,
         CheckStatus::Warning => shared_events::CheckStatus::Warning,
         CheckStatus::Critical => shared_events::CheckStatus::Critical,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_has_no_password_and_no_query() {
+        assert_eq!(without_secrets("https://u:p@db:1/up?token=t").as_deref(), Some("https://db:1/up"));
+        assert_eq!(without_secrets("http://u:p?q@db/up"), None);
     }
 }

@@ -55,13 +55,14 @@ pub enum Source {
 }
 
 /// Details of a check for events, beside its catalog entry. Durations that its kind does not have are `None`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CheckInfo {
     pub source: Source,
     pub deregister_after: Option<Duration>,
     pub interval: Option<Duration>,
     pub timeout: Option<Duration>,
     pub ttl: Option<Duration>,
+    pub target: Option<String>,
 }
 
 /// The result of one run of a check, or a TTL report.
@@ -206,8 +207,8 @@ impl LocalState {
         &self.checks
     }
 
-    pub fn check_info(&self, check_id: &str) -> Option<CheckInfo> {
-        self.check_info.get(check_id).copied()
+    pub fn check_info(&self, check_id: &str) -> Option<&CheckInfo> {
+        self.check_info.get(check_id)
     }
 
     /// In the order of writing.
