@@ -77,6 +77,9 @@ pub const QUEUE_CAPACITY: usize = 1_024;
 /// Polling periods by endpoint.
 pub type Periods = BTreeMap<Source, Duration>;
 
+/// The first agent of each cluster of `console.toml` by its name, with the token of that cluster.
+pub type Contexts = BTreeMap<String, Settings>;
+
 /// Handle to the connectors of all agents. Dropping it ends them.
 #[derive(Debug)]
 pub struct Client {

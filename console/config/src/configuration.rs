@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
+use console_client::Contexts;
 use console_client::secret::Secret;
 use console_ui::keymap::{commands, key_name};
 use console_ui::kind::{ObjectKind, lists};
@@ -20,6 +21,8 @@ use shared_client::input::{SETTINGS_BYTES_MAX, read_file};
 use shared_cluster::mark::Mark;
 use shared_text::encoding;
 use toml::Spanned;
+
+use crate::options::with_port;
 
 /// Printed by `console config`.
 pub const DEFAULTS: &str = include_str!("defaults.toml");
@@ -237,6 +240,11 @@ impl Configuration {
         Ok(Self { read_only, preferences, colors, periods, contexts, fault: None })
     }
 
+    pub fn contexts(&self) -> Contexts {
+        let first_agent = |context: &Context| Some(context.settings().at(with_port(context.addresses.first()?)));
+        self.contexts.iter().filter_map(|(name, context)| Some((name.clone(), first_agent(context)?))).collect()
+    }
+
     pub fn context(&self, name: &str) -> Result<&Context> {
         let Some(context) = self.contexts.get(name) else {
             let known: Vec<&str> = self.contexts.keys().map(String::as_str).collect();
@@ -307,6 +315,7 @@ mod tests {
             (settings.token.as_deref(), settings.ca_path.as_deref()),
             (Some("secret"), Some(Path::new("/run/ca")))
         );
+        assert_eq!(configuration.contexts()["prod"], settings.at("10.0.0.1:8500"));
         assert!(!format!("{configuration:?}").contains("secret"));
         let error = configuration.context("x").expect_err("it is not there");
         assert_eq!(error.to_string(), "there is no context \"x\"; there are prod");

@@ -525,7 +525,7 @@ impl Options {
 }
 
 /// Adds Consul's HTTP port to an address without a port. With a scheme, the scheme's port applies.
-fn with_port(address: &str) -> String {
+pub(crate) fn with_port(address: &str) -> String {
     let (scheme, host) = match address.split_once("://") {
         Some(("ssh", _)) => return address.to_owned(),
         Some((scheme, host)) => (format!("{scheme}://"), host),
@@ -534,10 +534,12 @@ fn with_port(address: &str) -> String {
     let (host, rest) = host.split_at(host.find(['/', '?', '#']).unwrap_or(host.len()));
     let is_bare_v6 = host.matches(':').count() > 1 && !host.contains(['[', '@']);
     let has_no_port = if host.starts_with('[') { host.ends_with(']') } else { !host.contains(':') };
-    match () {
-        () if is_bare_v6 => format!("{scheme}[{host}]:8500{rest}"),
-        () if has_no_port && scheme.is_empty() => format!("{host}:8500{rest}"),
-        () => address.to_owned(),
+    if is_bare_v6 {
+        format!("{scheme}[{host}]:8500{rest}")
+    } else if has_no_port && scheme.is_empty() {
+        format!("{host}:8500{rest}")
+    } else {
+        address.to_owned()
     }
 }
 
