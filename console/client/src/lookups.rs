@@ -38,6 +38,7 @@ async fn ask(settings: &Settings, lookup: &Lookup) -> Result<Vec<Field>, Error> 
             };
             (detail.decode)(id, &body).map_err(|error| decode_error(&path, &error))?
         }
+        Lookup::Json(request) => vec![Field::new("", request.text(get(&request.path).json().await?))],
         Lookup::Keys => {
             let keys: Vec<String> = get("/v1/kv/").query("keys", "").json_if_found().await?.unwrap_or_default();
             keys.into_iter().take(NAMES_MAX).map(|key| Field::new("", key)).collect()

@@ -2,15 +2,17 @@
 
 use console_ui::connection::ConnectionError;
 use console_ui::kind::ObjectKind;
-use console_ui::kind::resource::ListRequest;
+use console_ui::kind::resource::{ListRequest, ListResponse};
 use console_ui::msg::{CatalogWatch, Source};
 use console_ui::polled::Polled;
 use futures_util::FutureExt;
 use futures_util::future::select_all;
-use shared_client::Answer;
+use serde_json::Value;
+use shared_client::{Answer, Error};
 
 use crate::agent_session::AgentSession;
 use crate::blocking_query::BlockingQuery;
+use crate::request_error::decode_error;
 use crate::selection;
 
 pub(crate) async fn follow(session: &AgentSession) -> ConnectionError {
@@ -23,10 +25,27 @@ async fn watch(session: &AgentSession, kind: &'static ObjectKind, request: ListR
     let select = |watch: &CatalogWatch| watch.lists.contains(&kind).then_some(());
     let decode = move |answer: Answer| {
         async move {
-            let response = answer.large_json_by(|mut body| (request.decode)(&mut body), request.decode).await?;
+            let response = if request.more_paths.is_empty() {
+                answer.large_json_by(|mut body| (request.decode)(&mut body), request.decode).await?
+            } else {
+                joined(session, answer, request).await?
+            };
             Ok(Polled::List(response).into())
         }
         .boxed()
     };
     selection::follow_with(session, query, select, |()| (session.get(request.path), Box::new(decode))).await
+}
+
+/// The rows of the first response, and those of the other endpoints.
+async fn joined(session: &AgentSession, first: Answer, request: ListRequest) -> Result<ListResponse, Error> {
+    let mut rows = first.json::<Option<Vec<Value>>>().await?.unwrap_or_default();
+    for path in request.more_paths {
+        match session.get(path).query("stale", "").json::<Option<Vec<Value>>>().await {
+            // Consul refuses the kinds of later versions with status 400 or 500.
+            Err(Error::Status { body, .. }) if body.contains("invalid config entry kind") => {}
+            more => rows.extend(more?.unwrap_or_default()),
+        }
+    }
+    (request.decode)(&mut Value::Array(rows).to_string().as_bytes()).map_err(|error| decode_error(request.path, &error))
 }

@@ -3,12 +3,15 @@
 use serde::{Deserialize, Serialize};
 
 use crate::kind::ObjectKind;
+use crate::kind::json::JsonRequest;
 
 /// Data that only the open overlay shows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Lookup {
     /// More fields of an object, by the request of its kind.
     Object { kind: &'static ObjectKind, id: String },
+    /// One field with the text of an object.
+    Json(JsonRequest),
     /// The names of all keys, for the palette.
     Keys,
     /// The name and the summary of each datacenter, for the palette.

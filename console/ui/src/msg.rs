@@ -280,7 +280,9 @@ pub enum Action {
     },
     /// Asks for another token.
     Token,
-    /// Marks the selected instance for the next operation, or removes its mark.
+    /// Shows or hides the selected object as the agent returns it.
+    Json,
+    /// Marks the selected row for the next operation, or removes its mark.
     Mark,
     /// Opens the dialog of an operation that changes the cluster.
     OpenDialog(OperationKind),
@@ -458,6 +460,8 @@ pub enum Screen {
     KeyHistory,
     /// The file of `--snapshot`.
     Backup,
+    /// A kind that has no tab, and fills the screen.
+    List(&'static ObjectKind),
 }
 
 /// Side effects that `update` asks the runtime to perform. Results arrive as a later [`Msg`].

@@ -71,6 +71,8 @@ pub enum Run {
     Action(Action),
     /// Selects a node, a service, a key, or the first member with a status.
     Goto,
+    /// Gives a list the focus.
+    List(&'static ObjectKind),
     /// Opens a cluster of the configuration.
     Context,
 }
@@ -155,6 +157,7 @@ impl Command {
                 return Some(format!("console {}", verbs.join(", ")));
             }
             Run::Action(Action::Show(Screen::Keys)) => "kv get -keys -separator=/".to_owned(),
+            Run::List(kind) => return Some(format!("console {}", kind.verb?.name)),
             _ => return None,
         };
         Some(format!("{program} {command}"))
@@ -217,6 +220,7 @@ pub fn all(model: &Model) -> Vec<Command> {
             key: String::new(),
         });
     }
+    commands.extend(ObjectKind::all().filter(|kind| kind.request.is_some()).map(list));
     commands.extend(without_keys(model));
     // Everybody knows the keys that move, so they come last.
     let (moving, other): (Vec<&Binding>, Vec<&Binding>) =
@@ -240,6 +244,17 @@ pub fn all(model: &Model) -> Vec<Command> {
         }
     }
     commands
+}
+
+fn list(kind: &'static ObjectKind) -> Command {
+    Command {
+        name: kind.name.to_owned(),
+        run: Run::List(kind),
+        takes: Argument::None,
+        argument: None,
+        help: t!("list: {objects}", objects = (kind.words)()),
+        key: String::new(),
+    }
 }
 
 fn show(row: &ScreenRow) -> Command {
@@ -333,15 +348,15 @@ fn rank(command: &Command, text: &str) -> Option<u8> {
     let lower = text.to_lowercase();
     let words = || lower.split_whitespace();
     let all = format!("{} {}", command.name, command.help).to_lowercase();
-    match () {
-        () if is_named(command, text) => Some(0),
-        () if command.key == text && !text.is_empty() => Some(1),
-        () if command.name.starts_with(&lower) => Some(2),
-        () if command.name.split('-').any(|part| part.starts_with(&lower)) => Some(3),
-        () if words().all(|word| all.split([' ', '-']).any(|part| part.starts_with(word))) => Some(4),
-        () if words().all(|word| all.contains(word)) => Some(5),
-        () => None,
-    }
+    let matches = [
+        is_named(command, text),
+        command.key == text && !text.is_empty(),
+        command.name.starts_with(&lower),
+        command.name.split('-').any(|part| part.starts_with(&lower)),
+        words().all(|word| all.split([' ', '-']).any(|part| part.starts_with(word))),
+        words().all(|word| all.contains(word)),
+    ];
+    (0..).zip(matches).find_map(|(rank, is_match)| is_match.then_some(rank))
 }
 
 /// The command with each argument that it accepts and that contains the text.

@@ -221,6 +221,14 @@ const VIEWING: &[Binding] = &[
         valid: Valid::On(KeySet::Filter),
     },
     Binding {
+        keys: "I",
+        presses: &[c('I', Action::Json)],
+        help: "raw JSON of the row",
+        footer: None,
+        group: Group::Look,
+        valid: Valid::Always,
+    },
+    Binding {
         keys: "x",
         presses: &[c('x', Action::Export)],
         help: "export the pane as text, JSON or CSV",

@@ -74,6 +74,14 @@ pub trait List: Sync {
     fn toggle_mark(&self, _: &mut Model) -> bool {
         false
     }
+    /// The marked rows, also those that the filter hides.
+    fn marked_ids(&self, _: &Model) -> Vec<RowId> {
+        Vec::new()
+    }
+    fn is_marked(&self, _: &Model, _at: usize) -> bool {
+        false
+    }
+    fn clear_marks(&self, _: &mut Model) {}
     fn selected_id(&self, model: &Model) -> Option<RowId>;
     /// Selects a row at the next refresh, or when the rows arrive.
     fn select_id(&self, model: &mut Model, id: &RowId);
@@ -174,8 +182,6 @@ pub trait Rows: Sync + 'static {
     const SORT: Option<usize>;
     /// Arranged before each frame. Only for lists that are short.
     const CHANGES_OFTEN: bool = false;
-    /// An action takes several rows. The first column is then [`mark_column`].
-    const TAKES_MARKS: bool = false;
 
     fn table(model: &Model) -> &TableState<Self::Key>;
     fn table_mut(model: &mut Model) -> &mut TableState<Self::Key>;
@@ -221,13 +227,6 @@ pub fn selected<R: Rows>(model: &Model) -> Option<&R::Row> {
 
 pub(crate) fn is_marked<R: Rows>(model: &Model, row: &R::Row) -> bool {
     R::table(model).marked.iter().any(|key| R::is(row, key))
-}
-
-/// Shows the marks while there are any.
-pub(crate) const fn mark_column<R: Rows>() -> Column<R::Row> {
-    Column::<R::Row>::new("", &[], (1, 1), |model, row| if is_marked::<R>(model, row) { "*" } else { "" }.into())
-        .title(|model| (!R::table(model).marked.is_empty()).then_some("".into()))
-        .strong()
 }
 
 impl<R: Rows> List for R {
@@ -293,6 +292,7 @@ impl<R: Rows> List for R {
         let mut table = std::mem::take(R::table_mut(model));
         table.list.mode = mode;
         if table.is_outdated() {
+            table.marked.retain(|key| is_listed::<R>(model, key));
             let order = match table.take_narrowed() {
                 Some(rows) => filter::<R>(model, &table.settings, rows),
                 None => order::<R>(model, &table.settings),
@@ -324,7 +324,7 @@ impl<R: Rows> List for R {
     }
 
     fn toggle_mark(&self, model: &mut Model) -> bool {
-        let Some(key) = selected::<R>(model).filter(|_| R::TAKES_MARKS).map(R::key) else { return false };
+        let Some(key) = selected::<R>(model).map(R::key) else { return false };
         let marked = &mut R::table_mut(model).marked;
         if marked.contains(&key) {
             marked.retain(|other| *other != key);
@@ -334,17 +334,36 @@ impl<R: Rows> List for R {
         true
     }
 
+    fn marked_ids(&self, model: &Model) -> Vec<RowId> {
+        R::table(model).marked.iter().map(RowId::new).collect()
+    }
+
+    fn is_marked(&self, model: &Model, at: usize) -> bool {
+        row_at::<R>(model, at).is_some_and(|row| is_marked::<R>(model, row))
+    }
+
+    fn clear_marks(&self, model: &mut Model) {
+        R::table_mut(model).marked.clear();
+    }
+
     fn selected_id(&self, model: &Model) -> Option<RowId> {
         selected::<R>(model).map(R::key).map(RowId::new)
     }
 
     fn select_id(&self, model: &mut Model, id: &RowId) {
         R::table_mut(model).list.selected = id.key();
+        // A folded row is listed while it is selected.
+        R::table_mut(model).invalidate();
     }
 
     fn copy_view(&self, to: &mut Model, from: &Model) {
         R::table_mut(to).copy_view(R::table(from));
     }
+}
+
+/// Whether the displayed part of the data has this row, whatever the filter.
+fn is_listed<R: Rows>(model: &Model, key: &R::Key) -> bool {
+    (0..R::count(model)).filter_map(|at| R::row(model, at)).any(|row| R::is(row, key) && R::is_included(model, row))
 }
 
 /// Collects what [`Rows::search_text`] returns.

@@ -4,6 +4,8 @@
 
 pub mod column;
 pub mod detail;
+pub(crate) mod detail_page;
+pub mod json;
 pub mod lists;
 pub mod object;
 pub(crate) mod pane;
@@ -15,12 +17,14 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 
 use detail::{Detail, DetailRequest};
+use json::JsonRequest;
 use lists::List;
-use object::ServiceInstance;
+use object::{ObjectRef, ServiceInstance};
 use pane::PaneSpec;
 use resource::ListRequest;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use shared_cluster::mark::Mark;
 use shared_text::t;
 use verb::ListVerb;
 
@@ -74,6 +78,10 @@ pub struct ObjectKind {
     pub(crate) lookup: fn(&Model) -> Option<Lookup>,
     /// Answers a [`Lookup::Object`] of this kind.
     pub detail_request: Option<DetailRequest>,
+    /// The request for the object of the row.
+    pub(crate) json: fn(&Model) -> Option<JsonRequest>,
+    /// The status of any of its objects, for a link to it.
+    pub(crate) status: fn(&Model, &ObjectRef) -> Option<Mark>,
 
     /// The keys that act on its rows.
     pub(crate) actions: &'static [KeySet],
@@ -121,6 +129,8 @@ impl ObjectKind {
             detail: |_| None,
             lookup: |_| None,
             detail_request: None,
+            json: |_| None,
+            status: |_, _| None,
             actions: &[],
             node: |_| None,
             instance: |_| None,

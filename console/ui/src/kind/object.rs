@@ -35,6 +35,17 @@ pub struct ObjectRef {
 pub struct Hop {
     pub from: ObjectRef,
     pub to: ObjectRef,
+    /// Names `from` on the trail.
+    pub label: String,
+    /// The link was one of the details of `from`.
+    pub is_from_details: bool,
+}
+
+/// An object that is to be selected. No other row takes its place while it is missing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Arrival {
+    pub target: ObjectRef,
+    pub opens_details: bool,
 }
 
 impl ObjectKind {

@@ -9,10 +9,12 @@ use std::sync::Arc;
 
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use shared_cluster::mark::Mark;
 
 use super::ObjectKind;
 use super::column::Column;
 use super::detail::Detail;
+use super::json::JsonRequest;
 use super::lists::{self, Rows};
 use super::pane::PaneSpec;
 use crate::lookup::Lookup;
@@ -25,6 +27,8 @@ use crate::view::resource_pane;
 pub(crate) trait Resource: Debug + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Watched with a blocking query while the screen is open.
     const PATH: &'static str;
+    /// Endpoints with more rows, read after each response of the first. An agent may lack some of them.
+    const MORE_PATHS: &'static [&'static str] = &[];
     const PERMISSION: &'static str;
     /// The endpoint fails in a cluster without ACLs.
     const NEEDS_ACLS: bool;
@@ -39,6 +43,23 @@ pub(crate) trait Resource: Debug + Serialize + DeserializeOwned + Send + Sync + 
     fn detail(&self) -> Detail;
     /// The values that `y` copies.
     fn copied(&self) -> Vec<String>;
+
+    fn json(&self) -> JsonRequest {
+        JsonRequest::new(Self::PATH).with("ID", self.id())
+    }
+
+    fn mark(&self, _: &Model) -> Option<Mark> {
+        None
+    }
+
+    fn decode(body: &mut dyn Read) -> serde_json::Result<Vec<Self>> {
+        decode_list(body)
+    }
+}
+
+/// Go encodes an empty list as null.
+pub(crate) fn decode_list<T: DeserializeOwned>(body: &mut dyn Read) -> serde_json::Result<Vec<T>> {
+    serde_json::from_reader(BufReader::new(body)).map(Option::unwrap_or_default)
 }
 
 impl ObjectKind {
@@ -51,9 +72,11 @@ impl ObjectKind {
         Self {
             request: Some(ListRequest {
                 path: R::PATH,
+                more_paths: R::MORE_PATHS,
                 permission: R::PERMISSION,
                 needs_acls: R::NEEDS_ACLS,
-                decode: decode::<R>,
+                decode: |body| R::decode(body).map(ListResponse::new),
+                from_rows: |rows| Vec::<R>::deserialize(rows).map(ListResponse::new),
             }),
             is_confidential: true,
             list: Some(&ResourceRows::<R>(PhantomData)),
@@ -66,6 +89,7 @@ impl ObjectKind {
                 let id = selected::<R>(model)?.id().to_owned();
                 R::kind().detail_request.map(|_| Lookup::Object { kind: R::kind(), id })
             },
+            json: |model| selected::<R>(model).map(R::json),
             row: |model| selected::<R>(model).map(R::copied),
             pane: PaneSpec {
                 draw: |scene, area, buf| resource_pane::draw(scene, R::kind(), R::title_and_hint(), area, buf),
@@ -88,15 +112,12 @@ pub(crate) fn selected<R: Resource>(model: &Model) -> Option<&R> {
 #[derive(Clone, Copy)]
 pub struct ListRequest {
     pub path: &'static str,
+    pub more_paths: &'static [&'static str],
     pub permission: &'static str,
     pub(crate) needs_acls: bool,
     pub decode: fn(&mut dyn Read) -> serde_json::Result<ListResponse>,
-}
-
-fn decode<R: Resource>(body: &mut dyn Read) -> serde_json::Result<ListResponse> {
-    // Go encodes an empty list as null.
-    let rows: Option<Vec<R>> = serde_json::from_reader(BufReader::new(body))?;
-    Ok(ListResponse { kind: R::kind(), rows: Arc::new(rows.unwrap_or_default()) })
+    /// Reads the rows of a serialized message, which may have another form than the response.
+    from_rows: fn(&serde_json::Value) -> serde_json::Result<ListResponse>,
 }
 
 /// A `Vec` of any [`Resource`].
@@ -123,6 +144,10 @@ pub struct ListResponse {
 }
 
 impl ListResponse {
+    fn new<R: Resource>(rows: Vec<R>) -> Self {
+        Self { kind: R::kind(), rows: Arc::new(rows) }
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.rows.count()
     }
@@ -144,7 +169,7 @@ impl<'de> Deserialize<'de> for ListResponse {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (kind, rows) = <(&ObjectKind, serde_json::Value)>::deserialize(deserializer)?;
         let request = kind.request.ok_or_else(|| Error::custom(format!("{kind:?} has no request")))?;
-        (request.decode)(&mut rows.to_string().as_bytes()).map_err(Error::custom)
+        (request.from_rows)(&rows).map_err(Error::custom)
     }
 }
 
@@ -216,6 +241,10 @@ impl<R: Resource> Rows for ResourceRows<R> {
 
     fn key(row: &R) -> String {
         row.id().to_owned()
+    }
+
+    fn mark(model: &Model, row: &R) -> Option<Mark> {
+        row.mark(model)
     }
 
     fn is(row: &R, key: &String) -> bool {

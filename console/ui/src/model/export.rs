@@ -84,6 +84,18 @@ fn columns(model: &Model, list: &dyn List) -> Vec<usize> {
     list.choices(model).into_iter().filter(|at| list.is_visible(model, *at)).collect()
 }
 
+/// The marked rows, or all if none is marked.
+fn positions(model: &Model, list: &dyn List) -> impl Iterator<Item = usize> {
+    let has_marks = !list.marked_ids(model).is_empty();
+    (0..list.len(model)).filter(move |at| !has_marks || list.is_marked(model, *at))
+}
+
+/// The selected row with all its columns.
+pub(crate) fn selected_object(model: &Model, list: &dyn List) -> Option<Json> {
+    let at = list.position(model).1.filter(|at| *at < list.len(model))?;
+    Some(object(model, list, &list.choices(model), at))
+}
+
 /// One row on one line: as JSON, or its cells with blanks between them.
 pub fn line(model: &Model, list: &dyn List, at: usize, format: Format) -> String {
     let columns = columns(model, list);
@@ -114,7 +126,7 @@ fn of_list(model: &Model, kind: &'static ObjectKind, format: Format) -> Option<S
 fn plain(model: &Model, list: &dyn List, columns: &[usize]) -> String {
     let cell = |at: usize, column: usize| clean(&list.value(model, at, column).text(model));
     let head = columns.iter().map(|column| list.name(model, *column).to_uppercase()).collect();
-    let rows = (0..list.len(model)).map(|at| columns.iter().map(|column| cell(at, *column)).collect());
+    let rows = positions(model, list).map(|at| columns.iter().map(|column| cell(at, *column)).collect());
     aligned(&std::iter::once(head).chain(rows).collect::<Vec<_>>())
 }
 
@@ -136,7 +148,7 @@ fn aligned(rows: &[Vec<String>]) -> String {
 }
 
 fn json(model: &Model, list: &dyn List, columns: &[usize]) -> String {
-    let rows: Vec<Json> = (0..list.len(model)).map(|at| object(model, list, columns, at)).collect();
+    let rows: Vec<Json> = positions(model, list).map(|at| object(model, list, columns, at)).collect();
     format!("{:#}\n", Json::Array(rows))
 }
 
@@ -180,7 +192,7 @@ fn csv(model: &Model, list: &dyn List, columns: &[usize]) -> String {
     };
     let mut text = String::new();
     text.push_str(&csv_line(columns.iter().map(|column| field(model, list, *column))));
-    for at in 0..list.len(model) {
+    for at in positions(model, list) {
         text.push_str(&csv_line(columns.iter().map(|column| cell(at, *column))));
     }
     text

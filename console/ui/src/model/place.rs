@@ -9,7 +9,7 @@ use shared_time::WallTime;
 use super::dialog::Dialog;
 use super::palette::Palette;
 use crate::kind::ObjectKind;
-use crate::kind::object::Hop;
+use crate::kind::object::{Arrival, Hop, ObjectRef};
 use crate::msg::Screen;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,6 +20,10 @@ pub struct Place {
     pub pinned_node: Option<String>,
     /// The links that were followed, oldest first. `esc` undoes the last one.
     pub trail: Vec<Hop>,
+    /// The target of the last link, until its row is there or a key is pressed.
+    pub arrival: Option<Arrival>,
+    /// The link that is selected in the details; the first one by default.
+    pub link: Option<ObjectRef>,
     /// The focused pane of each screen; the first one by default.
     pub focus: BTreeMap<Screen, &'static ObjectKind>,
     pub overlay: Overlay,
@@ -44,6 +48,8 @@ pub enum Overlay {
     Help,
     /// All details of the selected row.
     Detail,
+    /// The selected object as JSON.
+    Json,
     /// [`Place::dialog`].
     Dialog,
     /// Effect of losing each server.

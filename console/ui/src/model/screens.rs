@@ -1,5 +1,7 @@
 //! The table of screens: one row per screen, with its key, its title and the keys that work on it.
 
+use std::sync::LazyLock;
+
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::msg::Screen;
@@ -130,9 +132,22 @@ pub const INNER_SCREENS: &[ScreenRow] = &[
     },
 ];
 
+/// The rows of [`Screen::List`]. The palette opens them.
+static LIST_SCREENS: LazyLock<Vec<ScreenRow>> = LazyLock::new(|| {
+    let row = |kind: &ObjectKind| ScreenRow {
+        screen: kind.screen,
+        key: ':',
+        title: kind.name,
+        short_title: kind.name,
+        keys: &[KeySet::Filter, KeySet::Sort],
+        history: None,
+    };
+    ObjectKind::all().filter(|kind| matches!(kind.screen, Screen::List(_))).map(row).collect()
+});
+
 /// The row of a screen.
 pub fn row(screen: Screen) -> &'static ScreenRow {
-    SCREENS.iter().chain(INNER_SCREENS).find(|row| row.screen == screen).unwrap_or(&SCREENS[0])
+    SCREENS.iter().chain(INNER_SCREENS).chain(&*LIST_SCREENS).find(|row| row.screen == screen).unwrap_or(&SCREENS[0])
 }
 
 #[cfg(test)]

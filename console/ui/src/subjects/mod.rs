@@ -3,6 +3,7 @@
 //! In a folder, `kind` has the definitions, `state` the data, `update` their changes and `view` the drawing.
 
 pub mod access;
+pub mod catalog;
 pub mod checks;
 pub mod compare;
 pub mod doctor;
@@ -47,4 +48,10 @@ pub(crate) static KINDS: &[&ObjectKind] = &[
     &access::policies::POLICIES,
     &access::auth_methods::AUTH_METHODS,
     &access::roles::ROLES,
+    &access::binding_rules::BINDING_RULES,
+    &catalog::nodes::CATALOG_NODES,
+    &catalog::all_instances::ALL_INSTANCES,
+    &catalog::queries::QUERIES,
+    &catalog::intentions::INTENTIONS,
+    &catalog::config_entries::CONFIG_ENTRIES,
 ];

@@ -3,7 +3,7 @@
 use shared_cluster::mark::Mark;
 use shared_text::t;
 
-use super::{clipboard, dialog, discovery, navigation, palette, selection};
+use super::{clipboard, detail, dialog, discovery, navigation, palette, selection};
 use crate::connection::AgentId;
 use crate::kind::ObjectKind;
 use crate::kind::lists::List;
@@ -21,7 +21,13 @@ use crate::text_field::Edit;
 pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     model.dirty = true;
     model.place.status_message = None;
+    model.place.arrival = None;
     model.cluster.attention.gathered_in.take_if(|_| !only_browses(action));
+    if model.place.overlay == Overlay::Detail
+        && let Some(effects) = detail::key(model, action)
+    {
+        return effects;
+    }
     match action {
         Action::Show(screen) => navigation::show_screen(model, screen),
         Action::ShowCompare => {
@@ -78,6 +84,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::Dialog(key) => return dialog::key(model, key),
         // Handled by `update`, which knows both present and past.
         Action::TimeTravel(_) | Action::Play(_) | Action::Back | Action::Quit => {}
+        Action::Json => toggle(model, Overlay::Json),
         Action::Impact => toggle(model, Overlay::Impact),
         Action::Recovery => toggle(model, Overlay::Recovery),
         Action::DismissNotice => model.cluster.raft.lost_voters = None,
@@ -200,16 +207,21 @@ fn go(model: &mut Model, motion: Motion) {
     }
 }
 
-/// Undoes one level: the dialog or overlay, the filter, the zoom, the inner pane, the link that was followed. Returns
-/// whether there was one.
+/// Undoes one level: the dialog or overlay, the filter, the marks, the zoom, the inner pane, the link that was
+/// followed. Returns whether there was one.
 pub(super) fn back(model: &mut Model) -> bool {
+    model.place.arrival = None;
     if model.place.dialog.is_some() {
         dialog::close(model);
+    } else if navigation::shows_linked_details(model) {
+        return navigation::back(model);
     } else if model.place.overlay != Overlay::None {
         show(model, Overlay::None);
     } else if let Some(filter) = model.filter_mut().filter(|filter| filter.open || !filter.text.is_empty()) {
         filter.open = false;
         filter.wipe();
+    } else if let Some(list) = model.focused().list.filter(|list| !list.marked_ids(model).is_empty()) {
+        list.clear_marks(model);
     } else if model.place.zoomed && model.layout() != Layout::Single {
         model.place.zoomed = false;
     } else {

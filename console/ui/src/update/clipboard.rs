@@ -4,13 +4,16 @@
 use shared_cluster::change_request::quoted;
 
 use crate::actions::own_agent;
+use crate::kind::json;
 use crate::model::Model;
+use crate::model::place::Overlay;
 use crate::msg::CopyFormat;
 
 /// `None` if the selected row has no such text.
 pub(super) fn text(model: &Model, format: CopyFormat) -> Option<String> {
     let kind = model.focused();
     match format {
+        CopyFormat::Row if model.place.overlay == Overlay::Json => json::text(model),
         CopyFormat::Row => {
             let values = (kind.row)(model)?;
             Some(values.into_iter().filter(|value| !value.is_empty()).collect::<Vec<_>>().join("  "))

@@ -9,7 +9,7 @@ use shared_cluster::timeline::Phase;
 use shared_events::MemberStatus;
 use shared_text::t;
 
-use super::{dialog, discovery, lookup, operation, selection, task, tour};
+use super::{dialog, discovery, lookup, navigation, operation, selection, task, tour};
 use crate::kind::ObjectKind;
 use crate::model::Model;
 use crate::model::list::SelectionMode;
@@ -46,6 +46,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
         model.cluster.attention.rows = attention::gather(model);
     }
     refresh_panes(model);
+    navigation::arrive(model);
     // Operations and dialogs always refer to the present.
     if model.moment.is_none() {
         if model.setup.demo
@@ -89,8 +90,9 @@ fn refresh_panes(model: &mut Model) {
 /// Protects the selection of a row that is shown elsewhere or about to be changed.
 fn selection_mode(model: &Model, kind: &'static ObjectKind) -> SelectionMode {
     let is_pinned = model.place.pinned_node.is_some() && kind.lists_nodes;
-    let shows_detail = model.focused() == kind && model.place.overlay == Overlay::Detail;
-    if is_pinned || shows_detail { SelectionMode::Held } else { (kind.pane.selection_mode)(model) }
+    let shows_detail = model.focused() == kind && matches!(model.place.overlay, Overlay::Detail | Overlay::Json);
+    let is_awaited = model.place.arrival.as_ref().is_some_and(|it| it.target.kind == kind && it.target.id.is_some());
+    if is_pinned || shows_detail || is_awaited { SelectionMode::Held } else { (kind.pane.selection_mode)(model) }
 }
 
 /// Number of visible rows of a pane.

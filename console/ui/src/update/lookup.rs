@@ -2,6 +2,7 @@
 
 use crate::keymap::commands;
 use crate::kind::detail::Field;
+use crate::kind::json;
 use crate::lookup::Lookup;
 use crate::model::Model;
 use crate::model::place::Overlay;
@@ -19,6 +20,7 @@ fn wanted(model: &Model) -> Option<Lookup> {
             (shown.focused().lookup)(shown).filter(|lookup| is_present || matches!(lookup, Lookup::CheckHistory { .. }))
         }
         _ if !is_present => None,
+        Overlay::Json => json::request(model).map(Lookup::Json),
         Overlay::Palette if commands::asks_for_datacenter(&model.place.palette.text) => Some(Lookup::Datacenters),
         Overlay::Palette => {
             let is_asked = matches!(model.cluster.lookup, Some((Lookup::Keys, _)));

@@ -8,6 +8,7 @@ mod action;
 mod clipboard;
 mod connection;
 mod derived;
+mod detail;
 pub(crate) mod dialog;
 mod discovery;
 mod event;

@@ -1,13 +1,16 @@
 //! Moves between objects. Following a link pushes the selected object on the trail, and `esc` pops it.
 
-use super::refresh_derived;
+use shared_cluster::mark::Mark;
+use shared_text::t;
+
+use super::{detail, refresh_derived};
 use crate::kind::ObjectKind;
-use crate::kind::object::{Hop, ObjectRef};
+use crate::kind::object::{Arrival, Hop, ObjectRef};
 use crate::model::Model;
-use crate::model::place::Overlay;
+use crate::model::place::{Overlay, StatusMessage};
 use crate::msg::{Effect, Screen};
 
-/// Links can form a circle. The oldest hops are forgotten.
+/// Links can form a circle. The oldest hops are forgotten, and the status line says so.
 const TRAIL_MAX: usize = 256;
 
 /// Opens a screen as its key does, which ends the trail.
@@ -18,6 +21,7 @@ pub(crate) fn show_screen(model: &mut Model, screen: Screen) {
     model.place.overlay = Overlay::None;
     model.place.zoomed = false;
     model.place.trail.clear();
+    model.place.arrival = None;
     unpin_elsewhere(model);
 }
 
@@ -38,14 +42,16 @@ pub(crate) fn focus_first(model: &mut Model) -> bool {
 /// Selects an object without a way back.
 pub(crate) fn jump(model: &mut Model, target: &ObjectRef) -> Vec<Effect> {
     show_screen(model, target.kind.screen);
-    reveal(model, target)
+    reveal(model, target, false)
 }
 
-/// Selects an object, so that `esc` returns to the one that is selected now.
+/// Selects an object, so that `esc` returns to the one that is selected now. Details lead to details.
 pub fn follow(model: &mut Model, target: &ObjectRef) -> Vec<Effect> {
+    let opens_details = model.place.overlay == Overlay::Detail && target.id.is_some();
     push(model, target);
     model.place.zoomed = false;
-    reveal(model, target)
+    model.place.link = None;
+    reveal(model, target, opens_details)
 }
 
 /// Remembers the selected object before another list is opened.
@@ -53,8 +59,12 @@ pub(crate) fn push(model: &mut Model, target: &ObjectRef) {
     let from = model.focused().selected(model);
     if model.place.trail.len() >= TRAIL_MAX {
         model.place.trail.remove(0);
+        warn(model, t!("the trail is full: its oldest step is forgotten"));
     }
-    model.place.trail.push(Hop { from, to: target.clone() });
+    let is_from_details = model.place.overlay == Overlay::Detail;
+    let title = (from.kind.detail)(model).filter(|_| is_from_details).map(|detail| detail.title);
+    let label = title.filter(|title| !title.is_empty()).unwrap_or_else(|| (from.kind.words)().to_owned());
+    model.place.trail.push(Hop { from, to: target.clone(), label, is_from_details });
     model.place.overlay = Overlay::None;
 }
 
@@ -67,8 +77,40 @@ pub(crate) fn back(model: &mut Model) -> bool {
         return true;
     }
     let Some(hop) = model.place.trail.pop() else { return false };
-    select(model, &hop.from);
+    model.place.overlay = Overlay::None;
+    model.place.link = Some(hop.to);
+    select(model, &hop.from, hop.is_from_details);
     true
+}
+
+/// Whether the open details are those that the last link has led to.
+pub(crate) fn shows_linked_details(model: &Model) -> bool {
+    let has_led_here = |hop: &Hop| hop.is_from_details && hop.to == model.focused().selected(model);
+    model.place.overlay == Overlay::Detail && model.place.trail.last().is_some_and(has_led_here)
+}
+
+/// Completes the last move once the row of its target is there.
+pub(super) fn arrive(model: &mut Model) {
+    let Some(Arrival { target, opens_details }) = model.place.arrival.clone() else { return };
+    let missing = t!("that object is not listed: it is gone, or the token may not read it");
+    let is_selected = target.id.is_none() || target.kind.selected(model) == target;
+    if !is_selected {
+        if target.kind.list.is_some_and(|list| list.total(model) > 0) {
+            warn(model, missing);
+        }
+        return;
+    }
+    model.place.status_message.take_if(|message| message.text == missing);
+    model.place.arrival = None;
+    if opens_details {
+        let link = model.place.link.take();
+        open_detail(model);
+        detail::select_link(model, link);
+    }
+}
+
+fn warn(model: &mut Model, text: &str) {
+    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text: text.to_owned() });
 }
 
 /// Shows the details of the selected row, if it has any.
@@ -76,29 +118,32 @@ pub(crate) fn open_detail(model: &mut Model) -> Vec<Effect> {
     if (model.focused().detail)(model).is_some() {
         model.place.overlay = Overlay::Detail;
         model.place.overlay_top = 0;
+        model.place.link = None;
     }
     Vec::new()
 }
 
 /// Selects an object, and clears a filter that hides it.
-fn reveal(model: &mut Model, target: &ObjectRef) -> Vec<Effect> {
+fn reveal(model: &mut Model, target: &ObjectRef, opens_details: bool) -> Vec<Effect> {
     model.place.pinned_node = None;
     // Old rows may lack the target, and another row would take its place.
     if !(target.kind.is_watched)(model) {
         (target.kind.set_scope)(model, &target.scope);
     }
-    select(model, target);
+    select(model, target, opens_details);
     let mut effects = refresh_derived(model);
     let is_missing = target.id.is_some() && target.kind.selected(model) != *target;
     if let Some(filter) = model.filter_mut().filter(|filter| is_missing && filter.is_active()) {
         filter.wipe();
-        select(model, target);
+        select(model, target, opens_details);
         effects.extend(refresh_derived(model));
     }
     effects
 }
 
-fn select(model: &mut Model, ObjectRef { kind, scope, id }: &ObjectRef) {
+fn select(model: &mut Model, target: &ObjectRef, opens_details: bool) {
+    let ObjectRef { kind, scope, id } = target;
+    model.place.arrival = Some(Arrival { target: target.clone(), opens_details });
     focus(model, kind);
     if (kind.scope)(model) != scope {
         (kind.set_scope)(model, scope);

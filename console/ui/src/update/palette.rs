@@ -8,7 +8,8 @@ use shared_text::t;
 use super::{dialog, navigation, update};
 use crate::actions::target;
 use crate::keymap::commands::{self, Command, Run, STATUSES};
-use crate::keymap::{self, TABLE};
+use crate::keymap::{self, TABLE, Valid};
+use crate::kind::ObjectKind;
 use crate::model::Model;
 use crate::model::place::Overlay;
 use crate::msg::{Action, Effect, Msg, PaletteKey, Screen};
@@ -65,6 +66,7 @@ pub(super) fn run(model: &mut Model) -> Vec<Effect> {
     };
     let works_here = match command.run {
         Run::Action(action) => is_valid_here(shown, action),
+        Run::List(_) => true,
         Run::Goto | Run::Context => command.argument.is_some(),
     };
     if !works_here && command.argument.is_none() && command.completion().ends_with(' ') {
@@ -77,6 +79,7 @@ pub(super) fn run(model: &mut Model) -> Vec<Effect> {
     shown.place.status_message = None;
     match (command.run, command.argument) {
         (Run::Context, argument) => vec![Effect::OpenContext(argument.unwrap_or_default())],
+        (Run::List(kind), _) => navigation::follow(shown, &kind.whole_list()),
         (Run::Goto, argument) => goto(shown, &argument.unwrap_or_default()),
         (Run::Action(action), Some(argument)) => with_argument(model, action, &argument),
         (Run::Action(action), None) => {
@@ -84,8 +87,22 @@ pub(super) fn run(model: &mut Model) -> Vec<Effect> {
                 shown.place.screen = screen;
                 shown.place.trail.clear();
             }
+            focus_kind_with(shown, action);
             update(model, Msg::Action(action))
         }
+    }
+}
+
+/// Goes to the pane of this screen whose rows an action is for.
+fn focus_kind_with(model: &mut Model, action: Action) {
+    let has_action = |kind: &&ObjectKind| {
+        TABLE.iter().any(|binding| match binding.valid {
+            Valid::Change(operation, keys) => action == Action::OpenDialog(operation) && kind.actions.contains(&keys),
+            _ => false,
+        })
+    };
+    if let Some(kind) = std::iter::once(model.focused()).chain(ObjectKind::on(model.place.screen)).find(has_action) {
+        navigation::focus(model, kind);
     }
 }
 
@@ -145,6 +162,7 @@ fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effec
                 }
                 _ => MEMBERS.object(argument),
             };
+            target.kind.list.inspect(|list| list.clear_marks(shown));
             let mut effects = navigation::jump(shown, &target);
             effects.extend(update(model, Msg::Action(action)));
             effects

@@ -14,7 +14,7 @@ pub(super) fn toggle_mark(model: &mut Model) {
     if model.focused().list.is_some_and(|list| list.toggle_mark(model)) {
         select(model, Motion::Down);
     } else {
-        dialog::reject(model, t!("no instance is selected: press tab for the instances").to_owned());
+        dialog::reject(model, t!("there is no row to mark here").to_owned());
     }
 }
 

@@ -1,55 +1,69 @@
-//! The detail popup: all data of the selected row.
+//! The popups about the selected row: its details with their links, and its JSON.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_text::{format, t};
 
-use super::Scene;
 use super::popup::{Popup, WIDTH_MAX};
-use crate::kind::detail::{Detail, Field};
+use super::{Scene, trail};
+use crate::kind::detail_page::{DetailLine, DetailPage, LABEL_WIDTH};
+use crate::kind::json;
 use crate::text_width;
-use crate::theme::{Part, Theme};
-use crate::widget::piece;
-
-const LABEL_WIDTH: usize = 14;
+use crate::theme::Part;
+use crate::widget::{Piece, piece};
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let model = scene.model;
-    let no_row = || Detail::new(t!("Detail"), vec![Field::new("", t!("this row no longer exists"))]);
-    let Detail { title, mut sections, lookup_at } = (model.focused().detail)(model).unwrap_or_else(no_row);
-    if let Some((_, found)) = &model.cluster.lookup {
-        let found = found.clone().unwrap_or_else(|| vec![Field::new("", t!("reading more ..."))]);
-        sections.insert(lookup_at.unwrap_or(sections.len()), found);
-    }
     let theme = scene.theme;
-    let columns = usize::from(area.width.min(WIDTH_MAX)).saturating_sub(LABEL_WIDTH + 6);
-    let mut lines = Vec::new();
-    for field in sections.join(&Field::default()) {
-        let value = text(theme, &field);
-        for (at, part) in text_width::wrap(&value, columns).into_iter().enumerate() {
-            let label = if at == 0 { field.label.as_str() } else { "" };
-            let label = text_width::fit(label, LABEL_WIDTH - 1, scene.ellipsis()).into_owned();
-            let pad = " ".repeat(LABEL_WIDTH.saturating_sub(text_width::of(&label)));
-            lines.push(vec![
-                piece(format!("{label}{pad}"), theme.part(Part::Faint)),
-                piece(part, theme.part(Part::Text)),
-            ]);
-        }
+    let page = DetailPage::of(scene.model);
+    let selected = page.selected.map(|at| page.links[at].line);
+    let mut lines: Vec<_> =
+        page.lines.iter().enumerate().map(|(at, it)| line(scene, it, selected == Some(at))).collect();
+    for link in &page.links {
+        lines[link.line].push(piece(format!(" {}", theme.lines().arrow), theme.part(Part::Key)));
     }
-    Popup::text(vec![piece(title, theme.part(Part::Strong))], &lines).draw(scene, area, buf);
+    let title = trail::pieces(scene, &page.title, area.width.min(WIDTH_MAX));
+    let hint = if page.links.is_empty() { t!("esc closes") } else { t!("enter follows  esc returns") };
+    Popup { hint, ..Popup::text(title, &lines) }.draw(scene, area, buf);
 }
 
-/// The value between the glyphs of its status and of its history.
-fn text(theme: &Theme, field: &Field) -> String {
-    let mut text = format::clean(&field.value).into_owned();
-    if let Some(mark) = field.mark {
-        text = format!("{} {text}", theme.glyph(mark));
+fn line<'a>(scene: Scene<'_>, line: &'a DetailLine, is_selected: bool) -> Vec<Piece<'a>> {
+    let theme = scene.theme;
+    let label = text_width::fit(&line.label, LABEL_WIDTH - 1, scene.ellipsis());
+    let pad = " ".repeat((LABEL_WIDTH - 1).saturating_sub(text_width::of(&label)));
+    let pointer = if is_selected { theme.lines().pointer } else { " " };
+    let mut pieces =
+        vec![piece(format!("{label}{pad}"), theme.part(Part::Faint)), piece(pointer, theme.part(Part::Text))];
+    pieces.extend(line.mark.map(|mark| piece(format!("{} ", theme.glyph(mark)), theme.mark(mark))));
+    let style = match line.mark {
+        _ if is_selected => theme.part(Part::Selected),
+        Some(mark @ (Mark::Failed | Mark::Warning | Mark::Suspect)) => theme.mark(mark),
+        _ => theme.part(Part::Text),
+    };
+    pieces.push(piece(line.text.as_str(), style));
+    if !line.history.is_empty() {
+        pieces.push(piece(" ", theme.part(Part::Text)));
     }
-    if !field.history.is_empty() {
-        let marks = field.history.iter().map(|health| health.map(wording::health_mark));
-        text.push(' ');
-        text.extend(marks.map(|mark| mark.map_or(theme.lines().middle_dot, |mark| theme.glyph(mark))));
-    }
-    text
+    pieces.extend(line.history.iter().map(|health| match health.map(wording::health_mark) {
+        Some(mark) => piece(theme.glyph(mark), theme.mark(mark)),
+        None => piece(scene.dot(), theme.part(Part::Faint)),
+    }));
+    pieces
+}
+
+pub(super) fn json(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let theme = scene.theme;
+    let model = scene.model;
+    let title =
+        json::request(model).map_or(t!("The row as JSON").to_owned(), |request| format!("GET {}", request.path));
+    let text = json::text(model).unwrap_or_else(|| match json::request(model) {
+        Some(_) => t!("reading ...").to_owned(),
+        None => t!("no row is selected").to_owned(),
+    });
+    let columns = usize::from(area.width.min(WIDTH_MAX)).saturating_sub(4);
+    let parts = text.lines().flat_map(|line| text_width::wrap(&format::clean(line), columns));
+    let lines: Vec<_> = parts.map(|part| vec![piece(part, theme.part(Part::Text))]).collect();
+    let title = vec![piece(title, theme.part(Part::Strong))];
+    Popup { hint: t!("y copies  esc closes"), ..Popup::text(title, &lines) }.draw(scene, area, buf);
 }

@@ -39,17 +39,17 @@ pub(crate) fn draw(scene: Scene<'_>, kind: &'static ObjectKind, area: Rect, buf:
     if visible.is_empty() && list.total(model) > 0 {
         return placeholder::draw(scene, area, t!("no row matches the filter"), buf);
     }
-    let is_marked = visible.clone().any(|at| list.row_mark(model, at).is_some());
+    let has_lead = visible.clone().any(|at| list.row_mark(model, at).is_some() || list.is_marked(model, at));
     let mut columns = columns(scene, kind, &visible, true);
     let table = |columns: &[Shown<'_>]| -> Vec<Column> { columns.iter().map(|it| it.column.clone()).collect() };
-    let fits = |columns: &[Column]| Table { theme, columns, marked: is_marked, focused: false }.fits(area.width);
+    let fits = |columns: &[Column]| Table { theme, columns, marked: has_lead, focused: false }.fits(area.width);
     // In narrow terminals the ports are dropped before whole columns.
     if !fits(&table(&columns)) {
         columns = self::columns(scene, kind, &visible, false);
     }
     let widths = table(&columns);
     let focused = scene.focused(kind);
-    let table = Table { theme, columns: &widths, marked: is_marked, focused };
+    let table = Table { theme, columns: &widths, marked: has_lead, focused };
     let fit = table.fit(area.width);
     if has_header {
         table.header(&fit, row(area, 0), buf);
@@ -69,6 +69,9 @@ pub(crate) fn draw(scene: Scene<'_>, kind: &'static ObjectKind, area: Rect, buf:
         let mut lead = Lead { mark: list.row_mark(model, at), selected: selected == Some(at) };
         let cell = |column: usize| columns[column].cell(scene, list, at, at - visible.start);
         let start = line;
+        if list.is_marked(model, at) {
+            table.star(row(body, line), buf);
+        }
         let Some(lines) = lines(at) else {
             scene.on_click(row(body, line), select(at));
             table.row(&fit, row(body, line), buf, lead, cell);
@@ -224,6 +227,10 @@ pub(crate) fn order(scene: Scene<'_>, kind: &'static ObjectKind) -> Vec<Piece<'s
     let settings = list.settings(model);
     let arrow = if settings.reversed { theme.lines().down } else { theme.lines().up };
     let mut pieces = Vec::new();
+    let count = list.marked_ids(model).len();
+    if count > 0 {
+        pieces.push(piece(format!("   {}", t!("{count} marked", count)), theme.part(Part::Key)));
+    }
     if model.is_filtered_by_acls(kind) {
         let text = format!("   {} {}", theme.glyph(Mark::Warning), t!("ACLs hide rows"));
         pieces.push(piece(text, theme.mark(Mark::Warning)));

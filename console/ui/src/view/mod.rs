@@ -26,6 +26,7 @@ pub(crate) mod placeholder;
 pub(crate) mod popup;
 pub(crate) mod resource_pane;
 mod tiny;
+mod trail;
 mod verdict;
 
 use std::cell::Cell;
@@ -110,6 +111,9 @@ fn paint(model: &Model, hidden_lines: &Cell<usize>, places: Option<&Places>, are
     verdict::draw(scene, row(area, 2), buf);
     let body = Rect { y: area.y + ABOVE, height: model.body_height().min(area.height), ..area };
     screen(scene, body, buf);
+    if model.place.overlay == Overlay::None {
+        trail::draw(scene, body, buf);
+    }
     if !model.cluster.is_live() && model.cluster.has_data() {
         // Old data are dimmed. The banner above names their time.
         buf.set_style(body, theme.stale());
@@ -122,6 +126,7 @@ fn paint(model: &Model, hidden_lines: &Cell<usize>, places: Option<&Places>, are
         Overlay::None => no_agent::draw(scene, body, buf),
         Overlay::Help => help::draw(scene, area, buf),
         Overlay::Detail => detail::draw(scene, area, buf),
+        Overlay::Json => detail::json(scene, area, buf),
         Overlay::Impact => impact::draw(scene, area, buf),
         Overlay::Recovery => recovery::view::draw(scene, area, buf),
         Overlay::Dialog => dialog::draw(scene, area, buf),
@@ -146,6 +151,7 @@ fn screen(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         Screen::Metrics => metrics::view::draw(scene, area, buf),
         Screen::Access => access::view::draw(scene, area, buf),
         Screen::KeyHistory | Screen::Backup => restore::view::draw(scene, area, buf),
+        Screen::List(kind) => (kind.pane.draw)(scene, area, buf),
         Screen::Keys => keys::view::draw(scene, area, buf),
     }
 }

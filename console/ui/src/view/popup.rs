@@ -10,6 +10,11 @@ use crate::widget::{Piece, line, row};
 
 pub(crate) const WIDTH_MAX: u16 = 96;
 
+/// The lines that fit between the borders, in a terminal of this height.
+pub(crate) fn lines_max(height: u16) -> usize {
+    usize::from(height.saturating_sub(4).max(1))
+}
+
 pub(crate) struct Popup<'a> {
     pub(crate) title: Vec<Piece<'a>>,
     pub(crate) lines: &'a [Vec<Piece<'a>>],
@@ -33,8 +38,7 @@ impl<'a> Popup<'a> {
     pub(crate) fn draw_wide(&self, scene: Scene<'_>, area: Rect, buf: &mut Buffer, width: u16) {
         let Self { title, lines, footer, hint } = self;
         let width = area.width.min(width);
-        let wanted = u16::try_from(lines.len() + footer.len()).unwrap_or(u16::MAX).saturating_add(2);
-        let height = wanted.min(area.height.saturating_sub(2)).max(3);
+        let height = (lines.len() + footer.len()).clamp(1, lines_max(area.height)) as u16 + 2;
         let popup = Rect {
             x: area.x + (area.width - width) / 2,
             y: area.y + (area.height.saturating_sub(height)) / 2,

@@ -28,11 +28,15 @@ pub(crate) fn draw(
     }
     let hint = if focused && count > 0 { hint } else { "" };
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
-    let text = match () {
-        () if count > 0 => return list::draw(scene, kind, inner, buf),
-        () if model.moment.is_some() => t!("not in the history: \\ returns to the present").to_owned(),
-        () if model.cluster.has_data() && !kind.can_be_requested(model) => t!("ACLs are off").to_owned(),
-        () => placeholder::reason(scene, Source::List(kind), model.cluster.resources.is_known(kind), false, t!("none")),
+    if count > 0 {
+        return list::draw(scene, kind, inner, buf);
+    }
+    let text = if model.moment.is_some() {
+        t!("not in the history: \\ returns to the present").to_owned()
+    } else if model.cluster.has_data() && !kind.can_be_requested(model) {
+        t!("ACLs are off").to_owned()
+    } else {
+        placeholder::reason(scene, Source::List(kind), model.cluster.resources.is_known(kind), false, t!("none"))
     };
     placeholder::draw(scene, inner, &text, buf);
 }

@@ -158,6 +158,13 @@ impl Table<'_> {
         }
     }
 
+    /// Shows that the user has marked this row.
+    pub fn star(&self, area: Rect, buf: &mut Buffer) {
+        if area.height > 0 {
+            put(buf, (area.x + LEAD_WIDTH - 1, area.y), 1, "*", self.theme.part(Part::Key), "");
+        }
+    }
+
     /// Draws one row. `cell` is called for visible columns only.
     pub fn row<'a>(&self, fit: &Fit, area: Rect, buf: &mut Buffer, lead: Lead, cell: impl Fn(usize) -> Cell<'a>) {
         if area.height == 0 {

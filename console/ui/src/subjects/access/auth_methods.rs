@@ -4,9 +4,11 @@ use shared_api::login::{AuthMethod, BindingRule};
 use shared_go::duration;
 use shared_text::t;
 
+use super::binding_rules::BINDING_RULES;
 use crate::kind::ObjectKind;
 use crate::kind::column::Column;
 use crate::kind::detail::{Detail, DetailRequest, Field};
+use crate::kind::json::JsonRequest;
 use crate::kind::resource::Resource;
 
 pub static AUTH_METHODS: ObjectKind = ObjectKind {
@@ -55,6 +57,10 @@ impl Resource for AuthMethod {
         Detail::new(&self.name, fields)
     }
 
+    fn json(&self) -> JsonRequest {
+        JsonRequest::new(format!("/v1/acl/auth-method/{}", self.name))
+    }
+
     fn copied(&self) -> Vec<String> {
         vec![self.name.clone(), self.kind.clone()]
     }
@@ -62,5 +68,10 @@ impl Resource for AuthMethod {
 
 fn binding_rules(_: &str, body: &[u8]) -> serde_json::Result<Vec<Field>> {
     let rules = serde_json::from_slice::<Option<Vec<BindingRule>>>(body)?.unwrap_or_default();
-    Ok(Field::list(t!("grants"), rules.iter().map(|rule| (format!("{}  {}", rule.target(), rule.selector), None))))
+    Ok(Field::list(
+        t!("grants"),
+        rules
+            .iter()
+            .map(|rule| (format!("{}  {}", rule.target(), rule.selector), Some(BINDING_RULES.object(&rule.id)))),
+    ))
 }

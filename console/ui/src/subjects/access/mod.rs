@@ -2,6 +2,7 @@
 
 pub mod actions;
 pub mod auth_methods;
+pub mod binding_rules;
 mod grants;
 pub mod policies;
 pub mod roles;

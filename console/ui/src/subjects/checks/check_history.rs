@@ -63,12 +63,8 @@ impl CheckHistory {
             return None;
         }
         let mut worst = self.first;
-        for change in &self.changes {
-            match () {
-                () if change.at <= start => worst = change.to,
-                () if change.at < end => worst = worst.min(change.to),
-                () => break,
-            }
+        for change in self.changes.iter().take_while(|change| change.at < end) {
+            worst = if change.at <= start { change.to } else { worst.min(change.to) };
         }
         Some(worst)
     }

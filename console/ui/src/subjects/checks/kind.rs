@@ -10,15 +10,13 @@ use crate::connection::Listing;
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
-use crate::kind::detail::{Detail, Field, age_text};
+use crate::kind::json::JsonRequest;
 use crate::kind::lists::Rows;
 use crate::kind::object::ServiceInstance;
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
 use crate::model::table_state::TableState;
 use crate::msg::{Screen, Source};
-use crate::subjects::instances::kind::instance_ref;
-use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::services::{self, layout};
 use crate::update::navigation;
 
@@ -26,7 +24,11 @@ pub static CHECKS: ObjectKind = ObjectKind {
     sources: &[Source::Checks],
     depends_on: |_, listing| *listing == Listing::Checks,
     list: Some(&CheckRows),
-    detail,
+    detail: super::detail::of_selected,
+    json: |model| {
+        let check = model.cluster.checks.selected()?;
+        Some(JsonRequest::new(format!("/v1/health/node/{}", check.node)).with("CheckID", &check.id))
+    },
     actions: &[KeySet::Maintenance],
     node: |model| Some(model.cluster.checks.selected()?.node.clone()),
     instance: |model| {
@@ -108,24 +110,4 @@ impl Rows for CheckRows {
     fn mark(_: &Model, row: &Check) -> Option<Mark> {
         Some(wording::check_mark(&row.id, row.health))
     }
-}
-
-fn detail(model: &Model) -> Option<Detail> {
-    let check = model.cluster.checks.selected()?;
-    let fields = vec![
-        Field::new(t!("node"), &check.node).linked(MEMBERS.object(&check.node)),
-        Field::new(t!("check ID"), check.id.clone()),
-        Field::new(t!("name"), check.name.clone()),
-    ];
-    let mut detail = Detail::new(t!("Check {name}", name = check.subject()), fields);
-    if !check.service.is_empty() {
-        let instance = instance_ref(&check.service, &check.node, &check.service_id);
-        detail.push(Field::new(t!("service"), &check.service).linked(instance));
-    }
-    detail.extend([
-        Field::new(t!("status"), check.status.clone()),
-        Field::new(t!("for"), age_text(model, check.since)),
-        Field::new(t!("output"), check.output.clone()),
-    ]);
-    Some(detail)
 }

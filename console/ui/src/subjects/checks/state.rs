@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared_api::health::HealthCheck;
-use shared_cluster::health::{Health, is_flapping, maintenance_id};
+use shared_cluster::health::{Health, is_flapping, is_maintenance, maintenance_id};
 use shared_time::WallTime;
 
 use super::check_history::{CheckHistory, ObservationGaps, SPAN_US};
@@ -107,9 +107,14 @@ impl Check {
         if self.service.is_empty() { &self.id } else { &self.service }
     }
 
-    /// The output as a suffix: `: connection refused`, or nothing.
+    /// The first line of the output, or the reason of a maintenance.
+    pub fn cause(&self) -> &str {
+        self.failure.as_ref().filter(|_| is_maintenance(&self.id)).map_or(&self.output, |failure| &failure.notes)
+    }
+
+    /// The cause as a suffix: `: connection refused`, or nothing.
     pub fn words(&self) -> String {
-        if self.output.is_empty() { String::new() } else { format!(": {}", self.output) }
+        if self.cause().is_empty() { String::new() } else { format!(": {}", self.cause()) }
     }
 
     /// Number of recent status changes, if there are enough to report flapping.
@@ -151,6 +156,8 @@ pub struct Checks {
     rows: Arc<Vec<Arc<Check>>>,
     /// Worst health by node and service ID; a missing entry means passing. Node checks have an empty service ID.
     worst: Arc<HashMap<String, HashMap<String, Health>>>,
+    /// The reason of each node that is in maintenance.
+    pub maintenance: Arc<HashMap<String, String>>,
     /// Definitions reported by the node's own agent, by node and check ID.
     agent_definitions: HashMap<String, HashMap<String, CheckDefinition>>,
     /// The catalog responded at least once.
@@ -219,15 +226,25 @@ impl Checks {
 
     /// The checks of a node itself, which count for each of its instances.
     pub fn of_node<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Arc<Check>> {
+        self.on_node(node).filter(|check| check.service_id.is_empty())
+    }
+
+    /// The checks of a node and of its instances.
+    pub fn on_node<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Arc<Check>> {
         let with = move |health| {
             let first = self.rows.partition_point(|it| it.sort_key() < (health, node, ""));
             self.rows[first..].iter().take_while(move |it| it.health == health && it.node == node)
         };
-        HEALTHS.into_iter().flat_map(with).filter(|check| check.service_id.is_empty())
+        HEALTHS.into_iter().flat_map(with)
     }
 
     pub fn has_failing_node(&self) -> bool {
-        self.rows.iter().take_while(|it| it.health <= Health::Warning).any(|it| it.service_id.is_empty())
+        self.failing().any(|it| it.service_id.is_empty())
+    }
+
+    /// The critical checks, then those that warn.
+    pub fn failing(&self) -> impl Iterator<Item = &Check> {
+        self.rows.iter().map(Arc::as_ref).take_while(|it| it.health <= Health::Warning)
     }
 
     pub fn count(&self, health: Health) -> usize {
@@ -308,6 +325,8 @@ impl Checks {
             worst.entry(check.node.clone()).or_default().entry(check.service_id.clone()).or_insert(check.health);
         }
         self.worst = Arc::new(worst);
+        let drained = self.failing().filter(|check| check.service_id.is_empty() && is_maintenance(&check.id));
+        self.maintenance = Arc::new(drained.map(|check| (check.node.clone(), check.cause().to_owned())).collect());
     }
 
     pub fn clear(&mut self) {

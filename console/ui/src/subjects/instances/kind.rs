@@ -1,6 +1,7 @@
 //! The definition of the instances of a service.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shared_cluster::change_request::quoted;
@@ -16,6 +17,7 @@ use crate::connection::{AgentKind, Destination, Listing};
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
+use crate::kind::json::JsonRequest;
 use crate::kind::lists::{self, Rows};
 use crate::kind::object::{ObjectRef, ServiceInstance};
 use crate::kind::pane::PaneSpec;
@@ -45,9 +47,18 @@ pub static INSTANCES: ObjectKind = ObjectKind {
     set_scope: |model, service| {
         model.cluster.services.table.settings.filter.wipe();
         model.cluster.services.table.list.selected = Some(service.to_owned());
+        model.cluster.services.table.invalidate();
         model.cluster.instances.select_service(service);
     },
     detail: detail::of_selected,
+    json: |model| {
+        let instance = model.cluster.instances.selected()?;
+        Some(instance_json(&model.cluster.instances.service, &instance.node, &instance.id))
+    },
+    status: |model, object| {
+        let (node, id): InstanceKey = object.id.as_ref()?.key()?;
+        Some(wording::health_mark(model.cluster.checks.of_instance(&node, &id))).filter(|_| model.cluster.checks.known)
+    },
     lookup: |model| {
         let instance = model.cluster.instances.selected().filter(|_| model.setup.recording != Recording::None)?;
         let checks = instance.checks.iter().map(|check| check.id.clone()).collect();
@@ -101,9 +112,7 @@ impl Rows for InstanceRows {
     type Row = Instance;
     type Key = InstanceKey;
 
-    const TAKES_MARKS: bool = true;
     const COLUMNS: &'static [Column<Instance>] = &[
-        lists::mark_column::<Self>(),
         Column::<Instance>::new("NODE", &["node"], (6, 32), |_, row| row.node.as_str().into()).strong().searched(),
         // An ID that equals the service name adds nothing. If a node has several instances, only the ID tells them
         // apart.
@@ -144,8 +153,14 @@ impl Rows for InstanceRows {
             .searched()
             .optional()
             .rank(6),
+        Column::<Instance>::new("META", &["meta"], (6, 32), |_, row| {
+            metadata(&row.meta).collect::<Vec<_>>().join(" ").into()
+        })
+        .more(|row, test| metadata(&row.meta).any(|pair| test(&pair)))
+        .optional()
+        .rank(6),
     ];
-    const SORT: Option<usize> = Some(4);
+    const SORT: Option<usize> = Some(3);
 
     fn prepare(model: &mut Model) {
         if model.cluster.instances.texts.len() != model.cluster.instances.count() {
@@ -197,6 +212,15 @@ pub fn mark(instance: &Instance) -> Mark {
 
 pub(crate) fn instance_ref(service: &str, node: &str, id: &str) -> ObjectRef {
     ObjectRef { scope: service.to_owned(), ..INSTANCES.object((node, id)) }
+}
+
+pub(crate) fn instance_json(service: &str, node: &str, id: &str) -> JsonRequest {
+    JsonRequest::new(format!("/v1/catalog/service/{service}")).with("Node", node).with("ServiceID", id)
+}
+
+/// The pairs that have a value, as `rack=a1`.
+pub(crate) fn metadata(pairs: &BTreeMap<String, String>) -> impl Iterator<Item = String> {
+    pairs.iter().filter(|(_, value)| !value.is_empty()).map(|(key, value)| format!("{key}={value}"))
 }
 
 /// The agent that knows the check definitions of the selected instance. Only Quorate agents report them.

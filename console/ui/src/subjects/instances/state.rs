@@ -37,7 +37,7 @@ pub struct InstanceCheck {
 
 impl InstanceCheck {
     /// A row of the list of all checks, with the definition from an earlier response about its instance.
-    fn of(check: &Check, earlier: Option<&Self>) -> Self {
+    pub(crate) fn of(check: &Check, earlier: Option<&Self>) -> Self {
         let failure = check.failure.as_deref();
         let output = format!("{}{}", check.output, failure.map_or("", |it| &it.more_output));
         let whole =

@@ -12,6 +12,7 @@ use super::kind::INSTANCES;
 use super::state::{Instance, InstanceCheck};
 use crate::keymap::TABLE;
 use crate::msg::Source;
+use crate::subjects::checks::detail::policy;
 use crate::subjects::services::layout;
 use crate::text_width;
 use crate::theme::Part;
@@ -113,7 +114,7 @@ fn selected_instance(scene: Scene<'_>, instance: &Instance, area: Rect, buf: &mu
         put_line(scene, if at == 1 { label } else { "" }, line, text, row(area, at), buf);
         at += 1;
     }
-    put_line(scene, t!("policy"), &detail::policy(scene.model, instance, check), text, row(area, at), buf);
+    put_line(scene, t!("policy"), &policy(scene.model, &instance.node, check), text, row(area, at), buf);
     if let Some(time_left) = detail::deregistration(scene.model, instance) {
         put_line(scene, t!("removal"), &time_left, theme.mark(Mark::Warning), row(area, at + 1), buf);
     }
@@ -124,7 +125,7 @@ fn labelled_output(check: &InstanceCheck) -> (&'static str, &str) {
     match first_line(&check.output) {
         Some(_) => (t!("output"), &check.output),
         None if is_maintenance(&check.id) => (t!("reason"), first_line(&check.notes).unwrap_or(t!("none"))),
-        None => (t!("output"), t!("none yet")),
+        None => (t!("output"), t!("none in the catalog yet: agents send it within check_update_interval")),
     }
 }
 

@@ -3,11 +3,12 @@
 use shared_cluster::change_request::quoted;
 use shared_text::t;
 
-use super::{layout, view};
+use super::{detail, layout, view};
 use crate::connection::Listing;
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::Column;
+use crate::kind::json::JsonRequest;
 use crate::kind::lists::Rows;
 use crate::kind::object::ObjectRef;
 use crate::kind::pane::PaneSpec;
@@ -40,6 +41,7 @@ pub static KEYS: ObjectKind = ObjectKind {
     up: |model| model.cluster.keys.up(),
     row: |model| Some(vec![model.cluster.keys.selected()?.to_owned()]),
     command,
+    json,
     pane: PaneSpec {
         draw: view::list_alone,
         height: |model| {
@@ -63,9 +65,13 @@ pub static VALUE: ObjectKind = ObjectKind {
     is_confidential: true,
     sheet: |model| model.cluster.keys.value.as_ref().map(|it| value_sheet(&it.key, &it.value)),
     actions: &[KeySet::KeyValues, KeySet::FolderHistory],
+    scope: |model| model.cluster.keys.selected_key().unwrap_or_default(),
+    set_scope: |model, key| model.cluster.keys.open(&key_ref(key).scope, Some(key.to_owned())),
+    detail: detail::of_selected,
     up: navigation::focus_first,
     row: |model| Some(vec![String::from_utf8_lossy(&model.cluster.keys.value.as_ref()?.value).into_owned()]),
     command,
+    json,
     pane: PaneSpec {
         draw: view::value_alone,
         height: |model| match model.layout() {
@@ -137,6 +143,11 @@ pub(crate) fn key_ref(key: &str) -> ObjectRef {
 
 pub(super) fn value_sheet(key: &str, value: &[u8]) -> Sheet {
     (&["key", "value"], vec![vec![key.to_owned(), String::from_utf8_lossy(value).into_owned()]])
+}
+
+fn json(model: &Model) -> Option<JsonRequest> {
+    let key = model.cluster.keys.selected_key()?;
+    Some(JsonRequest::new(format!("/v1/kv/{key}")).with("Key", key).hiding("Value"))
 }
 
 fn command(model: &Model) -> Option<(&'static str, String)> {

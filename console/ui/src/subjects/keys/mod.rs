@@ -2,6 +2,7 @@
 
 pub mod actions;
 pub mod backup;
+mod detail;
 pub mod diff;
 pub(crate) mod editor;
 pub mod kind;

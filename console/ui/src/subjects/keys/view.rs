@@ -95,7 +95,7 @@ fn value(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             let count = format::count(lines.len() as u64);
             t!("{first}-{last} of {count}", first = keys.value_top + 1, last, count)
         }
-        (false, true) => t!("t format  e edit").to_owned(),
+        (false, true) => t!("enter links  t format  e edit").to_owned(),
         _ => String::new(),
     };
     let inner = Panel { title, note: Vec::new(), hint: &hint, focused }.draw(theme, area, buf);

@@ -1,11 +1,12 @@
 //! The details of a member, with its services and metadata from the catalog.
 
+use shared_cluster::health::Health;
 use shared_cluster::member::status_word;
 use shared_cluster::wording;
 use shared_events::{MemberStatus, Pool};
 use shared_text::{format, t, translate};
 
-use super::kind::{MEMBERS, describe_suspicion, rtt};
+use super::kind::{MEMBERS, describe_suspicion, rtt, status_mark};
 use super::state::Member;
 use crate::connection::RetryJoin;
 use crate::kind::column::Value;
@@ -17,20 +18,24 @@ use crate::msg::Source;
 use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::instances::kind::instance_ref;
 
-/// Checks of a member that are listed, the worst first.
-const CHECKS_MAX: usize = 100;
+/// Failing checks of a node that are listed; the others are counted.
+const CHECKS_MAX: usize = 20;
 
 pub(crate) fn member_detail(model: &Model, member: &Member) -> Detail {
     let state = &member.state;
     let status = status_word(state.status);
     let age = age_text(model, member.since);
-    let fields = vec![
-        Field::new(t!("status"), t!("{status} for {age}", status, age)),
+    let status = Field::new(t!("status"), t!("{status} for {age}", status, age)).marked(status_mark(model, member));
+    let mut detail = Detail::new(t!("Member {name}", name = state.name), vec![status]);
+    detail.extend(check_fields(model, &state.name));
+    // The services of the node follow here.
+    detail.lookup_at = Some(1);
+    detail.begin_section();
+    detail.extend([
         Field::new(t!("type"), member.kind()),
         Field::new("agent", member.program().unwrap_or_else(|| "?".to_owned())),
         Field::new("gossip", shared_go::addr::host_port(&state.address, state.port)),
-    ];
-    let mut detail = Detail::new(t!("Member {name}", name = state.name), fields);
+    ]);
     if model.cluster.members.late.names.contains(&state.name) {
         detail.push(Field::new("catalog", t!("has not registered with the servers")));
     }
@@ -63,14 +68,11 @@ pub(crate) fn member_detail(model: &Model, member: &Member) -> Detail {
         };
         detail.push(Field::new(t!("round trip"), words));
     }
-    let checks = model.cluster.checks.rows().iter().filter(|check| check.node == state.name);
-    detail.extend(checks.take(CHECKS_MAX).map(|check| {
-        Field::new(t!("check"), format!("{}  {}{}", check.name, check.status, check.words()))
-            .marked(wording::check_mark(&check.id, check.health))
-            .linked(CHECKS.object((&check.node, &check.id)))
-    }));
     if state.incarnation > 0 {
-        detail.push(Field::new("incarnation", state.incarnation.to_string()));
+        detail.push(Field::new(
+            "incarnation",
+            t!("{count}; it grows when the member refutes a suspicion or changes its tags", count = state.incarnation),
+        ));
     }
     if let Some(suspicion) = member.suspicion.as_ref().filter(|_| state.status == MemberStatus::Suspect) {
         detail.push(Field::new(t!("suspected"), describe_suspicion(model, suspicion, translate)));
@@ -93,26 +95,28 @@ pub(crate) fn member_detail(model: &Model, member: &Member) -> Detail {
     detail
 }
 
-/// The protocol versions of gossip and Raft.
+/// The failing checks of a node and of its instances, worst first, and the number of those that pass.
+fn check_fields(model: &Model, node: &str) -> Vec<Field> {
+    let (passing, failing): (Vec<_>, Vec<_>) =
+        model.cluster.checks.on_node(node).partition(|it| it.health == Health::Passing);
+    let listed = failing.iter().take(CHECKS_MAX).map(|check| {
+        Field::new(t!("check"), format!("{}  {}{}", check.name, check.status, check.words()))
+            .marked(wording::check_mark(&check.id, check.health))
+            .linked(CHECKS.object((&check.node, &check.id)))
+    });
+    let count = passing.len() + failing.len();
+    let summary = Field::new(t!("checks"), t!("{passing} of {count} pass", passing = passing.len(), count));
+    listed.chain((count > 0).then_some(summary)).collect()
+}
+
+/// The protocol versions in use.
 fn protocols(member: &Member) -> String {
-    let [least, most, current, delegate_least, delegate_most, delegate] = member.state.versions;
-    let gossip = match most {
-        0 => format!("gossip {}", member.state.protocol),
-        _ => t!(
-            "gossip {current} of {least} to {most}, serf's {delegate} of {delegate_least} to {delegate_most}",
-            current,
-            least,
-            most,
-            delegate,
-            delegate_least,
-            delegate_most
-        ),
-    };
-    let raft = member.tag("raft_vsn").map_or(String::new(), |version| format!("; Raft {version}"));
+    let gossip = t!("gossip version {version}", version = member.state.protocol);
+    let raft = member.tag("raft_vsn").map_or(String::new(), |version| t!(", Raft version {version}", version));
     format!("{gossip}{raft}")
 }
 
-pub(super) const CATALOG_NODE: DetailRequest = DetailRequest {
+pub(crate) const CATALOG_NODE: DetailRequest = DetailRequest {
     path: |node| format!("/v1/catalog/node/{node}"),
     query: |_| None,
     may_be_missing: false,

@@ -18,14 +18,15 @@ use crate::connection::Listing;
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
-use crate::kind::detail::Detail;
+use crate::kind::json::JsonRequest;
 use crate::kind::lists::Rows;
+use crate::kind::object::ObjectRef;
 use crate::kind::pane::PaneSpec;
 use crate::kind::verb::ListVerb;
 use crate::model::Model;
-use crate::model::panes::Layout;
 use crate::model::table_state::TableState;
 use crate::msg::{Screen, Source};
+use crate::subjects::catalog::nodes::CATALOG_NODES;
 
 pub static MEMBERS: ObjectKind = ObjectKind {
     sources: &[Source::Members, Source::Coordinates, Source::Registrations],
@@ -36,9 +37,11 @@ pub static MEMBERS: ObjectKind = ObjectKind {
     list: Some(&MemberRows),
     scope: |model| if model.cluster.members.pool == Pool::Wan { "wan" } else { "" },
     set_scope: |model, _| model.cluster.members.switch_pool(),
-    detail: |model| {
-        // The services come before the tags, which are many.
-        Some(Detail { lookup_at: Some(1), ..member_detail(model, model.cluster.members.selected()?) })
+    detail: |model| Some(member_detail(model, model.cluster.members.selected()?)),
+    json: |model| {
+        let member = model.cluster.members.selected().filter(|member| member.state.pool == Pool::Lan)?;
+        let is_own_datacenter = !model.cluster.agent()?.is_remote();
+        is_own_datacenter.then(|| JsonRequest::new("/v1/agent/members").with("Name", &member.state.name))
     },
     lookup: node_lookup,
     detail_request: Some(CATALOG_NODE),
@@ -92,9 +95,16 @@ impl Rows for MemberRows {
         .rank(2),
         // Most urgent first.
         Column::<Member>::new("STATUS", &["status"], (7, 7), |_, row| status_word(row.state.status).into())
-            .mark(|_, row| Some(row.state.status.into()))
-            .order(|_, row| urgency(row) * 2 + u64::from(!row.is_server()))
+            .mark(|model, row| Some(status_mark(model, row)))
+            .order(|model, row| urgency(model, row) * 2 + u64::from(!row.is_server()))
             .searched(),
+        Column::<Member>::new("MAINTENANCE", &["maintenance"], (16, 32), |model, row| {
+            maintenance(model, row).unwrap_or_default().into()
+        })
+        .title(|model| (!model.cluster.checks.maintenance.is_empty()).then_some("MAINTENANCE".into()))
+        .mark(|_, _| Some(Mark::Suspect))
+        .shrinks()
+        .searched(),
         Column::<Member>::new("TYPE", &["type"], (6, 6), |_, row| row.kind().into())
             .order(|_, row| u64::from(!row.is_server()))
             .searched()
@@ -173,8 +183,8 @@ impl Rows for MemberRows {
 
     fn mark(model: &Model, row: &Member) -> Option<Mark> {
         Some(match (row.state.status, server(model, row)) {
-            (MemberStatus::Alive, Some(server)) => wording::server_mark(server),
-            (status, _) => status.into(),
+            (MemberStatus::Alive, Some(server)) if maintenance(model, row).is_none() => wording::server_mark(server),
+            _ => status_mark(model, row),
         })
     }
 
@@ -191,11 +201,30 @@ impl Rows for MemberRows {
     }
 }
 
-fn urgency(member: &Member) -> u64 {
+/// The member with this name, or else the node of the catalog.
+pub(crate) fn node_ref(model: &Model, name: &str) -> ObjectRef {
+    let is_member = model.cluster.members.find(Pool::Lan, name).is_some();
+    if is_member { MEMBERS.object(name) } else { CATALOG_NODES.object(name) }
+}
+
+/// The reason, if the member is in maintenance.
+fn maintenance<'a>(model: &'a Model, member: &Member) -> Option<&'a str> {
+    model.cluster.checks.maintenance.get(&member.state.name).map(String::as_str)
+}
+
+pub(super) fn status_mark(model: &Model, member: &Member) -> Mark {
+    match member.state.status {
+        MemberStatus::Alive if maintenance(model, member).is_some() => Mark::Suspect,
+        status => status.into(),
+    }
+}
+
+fn urgency(model: &Model, member: &Member) -> u64 {
     match member.state.status {
         MemberStatus::Failed => 0,
         MemberStatus::Suspect => 1,
         MemberStatus::Leaving => 2,
+        MemberStatus::Alive if maintenance(model, member).is_some() => 2,
         MemberStatus::Alive => 3,
         MemberStatus::Left => 4,
     }
@@ -228,10 +257,6 @@ fn gossip_note(model: &Model, member: &Member) -> String {
         notes.push(describe_suspicion(model, suspicion, identity));
     } else if let Some(note) = &member.note {
         notes.push(note.clone());
-    }
-    // Narrow terminals show the incarnation in the details only.
-    if state.incarnation > 0 && (notes.is_empty() || model.layout() == Layout::Wide) {
-        notes.push(format!("inc. {}", state.incarnation));
     }
     notes.join(", ")
 }

@@ -13,12 +13,15 @@ use crate::model::Model;
 use crate::model::table_state::TableState;
 use crate::msg::{PollError, Source};
 
+/// Category, subject and member: a service can fail on several nodes.
+pub type ConcernKey = (String, String, Option<String>);
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Attention {
     pub rows: Vec<Concern>,
     /// The second in which the rows were gathered; `None` if they are outdated. Gathering reads all members and checks.
     pub gathered_in: Option<i64>,
-    pub table: TableState<(String, String)>,
+    pub table: TableState<ConcernKey>,
 }
 
 impl Attention {
@@ -69,7 +72,7 @@ pub fn facts<'a>(model: &'a Model, survey: &'a Survey) -> Facts<'a> {
             id: &check.id,
             service: &check.service,
             health: check.health,
-            output: &check.output,
+            output: check.cause(),
             since: check.since,
             flaps,
             member: model.cluster.members.find(Pool::Lan, &check.node).map(|member| member.state.status),

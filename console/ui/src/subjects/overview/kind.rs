@@ -4,6 +4,7 @@ use shared_cluster::attention::Concern;
 use shared_cluster::mark::Mark;
 use shared_text::t;
 
+use super::attention::ConcernKey;
 use super::view;
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
@@ -14,11 +15,11 @@ use crate::kind::pane::PaneSpec;
 use crate::model::table_state::TableState;
 use crate::model::{Model, panes};
 use crate::msg::Screen;
-use crate::subjects::events;
+use crate::subjects::checks::state::Check;
 use crate::subjects::events::kind::EVENTS;
-use crate::subjects::members::detail::{member_detail, node_lookup};
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::services::catalog;
+use crate::subjects::{checks, events};
 use crate::update::navigation;
 
 pub static ATTENTION: ObjectKind = ObjectKind {
@@ -29,7 +30,6 @@ pub static ATTENTION: ObjectKind = ObjectKind {
     },
     list: Some(&AttentionRows),
     detail,
-    lookup: node_lookup,
     actions: &[KeySet::Nodes, KeySet::Maintenance],
     node: |model| model.cluster.attention.selected()?.member.clone(),
     row: |model| {
@@ -59,7 +59,7 @@ struct AttentionRows;
 
 impl Rows for AttentionRows {
     type Row = Concern;
-    type Key = (String, String);
+    type Key = ConcernKey;
 
     const COLUMNS: &'static [Column<Concern>] = &[
         Column::<Concern>::new("KIND", &["kind"], (8, 8), |_, row| row.what.as_str().into())
@@ -76,11 +76,11 @@ impl Rows for AttentionRows {
     const SORT: Option<usize> = None;
     const CHANGES_OFTEN: bool = true;
 
-    fn table(model: &Model) -> &TableState<(String, String)> {
+    fn table(model: &Model) -> &TableState<ConcernKey> {
         &model.cluster.attention.table
     }
 
-    fn table_mut(model: &mut Model) -> &mut TableState<(String, String)> {
+    fn table_mut(model: &mut Model) -> &mut TableState<ConcernKey> {
         &mut model.cluster.attention.table
     }
 
@@ -92,8 +92,8 @@ impl Rows for AttentionRows {
         model.cluster.attention.rows.get(at)
     }
 
-    fn key(row: &Concern) -> (String, String) {
-        (row.what.clone(), row.subject.clone())
+    fn key(row: &Concern) -> ConcernKey {
+        (row.what.clone(), row.subject.clone(), row.member.clone())
     }
 
     fn mark(_: &Model, row: &Concern) -> Option<Mark> {
@@ -103,22 +103,30 @@ impl Rows for AttentionRows {
 
 fn detail(model: &Model) -> Option<Detail> {
     let problem = model.cluster.attention.selected()?;
-    let fields = vec![
-        Field::new(t!("problem"), problem.what.clone()),
-        Field::new(t!("subject"), problem.subject.clone())
-            .linked(problem.member.as_ref().map(|node| MEMBERS.object(node))),
-        Field::new("", problem.text.clone()),
-        Field::new(t!("for"), age_text(model, problem.since)),
-    ];
-    let mut detail = Detail::new(t!("Needs attention: {subject}", subject = problem.subject), fields);
+    let mut detail = Detail::new(t!("Needs attention: {subject}", subject = problem.subject), Vec::new());
+    for check in model.cluster.checks.failing().filter(|check| is_about(problem, check)) {
+        detail.extend(checks::detail::excerpt(model, &check.node, &checks::detail::completed(model, check)));
+        detail.extend(checks::detail::owners(model, check));
+        detail.begin_section();
+    }
+    if detail.fields().next().is_none() {
+        detail.extend([
+            Field::new(t!("problem"), &problem.what).marked(problem.mark),
+            Field::new("", &problem.text),
+            Field::new(t!("for"), age_text(model, problem.since)),
+        ]);
+        detail.extend(problem.member.as_ref().map(|node| Field::new(t!("node"), node).linked(MEMBERS.object(node))));
+    }
     if !problem.fix.is_empty() {
         detail.push(Field::new(t!("fix"), problem.fix.clone()));
     }
-    let member = problem.member.as_ref().and_then(|name| model.cluster.members.find(shared_events::Pool::Lan, name));
-    if let Some(member) = member {
-        detail.sections.extend(member_detail(model, member).sections);
-    }
     Some(detail)
+}
+
+/// The problem of a check has its service as the subject, and a text that begins with its node.
+fn is_about(problem: &Concern, check: &Check) -> bool {
+    let is_on_node = problem.text.strip_prefix(&check.node).is_some_and(|rest| rest.starts_with("  "));
+    problem.what == "check" && problem.subject == check.subject() && is_on_node
 }
 
 pub(crate) fn heights(model: &Model) -> panes::Overview {

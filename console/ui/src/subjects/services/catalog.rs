@@ -108,7 +108,11 @@ pub(crate) fn apply_check_diff(model: &mut Model, at: WallTime, changed: Vec<Arc
 }
 
 pub(crate) fn checks(model: &mut Model, at: WallTime, rows: Vec<Arc<Check>>) {
+    let drained = Arc::clone(&model.cluster.checks.maintenance);
     let changed = model.cluster.checks.replace(rows, at);
+    if model.cluster.checks.maintenance != drained {
+        model.cluster.members.table.invalidate();
+    }
     model.cluster.services.recount();
     // Instances can be sorted by the time of their last change.
     model.cluster.instances.table.invalidate();
@@ -145,7 +149,13 @@ pub(crate) fn agent_checks(model: &mut Model, node: &str, checks: &[CheckState])
 
 fn reported_definition(state: &CheckState) -> CheckDefinition {
     let CheckState { interval_ms, timeout_ms, ttl_ms, deregister_after_ms, .. } = *state;
-    CheckDefinition { target: String::new(), interval_ms, timeout_ms, ttl_ms, deregister_ms: deregister_after_ms }
+    CheckDefinition {
+        target: state.target.clone().unwrap_or_default(),
+        interval_ms,
+        timeout_ms,
+        ttl_ms,
+        deregister_ms: deregister_after_ms,
+    }
 }
 
 /// Requests the data that the screen needs beyond the regular polling, if that has changed.

@@ -13,6 +13,7 @@ use super::{catalog, layout, view};
 use crate::connection::Listing;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
+use crate::kind::json::JsonRequest;
 use crate::kind::lists::Rows;
 use crate::kind::pane::PaneSpec;
 use crate::kind::verb::ListVerb;
@@ -23,6 +24,9 @@ use crate::model::table_state::TableState;
 use crate::msg::{Screen, Source};
 use crate::subjects::instances::kind::INSTANCES;
 use crate::update::navigation;
+
+/// Choosing this column lists all sidecars.
+const PROXY_FOR: &str = "proxy_for";
 
 pub static SERVICES: ObjectKind = ObjectKind {
     sources: &[Source::Services, Source::Checks],
@@ -44,6 +48,7 @@ pub static SERVICES: ObjectKind = ObjectKind {
         }
         Vec::new()
     },
+    json: |model| Some(JsonRequest::new(format!("/v1/catalog/service/{}", model.cluster.services.selected()?.name))),
     open_word: || t!("instances"),
     row: |model| {
         let row = model.cluster.services.selected()?;
@@ -55,6 +60,7 @@ pub static SERVICES: ObjectKind = ObjectKind {
     verb: Some(ListVerb {
         exit_code: |model, _| 2 * u8::from(!model.cluster.services.rows().iter().all(|row| is_fine(model, row))),
         missing_permission: |model| model.cluster.sees_no_services().then_some("service:read"),
+        extra_columns: &[PROXY_FOR],
         ..ListVerb::new(
             "services",
             "list the services with their instances by status\n\
@@ -129,6 +135,19 @@ impl Rows for ServiceRows {
             .searched()
             .shrinks()
             .rank(1),
+        Column::<Service>::new("PROXY", &["proxy"], (5, 5), |model, row| {
+            let sidecar = model.cluster.services.sidecar_of(&row.name);
+            sidecar.map_or(Value::Empty, |sidecar| count(model, sidecar, HealthCounts::total))
+        })
+        .mark(|model, row| model.cluster.services.sidecar_of(&row.name)?.health.map(wording::health_mark))
+        .title(|model| model.cluster.services.has_sidecars.then_some("PROXY".into()))
+        .right(),
+        Column::<Service>::new("PROXY FOR", &[PROXY_FOR], (9, 32), |model, row| {
+            model.cluster.services.proxied_by(&row.name).map_or(Value::Empty, |service| service.name.as_str().into())
+        })
+        .title(|model| model.cluster.services.has_sidecars.then_some("PROXY FOR".into()))
+        .optional()
+        .rank(2),
     ];
     const SORT: Option<usize> = Some(1);
 
@@ -166,7 +185,21 @@ impl Rows for ServiceRows {
     }
 
     fn prepare(model: &mut Model) {
-        model.cluster.services.count_instances(&model.cluster.checks);
+        let services = &mut model.cluster.services;
+        services.count_instances(&model.cluster.checks);
+        let settings = &services.table.settings;
+        let shows_proxies = settings.toggled.iter().any(|at| Self::COLUMNS[*at].heading.names == [PROXY_FOR]);
+        let is_on_sidecar = services.table.list.selected.as_ref().is_some_and(|it| services.proxied_by(it).is_some());
+        let are_folded = services.has_sidecars && !shows_proxies && !is_on_sidecar && !settings.filter.is_active();
+        if std::mem::replace(&mut services.are_sidecars_folded, are_folded) != are_folded {
+            services.table.invalidate();
+        }
+    }
+
+    fn is_included(model: &Model, row: &Service) -> bool {
+        let services = &model.cluster.services;
+        let is_folded = services.are_sidecars_folded && services.proxied_by(&row.name).is_some();
+        !is_folded || row.health.is_some_and(|health| health <= Health::Warning)
     }
 
     fn tie(one: &Service, other: &Service) -> Ordering {

@@ -20,6 +20,9 @@ const SERVICE_REGISTRATIONS_MAX: usize = 500;
 /// Services requested at a time.
 const REQUESTS_MAX: usize = 16;
 
+/// Consul, Nomad and Kubernetes name the proxy of a service with it.
+const SIDECAR_SUFFIX: &str = "-sidecar-proxy";
+
 /// Number of instances by health.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HealthCounts {
@@ -156,6 +159,9 @@ pub struct Services {
     troubled: Vec<usize>,
     /// Columns of the longest name.
     pub name_width: usize,
+    pub has_sidecars: bool,
+    /// Sidecars have no rows of their own unless they fail.
+    pub are_sidecars_folded: bool,
 }
 
 impl Services {
@@ -169,6 +175,15 @@ impl Services {
 
     pub fn find(&self, name: &str) -> Option<&Service> {
         self.position(name).map(|at| &self.rows[at])
+    }
+
+    pub fn sidecar_of(&self, name: &str) -> Option<&Service> {
+        self.find(&format!("{name}{SIDECAR_SUFFIX}"))
+    }
+
+    /// The service whose sidecar has this name.
+    pub fn proxied_by(&self, name: &str) -> Option<&Service> {
+        self.find(name.strip_suffix(SIDECAR_SUFFIX)?)
     }
 
     fn position(&self, name: &str) -> Option<usize> {
@@ -206,6 +221,8 @@ impl Services {
         self.instance_count = self.rows.iter().filter_map(|row| row.instances.as_ref()).map(|keys| keys.len()).sum();
         self.registration_count = self.rows.iter().map(Service::registration_count).sum();
         self.name_width = self.names().map(text_width::of).max().unwrap_or(0);
+        let has_sidecars = self.names().any(|name| self.proxied_by(name).is_some());
+        self.has_sidecars = has_sidecars;
         self.known = true;
         self.recount();
     }

@@ -1,0 +1,87 @@
+//! The open details in lines of the popup's width, with the places of their links. Keys and drawing share it.
+
+use std::ops::Range;
+
+use shared_cluster::health::Health;
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
+
+use super::detail::{Detail, Field};
+use super::object::ObjectRef;
+use crate::model::Model;
+use crate::text_width;
+use crate::view::popup;
+
+pub(crate) const LABEL_WIDTH: usize = 14;
+/// Borders, margins, the glyph of a status and the arrow of a link.
+const FRAME_WIDTH: usize = 8;
+
+#[derive(Default)]
+pub(crate) struct DetailPage {
+    pub(crate) title: String,
+    pub(crate) lines: Vec<DetailLine>,
+    /// Each target once, from top to bottom.
+    pub(crate) links: Vec<LinkAt>,
+    /// An index of `links`.
+    pub(crate) selected: Option<usize>,
+}
+
+#[derive(Default)]
+pub(crate) struct DetailLine {
+    pub(crate) label: String,
+    pub(crate) mark: Option<Mark>,
+    pub(crate) text: String,
+    pub(crate) history: Vec<Option<Health>>,
+}
+
+pub(crate) struct LinkAt {
+    pub(crate) line: usize,
+    pub(crate) target: ObjectRef,
+}
+
+impl DetailPage {
+    pub(crate) fn of(model: &Model) -> Self {
+        let no_row = || Detail::new(t!("Detail"), vec![Field::new("", t!("this row no longer exists"))]);
+        let Detail { title, mut sections, lookup_at } = (model.focused().detail)(model).unwrap_or_else(no_row);
+        sections.insert(lookup_at.unwrap_or(sections.len()), looked_up(model));
+        sections.retain(|fields| !fields.is_empty());
+        let columns = usize::from(model.width.min(popup::WIDTH_MAX)).saturating_sub(LABEL_WIDTH + FRAME_WIDTH);
+        let mut page = Self { title, ..Self::default() };
+        for field in sections.join(&Field::default()) {
+            page.push(field, columns);
+        }
+        let chosen = page.links.iter().position(|link| Some(&link.target) == model.place.link.as_ref());
+        page.selected = chosen.or((!page.links.is_empty()).then_some(0));
+        page
+    }
+
+    fn push(&mut self, Field { label, mark, value, history, link }: Field, columns: usize) {
+        if let Some(target) = link.filter(|target| self.links.iter().all(|link| link.target != **target)) {
+            self.links.push(LinkAt { line: self.lines.len(), target: *target });
+        }
+        let mut parts = text_width::wrap(&format::clean(&value), columns).into_iter();
+        self.lines.push(DetailLine { label, mark, text: parts.next().unwrap_or_default(), history });
+        self.lines.extend(parts.map(|text| DetailLine { text, ..DetailLine::default() }));
+    }
+
+    pub(crate) fn visible(&self, model: &Model) -> Range<usize> {
+        let count = popup::lines_max(model.height);
+        let top = model.place.overlay_top.min(self.lines.len().saturating_sub(count));
+        top..top + count
+    }
+}
+
+/// The fields of the lookup. A link gets the present status of its target, and those that fail come first.
+fn looked_up(model: &Model) -> Vec<Field> {
+    let wanted = (model.focused().lookup)(model);
+    let mut fields = match model.cluster.lookup.as_ref().filter(|(lookup, _)| Some(lookup) == wanted.as_ref()) {
+        None => return Vec::new(),
+        Some((_, None)) => return vec![Field::new("", t!("reading more ..."))],
+        Some((_, Some(fields))) => fields.clone(),
+    };
+    for field in &mut fields {
+        field.mark = field.mark.or_else(|| field.link.as_ref().and_then(|link| (link.kind.status)(model, link)));
+    }
+    fields.sort_by_key(|field| field.link.is_none() || field.mark.is_none_or(|mark| mark == Mark::Good));
+    fields
+}

@@ -1,0 +1,101 @@
+//! An object as the agent returns it, without its secrets.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use shared_text::t;
+
+use crate::model::{Model, export};
+
+const LINES_MAX: usize = 2_000;
+/// The fields of Consul's records that hold credentials.
+const SECRET_FIELDS: [&str; 6] = ["SecretID", "Token", "ServiceAccountJWT", "OIDCClientSecret", "PrivateKey", "Header"];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JsonRequest {
+    pub path: String,
+    /// If the response is a list: the fields by which the object is found in it, with their values.
+    identity: Vec<(String, String)>,
+    /// One more field that is not shown.
+    hidden: Option<String>,
+}
+
+impl JsonRequest {
+    pub(crate) fn new(path: impl Into<String>) -> Self {
+        Self { path: path.into(), ..Self::default() }
+    }
+
+    pub(crate) fn with(mut self, field: &str, value: &str) -> Self {
+        self.identity.push((field.to_owned(), value.to_owned()));
+        self
+    }
+
+    pub(crate) fn hiding(self, field: &str) -> Self {
+        Self { hidden: Some(field.to_owned()), ..self }
+    }
+
+    /// The object of this response, indented.
+    pub fn text(&self, response: Value) -> String {
+        let is_it =
+            |row: &Value| self.identity.iter().all(|(field, value)| row[field].as_str().unwrap_or_default() == value);
+        let mut object = match response {
+            Value::Array(rows) if !self.identity.is_empty() => rows.into_iter().find(is_it).unwrap_or_default(),
+            whole => whole,
+        };
+        self.redact(&mut object);
+        let text = format!("{object:#}");
+        match text.match_indices('\n').nth(LINES_MAX - 1) {
+            Some((end, _)) => format!("{}\n{}", &text[..end], t!("cut after {count} lines", count = LINES_MAX)),
+            None => text,
+        }
+    }
+
+    fn redact(&self, value: &mut Value) {
+        match value {
+            Value::Array(items) => items.iter_mut().for_each(|item| self.redact(item)),
+            Value::Object(fields) => {
+                for (name, value) in fields {
+                    let is_secret = SECRET_FIELDS.contains(&name.as_str()) || self.hidden.as_ref() == Some(name);
+                    let is_empty = value.is_null() || *value == "";
+                    if is_secret && !is_empty { *value = "<hidden>".into() } else { self.redact(value) }
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The request for the selected object, if an agent can answer it.
+pub(crate) fn request(model: &Model) -> Option<JsonRequest> {
+    (model.focused().json)(model).filter(|_| model.moment.is_none() && model.cluster.is_live())
+}
+
+/// The response once it has arrived. An object without a request has the columns of its row.
+pub(crate) fn text(model: &Model) -> Option<String> {
+    if request(model).is_none() {
+        return Some(format!("{:#}", export::selected_object(model, model.focused().list?)?));
+    }
+    let (_, response) = model.cluster.lookup.as_ref()?;
+    Some(response.as_ref()?.first()?.value.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_object_is_found_in_a_list_and_loses_its_secrets_at_any_depth() {
+        let rows =
+            json!([{"ID": "a"}, {"ID": "b", "SecretID": "x", "Token": "", "Checks": [{"Header": {"A": ["x"]}}]}]);
+        let text = JsonRequest::new("/").with("ID", "b").text(rows);
+        let expected = json!({"ID": "b", "SecretID": "<hidden>", "Token": "", "Checks": [{"Header": "<hidden>"}]});
+        assert_eq!(text, format!("{expected:#}"));
+    }
+
+    #[test]
+    fn a_long_response_says_that_it_is_cut() {
+        let text = JsonRequest::new("/").text(json!(vec![0; LINES_MAX]));
+        assert_eq!(text.lines().skip(LINES_MAX).collect::<Vec<_>>(), ["cut after 2000 lines"]);
+    }
+}

@@ -1,0 +1,60 @@
+//! Binding rules, which decide what a login grants.
+
+use shared_api::login::BindingRule;
+use shared_text::t;
+
+use super::auth_methods::AUTH_METHODS;
+use crate::kind::ObjectKind;
+use crate::kind::column::Column;
+use crate::kind::detail::{Detail, Field};
+use crate::kind::resource::Resource;
+use crate::kind::verb::ListVerb;
+use crate::msg::Screen;
+
+pub static BINDING_RULES: ObjectKind = ObjectKind {
+    command: |_| Some(("acl binding-rule list", String::new())),
+    verb: Some(ListVerb::new("binding-rules", "list the binding rules of all auth methods")),
+    ..ObjectKind::of_resource::<BindingRule>("binding-rules", Screen::List(&BINDING_RULES), || t!("binding rules"))
+};
+
+impl Resource for BindingRule {
+    const PATH: &'static str = "/v1/acl/binding-rules";
+    const PERMISSION: &'static str = "acl:read";
+    const NEEDS_ACLS: bool = true;
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::<Self>::new("AUTH METHOD", &["method"], (11, 24), |_, row| row.auth_method.as_str().into())
+            .strong()
+            .searched(),
+        Column::<Self>::new("GRANTS", &["grants"], (12, 48), |_, row| row.target().into()).searched().shrinks(),
+        Column::<Self>::new("SELECTOR", &["selector"], (20, 20), |_, row| row.selector.as_str().into())
+            .searched()
+            .grows(),
+        Column::<Self>::new("ID", &["id"], (8, 36), |_, row| row.id.as_str().into()).faint().shrinks().rank(1),
+    ];
+
+    fn kind() -> &'static ObjectKind {
+        &BINDING_RULES
+    }
+
+    fn title_and_hint() -> (&'static str, &'static str) {
+        (t!("Binding rules"), t!("enter detail"))
+    }
+
+    fn id(&self) -> &str {
+        &self.id
+    }
+
+    fn copied(&self) -> Vec<String> {
+        vec![self.id.clone(), self.auth_method.clone()]
+    }
+
+    fn detail(&self) -> Detail {
+        let fields = vec![
+            Field::new(t!("login by"), &self.auth_method).linked(AUTH_METHODS.object(&self.auth_method)),
+            Field::new("selector", &self.selector),
+            Field::new(t!("description"), &self.description),
+            Field::new("ID", &self.id),
+        ];
+        Detail::new(self.target(), fields)
+    }
+}

@@ -1,0 +1,161 @@
+//! The instances of all services in one list, to be filtered by node, tag and metadata.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+
+use serde::{Deserialize, Serialize};
+use shared_cluster::health::Health;
+use shared_cluster::mark::Mark;
+use shared_cluster::wording;
+use shared_text::t;
+
+use crate::kind::ObjectKind;
+use crate::kind::column::{Column, Value};
+use crate::kind::detail::{Detail, Field};
+use crate::kind::json::JsonRequest;
+use crate::kind::object::{ObjectRef, ServiceInstance};
+use crate::kind::resource::{self, Resource};
+use crate::kind::verb::ListVerb;
+use crate::model::Model;
+use crate::msg::Screen;
+use crate::subjects::instances::kind::{instance_json, instance_ref, metadata};
+use crate::update::navigation;
+
+pub static ALL_INSTANCES: ObjectKind = ObjectKind {
+    node: |model| Some(resource::selected::<InstanceRow>(model)?.node.clone()),
+    instance: |model| {
+        let row = resource::selected::<InstanceRow>(model)?;
+        Some(ServiceInstance { id: row.service_id.clone(), name: row.service.clone() })
+    },
+    open: |model| match resource::selected::<InstanceRow>(model).map(InstanceRow::object) {
+        Some(instance) => navigation::follow(model, &instance),
+        None => Vec::new(),
+    },
+    verb: Some(ListVerb::new("instances", "list the instances of all services")),
+    ..ObjectKind::of_resource::<InstanceRow>("all-instances", Screen::List(&ALL_INSTANCES), || t!("all instances"))
+};
+
+#[derive(Debug, Serialize, Deserialize)]
+struct InstanceRow {
+    /// Node and ID.
+    key: String,
+    service: String,
+    service_id: String,
+    node: String,
+    address: String,
+    port: u64,
+    health: Health,
+    tags: Vec<String>,
+    meta: Vec<String>,
+    node_meta: Vec<String>,
+}
+
+impl InstanceRow {
+    fn new(node: &NodeDump, service: ServiceDump) -> Self {
+        let checks = node.checks.iter().flatten().filter(|it| it.service_id.is_empty() || it.service_id == service.id);
+        Self {
+            key: format!("{}/{}", node.node, service.id),
+            health: checks.map(|check| Health::parse(&check.status)).min().unwrap_or(Health::Passing),
+            service: service.service,
+            service_id: service.id,
+            node: node.node.clone(),
+            address: if service.address.is_empty() { node.address.clone() } else { service.address },
+            port: service.port,
+            tags: service.tags.unwrap_or_default(),
+            meta: service.meta.iter().flat_map(metadata).collect(),
+            node_meta: node.meta.iter().flat_map(metadata).collect(),
+        }
+    }
+
+    fn object(&self) -> ObjectRef {
+        instance_ref(&self.service, &self.node, &self.service_id)
+    }
+}
+
+impl Resource for InstanceRow {
+    const PATH: &'static str = "/v1/internal/ui/nodes";
+    const PERMISSION: &'static str = "service:read";
+    const NEEDS_ACLS: bool = false;
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::<Self>::new("STATUS", &["status"], (8, 8), |_, row| row.health.word().into())
+            .order(|_, row| row.health as u64)
+            .mark(|model, row| row.mark(model)),
+        Column::<Self>::new("SERVICE", &["service"], (12, 40), |_, row| row.service.as_str().into())
+            .strong()
+            .shrinks()
+            .searched(),
+        Column::<Self>::new("NODE", &["node"], (6, 32), |_, row| row.node.as_str().into()).searched(),
+        Column::<Self>::new("ID", &["id"], (4, 32), |_, row| row.service_id.as_str().into()).searched().rank(3),
+        Column::<Self>::new("ADDRESS", &["address"], (8, 26), |_, row| Value::Address(&row.address, row.port)).rank(1),
+        Column::<Self>::new("TAGS", &["tags", "tag"], (6, 24), |_, row| Value::Texts(&row.tags)).searched().rank(2),
+        Column::<Self>::new("META", &["meta"], (12, 12), |_, row| Value::Texts(&row.meta)).searched().grows().rank(2),
+        Column::<Self>::new("NODE META", &["nodemeta"], (9, 32), |_, row| Value::Texts(&row.node_meta)).optional(),
+    ];
+
+    fn kind() -> &'static ObjectKind {
+        &ALL_INSTANCES
+    }
+
+    fn title_and_hint() -> (&'static str, &'static str) {
+        (t!("All instances"), t!("/node=NAME tag=TAG meta=KEY=VALUE"))
+    }
+
+    fn id(&self) -> &str {
+        &self.key
+    }
+
+    fn copied(&self) -> Vec<String> {
+        vec![self.service.clone(), self.service_id.clone(), self.node.clone()]
+    }
+
+    fn detail(&self) -> Detail {
+        Detail::new(&self.key, vec![Field::new(t!("instance"), &self.service_id).linked(self.object())])
+    }
+
+    fn json(&self) -> JsonRequest {
+        instance_json(&self.service, &self.node, &self.service_id)
+    }
+
+    fn mark(&self, _: &Model) -> Option<Mark> {
+        Some(wording::health_mark(self.health))
+    }
+
+    fn decode(body: &mut dyn Read) -> serde_json::Result<Vec<Self>> {
+        let mut rows = Vec::new();
+        for mut node in resource::decode_list::<NodeDump>(body)? {
+            let services = node.services.take().unwrap_or_default();
+            rows.extend(services.into_iter().map(|service| Self::new(&node, service)));
+        }
+        Ok(rows)
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct NodeDump {
+    node: String,
+    address: String,
+    meta: Option<BTreeMap<String, String>>,
+    services: Option<Vec<ServiceDump>>,
+    checks: Option<Vec<CheckDump>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct ServiceDump {
+    #[serde(rename = "ID")]
+    id: String,
+    service: String,
+    address: String,
+    port: u64,
+    tags: Option<Vec<String>>,
+    meta: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct CheckDump {
+    #[serde(rename = "ServiceID")]
+    service_id: String,
+    status: String,
+}

@@ -1,0 +1,105 @@
+//! The intentions of a Consul cluster, read-only.
+
+use std::io::Read;
+
+use serde::{Deserialize, Serialize};
+use shared_text::t;
+
+use crate::kind::ObjectKind;
+use crate::kind::column::{Column, Value};
+use crate::kind::detail::{Detail, Field};
+use crate::kind::json::JsonRequest;
+use crate::kind::resource::{self, Resource};
+use crate::kind::verb::ListVerb;
+use crate::msg::Screen;
+use crate::subjects::services::kind::SERVICES;
+
+pub static INTENTIONS: ObjectKind = ObjectKind {
+    verb: Some(ListVerb::new("intentions", "list the intentions of a Consul cluster")),
+    ..ObjectKind::of_resource::<Intention>("intentions", Screen::List(&INTENTIONS), || t!("intentions"))
+};
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Intention {
+    /// Source and destination: since Consul 1.9, an intention has no ID.
+    key: String,
+    source_name: String,
+    source_peer: String,
+    destination_name: String,
+    /// Empty if rules for HTTP requests decide.
+    action: String,
+    description: String,
+    precedence: u64,
+}
+
+impl Intention {
+    fn source(&self) -> String {
+        let Self { source_name: name, source_peer: peer, .. } = self;
+        if peer.is_empty() { name.clone() } else { format!("peer:{peer}/{name}") }
+    }
+
+    fn action(&self) -> &str {
+        if self.action.is_empty() { "L7 rules" } else { &self.action }
+    }
+}
+
+impl Resource for Intention {
+    const PATH: &'static str = "/v1/connect/intentions";
+    const PERMISSION: &'static str = "intention:read";
+    const NEEDS_ACLS: bool = false;
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::<Self>::new("SOURCE", &["source"], (8, 32), |_, row| row.source().into()).strong().searched(),
+        Column::<Self>::new("DESTINATION", &["destination"], (11, 32), |_, row| row.destination_name.as_str().into())
+            .strong()
+            .searched(),
+        Column::<Self>::new("ACTION", &["action"], (8, 8), |_, row| row.action().into()).searched(),
+        Column::<Self>::new("PRECEDENCE", &["precedence"], (10, 10), |_, row| Value::Count(row.precedence))
+            .right()
+            .rank(2),
+        Column::<Self>::new("DESCRIPTION", &["description"], (11, 11), |_, row| row.description.as_str().into())
+            .searched()
+            .grows()
+            .rank(1),
+    ];
+
+    fn kind() -> &'static ObjectKind {
+        &INTENTIONS
+    }
+
+    fn title_and_hint() -> (&'static str, &'static str) {
+        (t!("Intentions"), t!("read-only  I JSON"))
+    }
+
+    fn id(&self) -> &str {
+        &self.key
+    }
+
+    fn copied(&self) -> Vec<String> {
+        vec![self.key.clone(), self.action.clone()]
+    }
+
+    fn detail(&self) -> Detail {
+        let service = |name: &str| (name != "*").then(|| SERVICES.object(name));
+        let source = service(&self.source_name).filter(|_| self.source_peer.is_empty());
+        let fields = vec![
+            Field::new("source", self.source()).linked(source),
+            Field::new("destination", &self.destination_name).linked(service(&self.destination_name)),
+            Field::new("action", self.action()),
+            Field::new(t!("description"), &self.description),
+        ];
+        Detail::new(&self.key, fields)
+    }
+
+    fn json(&self) -> JsonRequest {
+        JsonRequest::new(Self::PATH)
+            .with("SourceName", &self.source_name)
+            .with("SourcePeer", &self.source_peer)
+            .with("DestinationName", &self.destination_name)
+    }
+
+    fn decode(body: &mut dyn Read) -> serde_json::Result<Vec<Self>> {
+        let with_key = |row: Self| Self { key: format!("{} => {}", row.source(), row.destination_name), ..row };
+        Ok(resource::decode_list(body)?.into_iter().map(with_key).collect())
+    }
+}

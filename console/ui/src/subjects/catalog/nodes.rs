@@ -1,0 +1,87 @@
+//! The nodes of the catalog. Unlike the members, they include external nodes, and ghosts whose agent is gone.
+
+use shared_api::catalog::Node;
+use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_events::{MemberStatus, Pool};
+use shared_text::t;
+
+use crate::kind::ObjectKind;
+use crate::kind::column::{Column, Value};
+use crate::kind::detail::{Detail, Field};
+use crate::kind::json::JsonRequest;
+use crate::kind::resource::{self, Resource};
+use crate::kind::verb::ListVerb;
+use crate::model::Model;
+use crate::msg::Screen;
+use crate::subjects::instances::kind::metadata;
+use crate::subjects::members::detail::CATALOG_NODE;
+
+pub static CATALOG_NODES: ObjectKind = ObjectKind {
+    detail_request: Some(CATALOG_NODE),
+    node: |model| Some(resource::selected::<Node>(model)?.node.clone()),
+    command: |_| Some(("catalog nodes", " -detailed".to_owned())),
+    verb: Some(ListVerb::new("catalog-nodes", "list the nodes of the catalog, also those without an agent")),
+    ..ObjectKind::of_resource::<Node>("catalog-nodes", Screen::List(&CATALOG_NODES), || t!("nodes and ghosts"))
+};
+
+impl Resource for Node {
+    const PATH: &'static str = "/v1/catalog/nodes";
+    const PERMISSION: &'static str = "node:read";
+    const NEEDS_ACLS: bool = false;
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::<Self>::new("AGENT", &["agent"], (8, 8), |model, row| agent(model, row).1.into())
+            .order(|model, row| u64::from(matches!(agent(model, row).0, Mark::Good | Mark::Quiet)))
+            .mark(|model, row| row.mark(model))
+            .searched(),
+        Column::<Self>::new("NODE", &["node", "name"], (8, 40), |_, row| row.node.as_str().into()).strong().searched(),
+        Column::<Self>::new("ADDRESS", &["address"], (8, 40), |_, row| Value::Address(&row.address, 0)).searched(),
+        Column::<Self>::new("META", &["meta"], (6, 6), |_, row| {
+            row.meta.iter().flat_map(metadata).collect::<Vec<_>>().join(" ").into()
+        })
+        .more(|row, test| row.meta.iter().flat_map(metadata).any(|pair| test(&pair)))
+        .grows()
+        .rank(1),
+    ];
+
+    fn kind() -> &'static ObjectKind {
+        &CATALOG_NODES
+    }
+
+    fn title_and_hint() -> (&'static str, &'static str) {
+        (t!("Nodes of the catalog"), t!("enter instances"))
+    }
+
+    #[expect(clippy::misnamed_getters, reason = "a node is identified by its name; external ones have no ID")]
+    fn id(&self) -> &str {
+        &self.node
+    }
+
+    fn copied(&self) -> Vec<String> {
+        vec![self.node.clone(), self.address.clone()]
+    }
+
+    fn detail(&self) -> Detail {
+        Detail::new(&self.node, vec![Field::new(t!("address"), &self.address), Field::new("ID", &self.id)])
+    }
+
+    fn json(&self) -> JsonRequest {
+        JsonRequest::new((CATALOG_NODE.path)(&self.node))
+    }
+
+    fn mark(&self, model: &Model) -> Option<Mark> {
+        Some(agent(model, self).0)
+    }
+}
+
+/// The state of the node's agent, as gossip has it.
+fn agent(model: &Model, node: &Node) -> (Mark, &'static str) {
+    let is_external = node.meta.as_ref().and_then(|meta| meta.get("external-node")).is_some_and(|it| it == "true");
+    match model.cluster.members.find(Pool::Lan, &node.node).map(|member| member.state.status) {
+        Some(MemberStatus::Left) => (Mark::Warning, status_word(MemberStatus::Left)),
+        Some(status) => (status.into(), status_word(status)),
+        None if is_external => (Mark::Quiet, "external"),
+        None if model.cluster.members.known => (Mark::Warning, "none"),
+        None => (Mark::Unknown, "?"),
+    }
+}

@@ -1,0 +1,132 @@
+//! The details of a check, alone and as a part of those of its instance or node.
+
+use shared_cluster::health::{SERF_HEALTH, is_maintenance};
+use shared_cluster::wording;
+use shared_text::{format, t};
+
+use super::check_history::cells;
+use super::kind::CHECKS;
+use super::state::{Check, CheckDefinition};
+use crate::kind::detail::{Detail, Field, age_text};
+use crate::model::Model;
+use crate::subjects::instances::kind::instance_ref;
+use crate::subjects::instances::state::InstanceCheck;
+use crate::subjects::members::kind::node_ref;
+
+/// The lines of its output that a check has in the details of another object.
+const EXCERPT_LINES: usize = 4;
+
+pub(super) fn of_selected(model: &Model) -> Option<Detail> {
+    let check = model.cluster.checks.selected()?;
+    let fields = report(model, &check.node, &completed(model, check), usize::MAX);
+    let mut detail = Detail::new(t!("Check {name}", name = check.name), fields);
+    detail.begin_section();
+    detail.extend(owners(model, check));
+    detail.push(Field::new(t!("check ID"), &check.id));
+    detail.begin_section();
+    for change in check.history.changes().rev() {
+        let at = format::clock_millis(change.at, model.setup.utc_offset_s);
+        detail.push(Field::new(&at, change.to.word()).marked(wording::health_mark(change.to)));
+    }
+    Some(detail)
+}
+
+/// The links to the node of a check, and to its instance.
+pub(crate) fn owners(model: &Model, check: &Check) -> Vec<Field> {
+    let mut fields = vec![Field::new(t!("node"), &check.node).linked(node_ref(model, &check.node))];
+    if !check.service.is_empty() {
+        let instance = instance_ref(&check.service, &check.node, &check.service_id);
+        fields.push(Field::new(t!("instance"), &check.service_id).linked(instance));
+    }
+    fields
+}
+
+/// Adds the type, the definition and the whole output, if the instances of its service were read.
+pub(crate) fn completed(model: &Model, check: &Check) -> InstanceCheck {
+    let service = model.cluster.services.find(&check.service);
+    let kept = service.and_then(|service| service.registrations.as_deref()).into_iter().flatten();
+    let on_node = model.cluster.instances.rows().iter().chain(kept).filter(|instance| instance.node == check.node);
+    InstanceCheck::of(check, on_node.flat_map(|instance| &instance.checks).find(|it| it.id == check.id))
+}
+
+/// One line that leads to the check.
+pub(crate) fn link(node: &str, check: &InstanceCheck) -> Field {
+    let owner = if check.is_node_check { t!(" (node check)") } else { "" };
+    Field::new(t!("check"), format!("{}  {}{owner}", check.name, check.id))
+        .marked(wording::check_mark(&check.id, check.health))
+        .linked(CHECKS.object((node, &check.id)))
+}
+
+/// The link to a failing check, and why it fails.
+pub(crate) fn excerpt(model: &Model, node: &str, check: &InstanceCheck) -> Vec<Field> {
+    [vec![link(node, check)], report(model, node, check, EXCERPT_LINES)].concat()
+}
+
+fn report(model: &Model, node: &str, check: &InstanceCheck, lines_max: usize) -> Vec<Field> {
+    let mut fields = vec![status(model, node, check)];
+    let output: Vec<&str> = check.output.lines().collect();
+    let labels = std::iter::once(t!("output")).chain(std::iter::repeat(""));
+    fields.extend(labels.zip(&output).take(lines_max).map(|(label, line)| Field::new(label, *line)));
+    if output.len() > lines_max {
+        fields.push(Field::new("", t!("the check has {count} more lines", count = output.len() - lines_max)));
+    }
+    if output.is_empty() && !is_maintenance(&check.id) {
+        fields
+            .push(Field::new(t!("output"), t!("none in the catalog yet: agents send it within check_update_interval")));
+    }
+    if !check.notes.is_empty() {
+        fields.push(Field::new(if is_maintenance(&check.id) { t!("reason") } else { t!("notes") }, &check.notes));
+    }
+    let target = definition(model, node, check).target;
+    if !target.is_empty() {
+        fields.push(Field::new(t!("target"), target));
+    }
+    fields.push(Field::new(t!("policy"), policy(model, node, check)));
+    fields
+}
+
+fn status(model: &Model, node: &str, check: &InstanceCheck) -> Field {
+    let known = model.cluster.checks.find(node, &check.id);
+    let age = match known {
+        // It had this status when the console first saw it.
+        Some(Check { since: None, history, .. }) => t!("at least {age}", age = age_text(model, Some(history.start()))),
+        known => age_text(model, known.and_then(|check| check.since)),
+    };
+    let history = cells(known.into_iter().map(|check| &check.history), &model.cluster.checks.gaps, model.now).to_vec();
+    let status = t!("{status} for {age}   last 10m", status = check.status, age);
+    Field { history, ..Field::new(t!("status"), status).marked(wording::check_mark(&check.id, check.health)) }
+}
+
+/// The check's definition from the catalog, completed by the node's own agent.
+pub(crate) fn definition(model: &Model, node: &str, check: &InstanceCheck) -> CheckDefinition {
+    let definition = check.definition.clone();
+    match model.cluster.checks.agent_definition(node, &check.id) {
+        Some(from_agent) => definition.or(from_agent),
+        None => definition,
+    }
+}
+
+/// `http, every 10s, timeout 5s, deregisters after 1m critical`, as far as it is known.
+pub(crate) fn policy(model: &Model, node: &str, check: &InstanceCheck) -> String {
+    let CheckDefinition { interval_ms, timeout_ms, ttl_ms, deregister_ms, .. } = definition(model, node, check);
+    let mut parts = Vec::new();
+    // `ttl 20s` already implies the type.
+    if !check.kind.is_empty() && ttl_ms.is_none() {
+        parts.push(check.kind.clone());
+    }
+    let span = |ms: u64| shared_go::duration::format(std::time::Duration::from_millis(ms));
+    parts.extend(interval_ms.map(|ms| t!("every {span}", span = span(ms))));
+    parts.extend(ttl_ms.map(|ms| format!("ttl {}", span(ms))));
+    parts.extend(timeout_ms.map(|ms| t!("timeout {span}", span = span(ms))));
+    parts.extend(deregister_ms.map(|ms| t!("deregisters after {span} critical", span = span(ms))));
+    match check.kind.as_str() {
+        _ if is_maintenance(&check.id) => return t!("set by an operator until disabled").to_owned(),
+        _ if check.id == SERF_HEALTH => return t!("updated by gossip, no interval").to_owned(),
+        "alias" => parts.push(t!("follows another service or node").to_owned()),
+        _ if interval_ms.is_none() && ttl_ms.is_none() => {
+            parts.push(t!("interval unknown: it is not in the catalog").to_owned())
+        }
+        _ => {}
+    }
+    parts.join(", ")
+}

@@ -1,0 +1,18 @@
+//! The details of a key: its lock, and who may use it.
+
+use shared_text::t;
+
+use crate::kind::detail::{Detail, Field};
+use crate::model::Model;
+use crate::subjects::access::sessions::SESSIONS;
+
+pub(super) fn of_selected(model: &Model) -> Option<Detail> {
+    let keys = &model.cluster.keys;
+    let value = keys.value.as_ref()?;
+    let lock = match keys.lock(model.now, model.setup.utc_offset_s) {
+        Some((mark, text)) => Field::new(t!("lock"), text).marked(mark),
+        None => Field::new(t!("lock"), t!("none")),
+    };
+    let fields = vec![lock.linked(value.session.as_ref().map(|id| SESSIONS.object(id)))];
+    Some(Detail::new(format!("/{}", value.key), fields))
+}
