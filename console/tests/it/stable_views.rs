@@ -116,17 +116,21 @@ fn popup_does_not_scroll_past_its_last_line() {
     scenario.press("4 j");
     let long = (0..100).map(|n| format!("line {n}\n")).collect::<String>();
     scenario.polled(590_050, web("warning", &long, &[]));
-    scenario.press("tab enter");
+    scenario.polled(590_050, console_ui::polled::Polled::Checks(fixture::checks("warning", &long)));
+    scenario.press("tab enter enter");
     scenario.screen(80, 24);
-    scenario.press("G");
+    scenario.press("G j");
     let end = scenario.screen(80, 24);
-    assert!(end.contains("Agent alive and reachable"), "{end}");
+    assert!(end.contains("line 99"), "{end}");
     for _ in 0..5 {
         scenario.press("j");
         assert_eq!(scenario.screen(80, 24), end, "the last line is visible");
     }
     scenario.press("k");
-    assert_ne!(scenario.screen(80, 24), end, "one key scrolls back");
+    let top = scenario.model.place.overlay_top;
+    scenario.press("k");
+    scenario.screen(80, 24);
+    assert_eq!(scenario.model.place.overlay_top, top - 1, "above the first link, one key scrolls back");
 }
 
 #[test]
@@ -234,9 +238,9 @@ fn maintenance_shows_its_reason_instead_of_an_output() {
     let maintenance_check = shared_api::health::HealthCheck { notes: "new disk".into(), ..told };
     scenario.polled(590_050, web("passing", "", &[maintenance_check]));
     assert_shows(&mut scenario, &["maint", "reason  new disk"]);
-    assert_hides(&mut scenario, &["none yet"]);
+    assert_hides(&mut scenario, &["none in the catalog"]);
     scenario.press("tab enter");
-    assert_shows(&mut scenario, &["notes         new disk"]);
+    assert_shows(&mut scenario, &["reason        new disk"]);
 }
 
 #[test]
