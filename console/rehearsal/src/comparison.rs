@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::io;
 use std::time::Duration;
 
+use console_client::inquiry::dns::endpoint::{Endpoint, encode};
 use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use hickory_proto::rr::RecordType;
@@ -16,11 +17,10 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::{Cluster, unanswered};
 use crate::diff::{Diff, Shape, diff};
-use crate::dns::{self, Endpoint};
 use crate::outcome::{Finding, Level, Outcome, Topic};
 use crate::query::{Method, Query, Response};
 use crate::sandbox::Sandbox;
-use crate::{Error, sampling};
+use crate::{Error, dns, sampling};
 
 /// Queries at a time. The leader of a production cluster answers them.
 const IN_FLIGHT_MAX: usize = 4;
@@ -184,7 +184,7 @@ impl<'a> Comparison<'a> {
             self.dns_failures.update(|count| count + 1);
             self.gap(&query.to_string(), &format!("the DNS query failed: {error}"), "");
         };
-        let Ok(packet) = dns::encode(&query.name, kind).map_err(skip) else { return Ok(None) };
+        let Ok(packet) = encode(&query.name, kind).map_err(skip) else { return Ok(None) };
         let Ok(live) = endpoint.exchange(&packet).await.map_err(skip) else { return Ok(None) };
         let ((), ours) = self.sandbox.call(Request::Dns { token: self.secret(query) }, &packet).await?;
         Ok(dns::decode([&live, &ours], self.cluster.agent.dns_record_limit()).map_err(skip).ok())

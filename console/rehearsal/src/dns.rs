@@ -1,87 +1,27 @@
-//! Queries the agent's DNS over TCP, where responses are whole, and turns responses into rows.
+//! Finds the agent's DNS port, and turns its responses into rows.
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::time::Duration;
 
-use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
-use hickory_proto::rr::{Name, RData, RecordType};
+use console_client::inquiry::dns::endpoint::{Endpoint, Unreachable, encode};
+use hickory_proto::op::{Message, ResponseCode};
+use hickory_proto::rr::{RData, RecordType};
 use serde_json::{Map, json};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
 
 use crate::cluster::Cluster;
 use crate::query::Response;
 
-/// Longer than an agent waits for a leader.
-const QUERY_LIMIT: Duration = Duration::from_secs(10);
 /// Consul cuts a response to 64 KiB before it compresses it, so a larger one than this may be a random part.
 const WHOLE_BYTES_MAX: usize = 16 << 10;
 
-pub(crate) enum Endpoint {
-    Tcp(SocketAddr),
-    /// The local end of an ssh tunnel.
-    Tunnel(PathBuf),
-}
-
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Unreachable {
-    #[error("the agent serves no DNS")]
-    Off,
-    #[error("the agent serves it at {0}, which this address does not lead to")]
-    Elsewhere(SocketAddr),
-    #[error("{0}")]
-    Tunnel(#[from] shared_client::Error),
-    #[error("no response over TCP: {0}")]
-    Silent(#[from] io::Error),
-}
-
-impl Endpoint {
-    pub(crate) async fn find(cluster: &Cluster, given: Option<SocketAddr>) -> Result<Self, Unreachable> {
-        let endpoint = match given {
-            Some(address) => Self::Tcp(address),
-            None => Self::of_agent(cluster).await?,
-        };
-        endpoint.exchange(&encode(&format!("consul.service.{}.", cluster.agent.domain()), RecordType::A)?).await?;
-        Ok(endpoint)
-    }
-
-    async fn of_agent(cluster: &Cluster) -> Result<Self, Unreachable> {
-        let listener = *cluster.agent.dns_listeners().first().ok_or(Unreachable::Off)?;
-        match cluster.client.forward(listener.port()).await? {
-            Some(socket) => Ok(Self::Tunnel(socket)),
-            None => cluster.agent.dns_address(cluster.peer).map(Self::Tcp).ok_or(Unreachable::Elsewhere(listener)),
-        }
-    }
-
-    pub(crate) async fn exchange(&self, query: &[u8]) -> io::Result<Vec<u8>> {
-        let response = async {
-            match self {
-                Self::Tcp(address) => exchange(TcpStream::connect(address).await?, query).await,
-                #[cfg(unix)]
-                Self::Tunnel(socket) => exchange(tokio::net::UnixStream::connect(socket).await?, query).await,
-                #[cfg(not(unix))]
-                Self::Tunnel(socket) => Err(io::Error::other(format!("{} is a Unix socket", socket.display()))),
-            }
-        };
-        timeout(QUERY_LIMIT, response).await?
-    }
-}
-
-async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin, query: &[u8]) -> io::Result<Vec<u8>> {
-    let length = u16::try_from(query.len()).map_err(io::Error::other)?;
-    stream.write_all(&[&length.to_be_bytes(), query].concat()).await?;
-    let mut response = vec![0; stream.read_u16().await?.into()];
-    stream.read_exact(&mut response).await?;
-    Ok(response)
-}
-
-pub(crate) fn encode(name: &str, kind: RecordType) -> io::Result<Vec<u8>> {
-    let mut message = Message::new(1, MessageType::Query, OpCode::Query);
-    message.add_query(Query::query(Name::from_ascii(name).map_err(io::Error::other)?, kind));
-    message.to_vec().map_err(io::Error::other)
+/// Returns the given endpoint, or that of the agent, once it has answered a query.
+pub(crate) async fn find_endpoint(cluster: &Cluster, given: Option<SocketAddr>) -> Result<Endpoint, Unreachable> {
+    let endpoint = match given {
+        Some(address) => Endpoint::Tcp(address),
+        None => Endpoint::of_agent(&cluster.client, &cluster.agent.0["DebugConfig"], cluster.peer).await?,
+    };
+    endpoint.exchange(&encode(&format!("consul.service.{}.", cluster.agent.domain()), RecordType::A)?).await?;
+    Ok(endpoint)
 }
 
 /// Returns the rows of both responses. If either is a random choice among the instances, only the code and the
@@ -126,8 +66,9 @@ pub(crate) fn is_label(name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use hickory_proto::rr::Record;
+    use hickory_proto::op::{MessageType, OpCode};
     use hickory_proto::rr::rdata::A;
+    use hickory_proto::rr::{Name, Record};
 
     use super::*;
 

@@ -1,13 +1,12 @@
 //! Reads an agent's configuration from `/v1/agent/self`, whose `DebugConfig` differs between releases of Consul.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use shared_go::json::is_blank;
 
 use crate::findings::release;
-use crate::query::{items, text};
+use crate::query::text;
 
 /// Settings that shape responses: the place in `DebugConfig`, and the key. None of them makes an agent act.
 const OF_RESPONSES: [(&str, &str); 8] = [
@@ -94,22 +93,6 @@ impl AgentSelf {
         release(text(&self.0["Config"]["Version"])).is_none_or(|release| release >= DNS_TOKEN_SINCE)
     }
 
-    pub(crate) fn dns_listeners(&self) -> Vec<SocketAddr> {
-        self.listeners("DNSAddrs").collect()
-    }
-
-    /// The agent's DNS address for a console whose HTTP connection goes to `peer`, or else to a Unix socket.
-    /// None behind a proxy or a tunnel, whose host may have another DNS server.
-    pub(crate) fn dns_address(&self, peer: Option<SocketAddr>) -> Option<SocketAddr> {
-        let ip = peer.map_or(Ipv4Addr::LOCALHOST.into(), |peer| peer.ip());
-        let is_own_ip = ip.is_loopback() || text(self.setting("AdvertiseAddrLAN")).parse::<IpAddr>() == Ok(ip);
-        let resolve = |it: SocketAddr| if it.ip().is_unspecified() && is_own_ip { (ip, it.port()).into() } else { it };
-        let mut http = self.listeners("HTTPAddrs").chain(self.listeners("HTTPSAddrs")).map(resolve);
-        let is_direct = peer.is_none_or(|peer| http.any(|listener| listener == peer));
-        let mut dns = self.listeners("DNSAddrs").map(resolve);
-        dns.find(|listener| is_direct && (listener.ip() == ip || ip.is_loopback()))
-    }
-
     /// The configuration with which the sandbox answers as this agent does with that server.
     pub(crate) fn sandbox_settings(&self, server: &Self, denies_by_default: bool) -> Value {
         let mut settings = self.settings(&OF_RESPONSES);
@@ -146,10 +129,6 @@ impl AgentSelf {
     fn duration(&self, name: &str) -> Duration {
         shared_go::duration::parse(text(self.setting(name))).unwrap_or_default()
     }
-
-    fn listeners(&self, name: &str) -> impl Iterator<Item = SocketAddr> {
-        items(self.setting(name)).iter().filter_map(|it| text(it).strip_prefix("tcp://")?.parse().ok())
-    }
 }
 
 #[cfg(test)]
@@ -169,23 +148,5 @@ mod tests {
         assert_eq!(agent.acl_cache_ttl(), Duration::from_secs(30));
         agent.0["DebugConfig"]["AutoConfig"]["Authorizer"]["Enabled"] = true.into();
         assert_eq!(agent.reviewed_settings(), json!({"auto_config": {"authorization": {"enabled": true}}}));
-    }
-
-    #[test]
-    fn dns_is_asked_only_on_the_host_of_the_agent() {
-        for (dns, peer, expected) in [
-            ("127.0.0.1:8600", "127.0.0.1:8500", "127.0.0.1:8600"),
-            ("172.17.0.1:53", "127.0.0.1:8500", "172.17.0.1:53"),
-            ("0.0.0.0:53", "unix", "127.0.0.1:53"),
-            ("0.0.0.0:8600", "10.0.0.1:8500", "10.0.0.1:8600"),
-            ("127.0.0.1:8600", "10.0.0.1:8500", "none"),
-            ("0.0.0.0:8600", "10.0.0.9:8500", "none"),
-            ("0.0.0.0:8600", "127.0.0.1:18500", "none"),
-        ] {
-            let agent = AgentSelf(json!({"DebugConfig": {
-                "AdvertiseAddrLAN": "10.0.0.1", "HTTPAddrs": ["tcp://0.0.0.0:8500"], "DNSAddrs": [format!("tcp://{dns}")],
-            }}));
-            assert_eq!(agent.dns_address(peer.parse().ok()), expected.parse().ok(), "{dns} from {peer}");
-        }
     }
 }

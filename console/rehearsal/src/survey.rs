@@ -9,7 +9,7 @@ use shared_sandbox::Inventory;
 
 use crate::comparison::Comparison;
 use crate::diff::Shape;
-use crate::dns::{Endpoint, is_label};
+use crate::dns::{find_endpoint, is_label};
 use crate::outcome::Topic;
 use crate::query::{Dependency, Query, Token, items, text};
 use crate::sampling::{KEYS, is_addressable, key_batches, spread};
@@ -31,7 +31,7 @@ pub(crate) async fn run<'a>(
     inventory: &'a Inventory,
     dns: Option<SocketAddr>,
 ) -> Result<(), Error> {
-    match Endpoint::find(both.cluster, dns).await {
+    match find_endpoint(both.cluster, dns).await {
         Ok(endpoint) => both.dns = Some(endpoint),
         Err(reason) => both.gap("DNS", &reason.to_string(), "run this on an agent's host, or use ssh:// or --dns-addr"),
     }

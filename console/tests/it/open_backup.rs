@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use console_client::inquiry::backup_file;
 use console_client::{jobs, restore};
 use console_platform::executor::Executor;
 use console_ui::job::Job;
 use console_ui::subjects::keys::backup::contents::{Backup, Entries, Entry, Section};
 use console_ui::subjects::keys::restore::query::{Origin, Preview, Query, Reply, Selection};
 use console_ui::update::open_backup;
-use console_verbs::backup_file;
 use serde_json::json;
 use shared_client::Settings;
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use color_eyre::eyre::{Result, bail};
 use console_client::headless::Target;
+use console_client::inquiry::backup_file;
 use console_config::configuration::{self, Configuration};
 use console_config::options::Options;
 use console_platform::executor::Executor;
@@ -16,8 +17,8 @@ use shared_api::address;
 use shared_client::{Client, Settings};
 
 use crate::{
-    backup, backup_file, completion, datacenters, discover, doctor, help, impact, migrate, rehearsal, replay, report,
-    restart, status, tables, wait, why,
+    backup, completion, datacenters, discover, doctor, help, impact, migrate, rehearsal, replay, report, restart,
+    status, tables, wait, why,
 };
 
 #[derive(Clone, Copy)]

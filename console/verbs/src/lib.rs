@@ -1,7 +1,6 @@
 //! The console's command line: [`cli`] has the table of verbs, and opens the screen if none is given.
 
 mod backup;
-pub mod backup_file;
 pub mod cli;
 pub mod completion;
 pub mod datacenters;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use shared_cluster::inquiry::Question;
 use shared_text::t;
 
 use crate::jobs::JobError;
@@ -10,7 +11,7 @@ use crate::jobs::JobError;
 pub enum InquiryError {
     /// A request has failed. It is worded like that of a job.
     #[error(transparent)]
-    Request(Box<JobError>),
+    Request(#[from] Box<JobError>),
     #[error("{}", t!("no answer within {seconds} s", seconds = .0.as_secs()))]
     TimedOut(Duration),
     #[error("{}", t!("the cluster has no leader"))]
@@ -19,6 +20,19 @@ pub enum InquiryError {
     InvalidPermission,
     #[error("{}", t!("the rules of {name} are unreadable, or of a later version of Consul", name = .0))]
     UnknownRules(String),
+    #[error("{}", t!("{name} needs {usage}, such as {example}", name = .0.name(), usage = .0.usage(), example = .0.example()))]
+    Usage(Question),
+    #[error("{}", t!("{name} is no valid DNS name: its labels have up to 63 letters, digits, - or _", name = .0))]
+    InvalidDnsName(String),
+    #[error("{}", t!("{name} is no datacenter, context or file; known are: {known}", name = .name, known = .known.join(", ")))]
+    UnknownSide { name: String, known: Vec<String> },
+    #[error("{}", t!("the name is ambiguous; use one of: {names}", names = .0.join(", ")))]
+    AmbiguousSide(Vec<String>),
+    /// The other side of a comparison has failed.
+    #[error("{name}: {cause}")]
+    OtherSide { name: String, cause: Box<Self> },
+    #[error("{0:#}")]
+    Backup(color_eyre::Report),
 }
 
 impl From<shared_client::Error> for InquiryError {

@@ -20,7 +20,7 @@ pub fn run<'a>(
     async move {
         let permission = Permission::parse(question).ok_or(InquiryError::InvalidPermission)?;
         let token = json::token(client.get(&format!("/v1/acl/token/{accessor}"))).await?;
-        let resolver = Resolver::for_token(client, &token).await?;
+        let resolver = Resolver::for_token(client, &token, None).await?;
         explain(&permission, &resolver.grants(&token), resolver.default)
     }
     .boxed()

@@ -11,12 +11,14 @@ use shared_cluster::dependents::ANONYMOUS;
 use shared_text::t;
 
 use super::InquiryError;
-use super::reader::{datacenters, read_all};
+use super::reader::{own_datacenter, read_all};
 
 /// A policy or identity of a token.
 #[derive(Clone)]
 pub(super) struct Grant {
     pub(super) name: String,
+    /// The role through which the token has it.
+    pub(super) role: Option<String>,
     /// None if they cannot be parsed.
     pub(super) rules: Option<Arc<Rules>>,
     /// It is valid in this datacenter.
@@ -25,7 +27,7 @@ pub(super) struct Grant {
 
 impl Grant {
     pub(super) fn new(name: String, rules: Option<Rules>, is_valid: bool) -> Self {
-        Self { name, rules: rules.map(Arc::new), is_valid }
+        Self { name, role: None, rules: rules.map(Arc::new), is_valid }
     }
 
     /// Whether its own rules grant the permission, wherever they are valid.
@@ -72,8 +74,13 @@ fn valid_rules(grants: &[Grant]) -> Result<Vec<&Rules>, InquiryError> {
 }
 
 /// Whether no rule hides one of these resources from the token. Needs `acl:read`.
-pub(super) async fn reads_all(client: &Client, token: &Token, resources: &[Resource]) -> Result<bool, InquiryError> {
-    let resolver = Resolver::for_token(client, token).await?;
+pub(super) async fn reads_all(
+    client: &Client,
+    token: &Token,
+    resources: &[Resource],
+    datacenter: Option<&str>,
+) -> Result<bool, InquiryError> {
+    let resolver = Resolver::for_token(client, token, datacenter).await?;
     let authorizer = Authorizer::new(valid_rules(&resolver.grants(token))?, resolver.default);
     Ok(resources.iter().all(|resource| authorizer.reads_all(*resource)))
 }
@@ -87,15 +94,24 @@ pub(super) struct Resolver {
 }
 
 impl Resolver {
-    pub(super) async fn for_token(client: &Client, token: &Token) -> Result<Self, Error> {
+    pub(super) async fn for_token(client: &Client, token: &Token, datacenter: Option<&str>) -> Result<Self, Error> {
         let roles = if token.roles.is_empty() { Vec::new() } else { client.get("/v1/acl/roles").json().await? };
-        Self::read(client, &[token], roles).await
+        let datacenter = match datacenter {
+            Some(name) => name.to_owned(),
+            None => own_datacenter(client).await?,
+        };
+        Self::read(client, &[token], roles, datacenter).await
     }
 
     /// Consul: the list of policies lacks their rules, so each linked one is read.
-    pub(super) async fn read(client: &Client, tokens: &[&Token], roles: Vec<Role>) -> Result<Self, Error> {
+    pub(super) async fn read(
+        client: &Client,
+        tokens: &[&Token],
+        roles: Vec<Role>,
+        datacenter: String,
+    ) -> Result<Self, Error> {
         let mut resolver = Self {
-            datacenter: datacenters(client).await?.into_iter().next().unwrap_or_default(),
+            datacenter,
             default: default_policy(client).await?,
             roles: roles.into_iter().map(|role| (role.id.clone(), role)).collect(),
             policies: BTreeMap::new(),
@@ -120,7 +136,7 @@ impl Resolver {
         for role in self.roles_of(token) {
             let of_role =
                 self.expand(&role.policies, &role.service_identities, &role.node_identities, &role.templated_policies);
-            grants.extend(of_role);
+            grants.extend(of_role.into_iter().map(|grant| Grant { role: Some(role.name.clone()), ..grant }));
         }
         if !token.rules.is_empty() {
             let rules = shared_acl::translate(&token.rules).ok().and_then(|text| Rules::parse_stored(&text).ok());

@@ -9,7 +9,9 @@ use shared_acl::Resource;
 use shared_api::query::{DEFAULT_ACL_POLICY, FILTERED_BY_ACLS};
 use shared_client::{Client, Error, Request};
 use shared_cluster::dependents::ANONYMOUS;
+use shared_cluster::mark::Mark;
 use shared_cluster::service_impact::Visibility;
+use shared_text::t;
 
 use super::{InquiryError, grants};
 use crate::json;
@@ -19,6 +21,8 @@ const IN_FLIGHT_MAX: usize = 4;
 
 pub(super) struct Reader<'a> {
     pub(super) client: &'a Client,
+    /// None: that of the client.
+    datacenter: Option<&'a str>,
     is_filtered: AtomicBool,
     /// Consul: 1.8 has neither the header for hidden rows nor that for the default policy, which later ones always send.
     reports_filtering: AtomicBool,
@@ -26,7 +30,16 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(client: &'a Client) -> Self {
-        Self { client, is_filtered: AtomicBool::new(false), reports_filtering: AtomicBool::new(false) }
+        Self {
+            client,
+            datacenter: None,
+            is_filtered: AtomicBool::new(false),
+            reports_filtering: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn in_datacenter(self, datacenter: Option<&'a str>) -> Self {
+        Self { datacenter, ..self }
     }
 
     pub(super) async fn get<T: DeserializeOwned + Default + Send + 'static>(&self, path: &str) -> Result<T, Error> {
@@ -37,7 +50,7 @@ impl<'a> Reader<'a> {
         &self,
         request: Request<'_>,
     ) -> Result<T, Error> {
-        let answer = request.send_any().await?;
+        let answer = request.query_some("dc", self.datacenter).send_any().await?;
         self.is_filtered.fetch_or(answer.header(FILTERED_BY_ACLS) == Some("true"), Ordering::Relaxed);
         self.reports_filtering.fetch_or(answer.header(DEFAULT_ACL_POLICY).is_some(), Ordering::Relaxed);
         match answer.status() {
@@ -54,13 +67,25 @@ impl<'a> Reader<'a> {
             return Visibility::Filtered;
         }
         let is_complete = match json::token(self.client.get("/v1/acl/token/self")).await {
+            // Consul: a local token is the anonymous one in other datacenters.
+            Ok(token) if token.local && self.datacenter.is_some() => false,
             // Consul: requests without a token never get the header for hidden rows.
             Ok(token) if token.accessor_id != ANONYMOUS && self.reports_filtering.load(Ordering::Relaxed) => true,
-            Ok(token) => grants::reads_all(self.client, &token, resources).await.unwrap_or(false),
+            Ok(token) => grants::reads_all(self.client, &token, resources, self.datacenter).await.unwrap_or(false),
             Err(error) => are_acls_off(&error),
         };
         if is_complete { Visibility::Complete } else { Visibility::MayBeFiltered }
     }
+}
+
+/// The line of a summary for rows that may be missing.
+pub(super) fn hidden_rows(visibility: &Visibility) -> Option<(Mark, String)> {
+    let text = match visibility {
+        Visibility::Complete => return None,
+        Visibility::Filtered => t!("ACLs hide rows from this token"),
+        Visibility::MayBeFiltered | Visibility::Unreadable(_) => t!("ACLs may hide rows from this token"),
+    };
+    Some((Mark::Unknown, text.to_owned()))
 }
 
 /// Consul: the endpoints of ACLs then answer with 401 and this word. A proxy's 401 lacks it.
@@ -86,4 +111,8 @@ pub(super) async fn datacenters(client: &Client) -> Result<Vec<String>, Error> {
     let chosen = shared_api::address::datacenter(client.address());
     names.sort_by_key(|name| Some(name.as_str()) != chosen);
     Ok(names)
+}
+
+pub(super) async fn own_datacenter(client: &Client) -> Result<String, Error> {
+    Ok(datacenters(client).await?.into_iter().next().unwrap_or_default())
 }

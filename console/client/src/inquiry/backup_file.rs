@@ -1,4 +1,4 @@
-//! Reads the file of `--snapshot`. The secrets of its tokens are dropped here.
+//! Reads a backup, for `--snapshot` and for the comparison of a folder. The secrets of its tokens are dropped here.
 
 use std::collections::HashMap;
 use std::fs::File;
