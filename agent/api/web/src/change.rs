@@ -9,14 +9,18 @@ use axum::extract::Request;
 use maud::{Markup, html};
 use shared_api::query;
 use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::mark::Mark;
 use shared_cluster::operation::{Confirmation, LOSE_QUORUM};
 use shared_text::t;
 
-use super::elements::text;
+use super::elements::{marked, text};
 use super::request::PageRequest;
 
 /// The most bytes of an answer to a change. Errors are short.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
+
+/// The services, locks or tokens that a dialog names. It counts the others.
+pub(super) const NAMED_MAX: usize = 20;
 
 /// The result of a change.
 pub(super) enum Outcome {
@@ -91,6 +95,11 @@ pub(super) async fn call(request: &PageRequest, method: &str, target: &str, body
         return Err(CallError::Refused { status: status.as_u16(), text });
     }
     Ok(Answer { body, warning: headers.get(query::WARNING).and_then(|value| value.to_str().ok()).map(str::to_owned) })
+}
+
+/// The lines about what a change breaks.
+pub(super) fn effects(lines: &[(Mark, String)]) -> Markup {
+    html! { @for (mark, line) in lines { p { (marked(*mark, line)) } } }
 }
 
 /// The field for the words that unlock an operation.

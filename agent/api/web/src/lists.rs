@@ -81,6 +81,12 @@ impl Reader {
         Ok(self.read_lazy(&call).await?.answer.evaluate())
     }
 
+    /// Reads from the leader. A dialog that calls a change harmless must not rely on a server that is cut off.
+    pub(super) async fn read_current<C: Call>(&self, call: C) -> Result<C::Reply, Failure> {
+        let reply = timeout(READ_TIMEOUT, self.backend.call_lazy(&call, ReadOptions::default(), None)).await;
+        Ok(reply.map_err(|_| Failure::TimedOut)??.answer.evaluate())
+    }
+
     /// Waits until this server has what the leader has for a query, but not for long. After a change, the next page
     /// then shows it.
     pub(super) async fn settle(&self, call: impl Call) {

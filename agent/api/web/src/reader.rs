@@ -58,6 +58,11 @@ impl Reader {
         &self.secret
     }
 
+    /// Empty unless the token is a stored one.
+    pub(super) fn accessor(&self) -> &str {
+        self.token.as_ref().and_then(|token| token.token()).map_or("", |token| &token.accessor)
+    }
+
     pub(super) fn is_signed_in(&self) -> bool {
         !self.secret.is_empty()
     }

@@ -6,6 +6,7 @@ mod browser;
 mod changes;
 mod cluster;
 mod history;
+mod impact;
 mod pages;
 mod proxy;
 mod screenshots;

@@ -8,12 +8,12 @@ use super::access_control::{MASTER, start};
 use super::cluster::Cluster;
 use crate::support::{Agent, Answer, http_request_with, scratch};
 
-fn send(agent: &Agent, line: &str, headers: &str, body: &str) -> Answer {
+pub(super) fn send(agent: &Agent, line: &str, headers: &str, body: &str) -> Answer {
     http_request_with(&agent.http(), line, headers, body, Duration::from_secs(60)).expect("an answer")
 }
 
 /// The hidden fields of a page, as the start of a form's body.
-fn hidden_fields(page: &Answer) -> String {
+pub(super) fn hidden_fields(page: &Answer) -> String {
     let inputs = page.body.split(r#"type="hidden" name=""#).skip(1).filter_map(|rest| rest.split_once(r#"">"#));
     inputs.map(|(input, _)| input.replace(r#"" value=""#, "=") + "&").collect()
 }

@@ -44,7 +44,8 @@ fn the_holder_of_a_lock_is_shown_until_its_session_is_ended() {
     browser.click("main button");
     // The form asks for the confirmation itself.
     assert!(agent.get(&format!("/v1/session/info/{job}")).body.contains("job"));
-    browser.click("input[name=confirm]");
+    browser.wait_for("the lock app/leader is released (held by job on one)");
+    browser.fill("#confirm", "one");
     browser.click("main button");
     browser.wait_for("session ended: job");
     assert_eq!(agent.get(&format!("/v1/session/info/{job}")).json(), json!([]));

@@ -22,6 +22,7 @@ mod nodes;
 mod overview;
 mod restore;
 mod service;
+mod service_impact;
 mod services;
 mod session;
 mod sessions;

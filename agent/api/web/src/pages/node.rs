@@ -12,7 +12,7 @@ use shared_acl::Resource;
 use shared_cluster::member;
 use shared_text::{format, t};
 
-use super::node_record::{Node, program, status};
+use super::node_record::{Node, maintenance, program, status};
 use super::service::{anchor, check_status, flapping, history, since};
 use super::{lock, node_changes};
 use crate::elements::{self, Age, first_line, host_port, text};
@@ -41,6 +41,7 @@ fn draw(scene: &Scene<'_>, node: &Node, sessions: &[Arc<Session>]) -> Markup {
             (actions(scene, node))
         }
         @if let Some(explanation) = explanation(node) { p { (text(&explanation)) } }
+        @if let Some(line) = node.record.as_ref().and_then(|record| maintenance(&record.checks)) { p { (line) } }
         (facts(node))
         @if let Some(record) = &node.record {
             section .panel aria-labelledby="checks" {

@@ -10,11 +10,13 @@ use shared_cluster::mark::Mark;
 use shared_cluster::member::is_server;
 use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind, Target};
 use shared_cluster::server::ServerRole;
+use shared_cluster::service_impact::{Disruption, ServiceImpact};
 use shared_cluster::wording::consequences::{self, Lead, Sentence};
 use shared_text::t;
 
 use super::node_record::{Node, applies};
-use crate::change::{self, Outcome};
+use super::service_impact;
+use crate::change::{self, NAMED_MAX, Outcome};
 use crate::cluster::Cluster;
 use crate::elements::{glyph, marked, text};
 use crate::form::Fields;
@@ -62,6 +64,8 @@ struct Dialog {
     change: &'static Change,
     node: Node,
     impact: Option<QuorumImpact>,
+    /// None for a change that takes no instance out of service.
+    service_impact: Option<ServiceImpact>,
     confirmation: Confirmation,
     /// Whether autopilot removes servers that stay down. None if that is unknown, or for other changes than leave.
     removes_dead: Option<bool>,
@@ -82,6 +86,13 @@ pub(super) async fn page(request: PageRequest, node: Node, change: &'static Chan
         && let Ok(Some(autopilot)) = request.reader.read(AutopilotGet).await
     {
         dialog.removes_dead = Some(autopilot.fields.cleanup_dead_servers);
+    }
+    if let Some(disruption) = dialog.disruption() {
+        let impact = service_impact::of_node(&request, disruption).await;
+        let words =
+            dialog.service.as_ref().filter(|_| change.kind == OperationKind::Maintain).unwrap_or(&dialog.node.name);
+        dialog.confirmation = impact.confirmation(dialog.confirmation, words);
+        dialog.service_impact = Some(impact);
     }
     let mut notice = None;
     if matches!(request.submission, Submission::Genuine(_)) {
@@ -109,7 +120,7 @@ pub(super) async fn page(request: PageRequest, node: Node, change: &'static Chan
         title: format!("{}: {}", (change.title)(), dialog.node.name),
         content: dialog.draw(scene),
     };
-    Ok(Reply::View(View { notice, ..View::new("members raft catalog replication", draw) }))
+    Ok(Reply::View(View { notice, ..View::new("members raft catalog replication sessions", draw) }))
 }
 
 /// The last page of an agent that has left.
@@ -143,7 +154,19 @@ impl Dialog {
             Some(value) => value == "true",
             None => !node.is_in_maintenance(&maintenance_id(service.as_deref())),
         };
-        Self { change, impact, confirmation, removes_dead: None, service, enables, fields, node }
+        Self { change, impact, service_impact: None, confirmation, removes_dead: None, service, enables, fields, node }
+    }
+
+    fn disruption(&self) -> Option<Disruption> {
+        let node = self.node.name.clone();
+        match (self.change.kind, self.service.clone()) {
+            (OperationKind::Leave | OperationKind::ForceLeave | OperationKind::Prune, _) => {
+                Some(Disruption::NodeLoss(node))
+            }
+            (OperationKind::Maintain, Some(id)) if self.enables => Some(Disruption::InstanceMaintenance { node, id }),
+            (OperationKind::Maintain, None) if self.enables => Some(Disruption::NodeMaintenance(node)),
+            _ => None,
+        }
     }
 
     /// Leave and maintenance act on the agent that is asked.
@@ -191,6 +214,7 @@ impl Dialog {
                     (impact_table(name, self.change.kind, impact))
                     (sentences(consequences::safer(impact).as_slice()))
                 }
+                @if let Some(impact) = &self.service_impact { (change::effects(&impact.lines(NAMED_MAX))) }
                 (sentences(&self.after(cluster)))
                 p { span .faint { (t!("command")) } " " code { (text(&self.request(cluster).shell("agent", &self.address(scene)))) } }
                 @if !is_offered(cluster, &self.node, self.change.kind) {

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use agent_store::list::{CheckHistory, ListOf};
-use agent_store::query::NodeHealth;
+use agent_store::query::{Check, NodeHealth};
 use agent_stream::snapshot::Key;
 use maud::Markup;
+use shared_cluster::health::maintenance_id;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::{member, wording};
@@ -13,7 +14,7 @@ use shared_events::{Body, MemberReport, MemberState, MemberStatus, Pool, consul_
 use shared_text::t;
 use shared_time::WallTime;
 
-use crate::elements::marked;
+use crate::elements::{first_line, marked};
 use crate::failure::Failure;
 use crate::links::ListAddress;
 use crate::request::{PageRequest, Scene};
@@ -59,6 +60,13 @@ impl Node {
     pub(super) fn is_in_maintenance(&self, check: &str) -> bool {
         self.record.as_ref().is_some_and(|record| record.checks.iter().any(|it| it.fields.id == check))
     }
+}
+
+/// `◐ in maintenance: kernel update`, if these checks of a node have that of its maintenance mode.
+pub(super) fn maintenance(checks: &[Arc<Check>]) -> Option<Markup> {
+    let id = maintenance_id(None);
+    let check = checks.iter().find(|check| check.fields.id == id)?;
+    Some(marked(Mark::Suspect, &wording::maintenance(&first_line(&check.fields.notes))))
 }
 
 /// Whether the node has an agent that could make the change itself.

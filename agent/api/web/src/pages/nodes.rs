@@ -1,17 +1,21 @@
 //! The list of nodes, with the failed and left ones.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
-use agent_store::list::{ListOf, ListPage, ListedMember, ListedNode};
+use agent_store::list::{ListOf, ListPage, ListQuery, ListedMember, ListedNode};
+use agent_store::query::Check;
 use agent_stream::snapshot::Key;
 use maud::{Markup, html};
 use shared_acl::Resource;
+use shared_cluster::health::maintenance_id;
+use shared_cluster::mark::Mark;
 use shared_cluster::member;
 use shared_events::{Body, MemberState, MemberStatus, Pool};
 use shared_text::{format, t};
 use shared_time::WallTime;
 
-use super::node_record::{program, status};
+use super::node_record::{maintenance, program, status};
 use crate::elements::{self, Age, Column, column, health, marked, text};
 use crate::failure::Failure;
 use crate::links::ListAddress;
@@ -40,9 +44,10 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
         answered => answered?,
     };
     let since = changed_at(&request, page.rows.nodes());
+    let drained = maintenance_checks(&request, page.rows.nodes()).await;
     View::new("members catalog raft", move |scene| Drawn {
         title: t!("Nodes").to_owned(),
-        content: draw(scene, &address, &page, &since),
+        content: draw(scene, &address, &page, &since, &drained),
     })
     .reply()
 }
@@ -65,6 +70,17 @@ fn with_members(members: &[MemberState], is_selected: fn(&MemberState) -> bool) 
     ListOf::Nodes { members: listed.collect(), build: common.to_owned() }
 }
 
+/// The checks of maintenance mode, by node. A node whose check is not read still shows it as a critical one.
+async fn maintenance_checks(request: &PageRequest, rows: &[ListedNode]) -> HashMap<String, Arc<Check>> {
+    if rows.iter().all(|row| row.checks.critical == 0) {
+        return HashMap::new();
+    }
+    let filter = format!("check={}", maintenance_id(None));
+    let query = ListQuery { of: ListOf::Problems, filter, order: String::new(), skip: 0, rows_max: u32::MAX };
+    let page = request.reader.rows(query).await.unwrap_or_default();
+    page.rows.problems().iter().map(|check| (check.node.to_string(), Arc::clone(check))).collect()
+}
+
 /// When gossip last reported a change of these members.
 fn changed_at(request: &PageRequest, rows: &[ListedNode]) -> HashMap<String, WallTime> {
     let is_shown = |name: &String| rows.iter().any(|row| row.name == *name);
@@ -77,7 +93,13 @@ fn changed_at(request: &PageRequest, rows: &[ListedNode]) -> HashMap<String, Wal
     times.collect()
 }
 
-fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage, since: &HashMap<String, WallTime>) -> Markup {
+fn draw(
+    scene: &Scene<'_>,
+    address: &ListAddress,
+    page: &ListPage,
+    since: &HashMap<String, WallTime>,
+    drained: &HashMap<String, Arc<Check>>,
+) -> Markup {
     let rows = page.rows.nodes();
     html! {
         div .title {
@@ -90,7 +112,7 @@ fn draw(scene: &Scene<'_>, address: &ListAddress, page: &ListPage, since: &HashM
             div .actions { a href=(scene.links.page(&["join"])) aria-keyshortcuts="J" { (t!("Join")) } }
         }
         (elements::filter(scene, &[Resource::Node], address, page, &elements::FilterHelp { example: "status!=alive or type=server", fields: "node name address status type agent build registered checks health id service meta." }))
-        (elements::table(COLUMNS, address, "status", rows.iter().map(|row| node_row(scene, row, since.get(&row.name)))))
+        (elements::table(COLUMNS, address, "status", rows.iter().map(|row| node_row(scene, row, since.get(&row.name), drained.get(&row.name)))))
         @if rows.is_empty() { (elements::empty(scene, &[Resource::Node], page.total, t!("no nodes"))) }
         (elements::pager(address, page.matched))
     }
@@ -100,11 +122,18 @@ fn elements_query(status: &str) -> String {
     crate::links::query([("filter", &*format!("status={status}"))])
 }
 
-fn node_row(scene: &Scene<'_>, row: &ListedNode, since: Option<&WallTime>) -> Markup {
+fn node_row(scene: &Scene<'_>, row: &ListedNode, since: Option<&WallTime>, drained: Option<&Arc<Check>>) -> Markup {
     html! {
         tr data-key=(row.name) {
-            th .name scope="row" { a href=(scene.links.node(&row.name)) { (text(&row.name)) } }
-            td .tight { (status(scene, &row.name, row.status)) }
+            th .name scope="row" {
+                a href=(scene.links.node(&row.name)) { (text(&row.name)) }
+                @if let Some(line) = drained.and_then(|check| maintenance(std::slice::from_ref(check))) { div { (line) } }
+            }
+            td .tight {
+                @let is_live_client = row.status == Some(MemberStatus::Alive) && kind(scene, row) == "client";
+                @if is_live_client && drained.is_some() { (marked(Mark::Suspect, "maint")) }
+                @else { (status(scene, &row.name, row.status)) }
+            }
             td .tight .rank-1 { (kind(scene, row)) }
             td .tight .rank-1 { (text(&row.address)) }
             td .number .tight .rank-2 {

@@ -10,7 +10,7 @@ use agent_stream::snapshot::Key;
 use maud::{Markup, html};
 use shared_cluster::attention::{self, Concern};
 use shared_cluster::diagnosis::{AgentFacts, CheckReport, Facts, MemberReport, Survey};
-use shared_cluster::health::{Health, is_flapping};
+use shared_cluster::health::{Health, is_flapping, is_maintenance};
 use shared_cluster::impact::{CrashResult, Impact, Lost, impacts};
 use shared_cluster::mark::Mark;
 use shared_cluster::registration::Unregistered;
@@ -249,7 +249,7 @@ fn concerns(
         MemberReport { state, since: change.map(|it| it.0), note: change.and_then(|it| it.1.as_deref()) }
     });
     let problems = checks.map(|page| page.rows.problems()).unwrap_or_default();
-    let outputs: Vec<String> = problems.iter().map(|check| first_line(&check.fields.output)).collect();
+    let outputs: Vec<String> = problems.iter().map(|check| output_or_reason(check)).collect();
     let checks = problems.iter().zip(&outputs).map(|(check, output)| {
         let history = checks.and_then(|page| history(&page.histories, check));
         CheckReport {
@@ -335,8 +335,13 @@ fn check_row(scene: &Scene<'_>, check: &Check, page: Option<&Arc<ListPage>>) -> 
             td .tight { (super::service::check_status(check)) }
             th .name scope="row" { a href=(scene.links.node(&check.node)) { (text(subject)) } }
             td .rank-1 { (text(&check.node)) }
-            td .wide { (first_line(&check.fields.output)) (flapping(scene, history)) }
+            td .wide { (output_or_reason(check)) (flapping(scene, history)) }
             td .number .tight { (since(scene, history)) }
         }
     }
+}
+
+/// A maintenance check has no output, and its reason in the notes.
+fn output_or_reason(check: &Check) -> String {
+    first_line(if is_maintenance(&check.fields.id) { &check.fields.notes } else { &check.fields.output })
 }

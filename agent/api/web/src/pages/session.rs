@@ -18,8 +18,8 @@ use shared_text::{format, t};
 use shared_time::millis;
 use uuid::Uuid;
 
-use super::{lock, sessions};
-use crate::change::{self, Outcome};
+use super::{lock, service_impact, sessions};
+use crate::change::{self, NAMED_MAX, Outcome};
 use crate::elements::{marked, text};
 use crate::failure::Failure;
 use crate::links::{ListAddress, ROWS};
@@ -104,9 +104,12 @@ fn effect(session: &Session) -> &'static str {
 /// Asks before the session is ended.
 async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageResult {
     let id = session.fields.id;
+    let impact = service_impact::of_session(&request, (&*session).into()).await;
+    // The name of a session may be empty or long.
+    let confirmation = impact.confirmation(Confirmation::Yes, &session.fields.node);
     let mut notice = None;
     if let Submission::Genuine(fields) = &request.submission {
-        let outcome = if change::is_confirmed(&Confirmation::Yes, fields.text("confirm")) {
+        let outcome = if change::is_confirmed(&confirmation, fields.text("confirm")) {
             change::send(&request, &ChangeRequest::EndSession { id: id.to_string() }).await
         } else {
             Outcome::unconfirmed(&request)
@@ -135,7 +138,8 @@ async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageRes
                     (t!("Locks")) ": " (format::count(locks.into()))
                     @if locks > 0 { "; " (effect(&session)) "; " (t!("locked again after {delay} at the earliest", delay)) }
                 }
-                (change::confirmation(&Confirmation::Yes))
+                (change::effects(&impact.lines(NAMED_MAX)))
+                (change::confirmation(&confirmation))
                 (change::buttons(t!("End session"), &back))
             }
         };

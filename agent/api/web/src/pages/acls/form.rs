@@ -4,9 +4,11 @@ use agent_store::query::{AclGrants, AclLink};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use shared_cluster::mark::Mark;
+use shared_cluster::operation::Confirmation;
 use shared_text::t;
 use uuid::Uuid;
 
+use super::dependents::Guard;
 use super::{Item, Kind, address};
 use crate::change;
 use crate::form::Fields;
@@ -139,7 +141,15 @@ pub(super) async fn page(request: PageRequest, kind: Kind, item: Option<Item>) -
         Submission::None => item.as_ref().map(Draft::from).unwrap_or_default(),
         Submission::Genuine(fields) | Submission::Stale(fields) => Draft::from(fields),
     };
-    if matches!(request.submission, Submission::Genuine(_)) {
+    let guard = match &item {
+        Some(item) => Some(Guard::read(&request, kind, item, Confirmation::Enter).await),
+        None => None,
+    };
+    if let Submission::Genuine(fields) = &request.submission
+        && guard.as_ref().is_some_and(|guard| !guard.is_confirmed(fields))
+    {
+        notice = Some(Notice { mark: Mark::Failed, text: change::unconfirmed(&request) });
+    } else if matches!(request.submission, Submission::Genuine(_)) {
         let target = id.map_or(kind.endpoint().to_owned(), |id| format!("{}/{id}", kind.endpoint()));
         let body = draft.body(kind, id, &request.links.datacenter);
         match change::call(&request, "PUT", &target, body.to_string()).await {
@@ -169,6 +179,7 @@ pub(super) async fn page(request: PageRequest, kind: Kind, item: Option<Item>) -
             form .dialog method="post" {
                 (scene.token.field())
                 (fields(kind, &draft, item.is_none()))
+                @if let Some(guard) = &guard { (guard.draw()) }
                 div .actions { a .button href=(back) { (t!("Cancel")) } button { (t!("Save")) } }
             }
         };

@@ -3,6 +3,7 @@
 //! All three have the same parts, so that one [`Item`] and one form serve them. Changes go through the HTTP API, which
 //! checks them.
 
+mod dependents;
 mod form;
 mod methods;
 
@@ -20,6 +21,7 @@ use shared_text::t;
 use shared_time::WallTime;
 use uuid::Uuid;
 
+use self::dependents::Guard;
 use crate::change;
 use crate::elements::{self, Clock, Column, column, marked, text};
 use crate::failure::{Failure, Hidden};
@@ -368,10 +370,11 @@ fn rules(rules: &str) -> String {
 
 /// Asks before something is deleted.
 async fn delete(request: PageRequest, kind: Kind, item: Item) -> PageResult {
+    let guard = Guard::read(&request, kind, &item, Confirmation::Yes).await;
     let mut notice = None;
     if let Submission::Genuine(fields) = &request.submission {
         let target = format!("{}/{}", kind.endpoint(), item.id);
-        let answer = if change::is_confirmed(&Confirmation::Yes, fields.text("confirm")) {
+        let answer = if guard.is_confirmed(fields) {
             change::call(&request, "DELETE", &target, String::new())
                 .await
                 .map(|_| ())
@@ -399,7 +402,7 @@ async fn delete(request: PageRequest, kind: Kind, item: Item) -> PageResult {
             form .dialog method="post" {
                 (scene.token.field())
                 p { (marked(Mark::Warning, effect)) }
-                (change::confirmation(&Confirmation::Yes))
+                (guard.draw())
                 (change::buttons(t!("Delete"), &address(scene.links, kind, item.id, "")))
             }
         };

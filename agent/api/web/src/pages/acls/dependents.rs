@@ -1,0 +1,68 @@
+//! Reads the dependents of a token, a policy or a role, for the forms that change or delete it.
+
+use agent_backend::calls::acl::{RoleList, TokenList};
+use agent_backend::calls::login::RuleList;
+use maud::{Markup, html};
+use shared_api::acl::Link;
+use shared_cluster::dependents::{AclObject, AclRecords, Dependents};
+use shared_cluster::operation::Confirmation;
+
+use super::{Item, Kind};
+use crate::change::{self, NAMED_MAX};
+use crate::failure::Failure;
+use crate::form::Fields;
+use crate::request::PageRequest;
+
+/// The part of a form that names the dependents and asks for the confirmation.
+pub(super) struct Guard {
+    dependents: Dependents,
+    confirmation: Confirmation,
+}
+
+impl Guard {
+    /// `usual` is the confirmation for an item without dependents.
+    pub(super) async fn read(request: &PageRequest, kind: Kind, item: &Item, usual: Confirmation) -> Self {
+        let unknown = |failure: Failure| Dependents {
+            unreadable: Some(request.say(|| failure.words().1)),
+            ..Dependents::default()
+        };
+        let dependents = dependents(request, kind, item).await.unwrap_or_else(unknown);
+        // The description of a token may be long.
+        let words = if kind == Kind::Token { format!("{:.8}", item.id.to_string()) } else { item.name.clone() };
+        let confirmation = if dependents.is_severe() { Confirmation::Words(words) } else { usual };
+        Self { dependents, confirmation }
+    }
+
+    pub(super) fn is_confirmed(&self, fields: &Fields) -> bool {
+        change::is_confirmed(&self.confirmation, fields.text("confirm"))
+    }
+
+    pub(super) fn draw(&self) -> Markup {
+        html! { (change::effects(&self.dependents.lines(NAMED_MAX))) (change::confirmation(&self.confirmation)) }
+    }
+}
+
+async fn dependents(request: &PageRequest, kind: Kind, item: &Item) -> Result<Dependents, Failure> {
+    let reader = &request.reader;
+    let id = item.id.to_string();
+    let rules = match reader.read_current(RuleList(String::new())).await {
+        // A secondary datacenter without token replication has no logins.
+        Err(Failure::Backend(error)) if matches!(error.origin(), agent_backend::Error::Refused(_)) => Vec::new(),
+        rules => rules?,
+    };
+    let tokens = reader.read_current(TokenList::default()).await?;
+    let roles = reader.read_current(RoleList::default()).await?;
+    let records = AclRecords {
+        tokens: tokens.iter().map(Into::into).collect(),
+        roles: roles.iter().map(Into::into).collect(),
+        policies: Vec::from_iter((kind == Kind::Policy).then(|| Link { id: id.clone(), name: item.name.clone() })),
+        binding_rules: rules.iter().map(|rule| (**rule).clone()).collect(),
+    };
+    let changed = match kind {
+        Kind::Token => AclObject::Token(id),
+        Kind::Policy => AclObject::Policy(id),
+        Kind::Role => AclObject::Role(id),
+    };
+    let has_unseen_local_tokens = kind != Kind::Token && reader.backend.datacenters().await?.len() > 1;
+    Ok(Dependents { has_unseen_local_tokens, ..Dependents::of(&[changed], &records, reader.accessor()) })
+}
