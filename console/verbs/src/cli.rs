@@ -15,10 +15,11 @@ use console_ui::kind::ObjectKind;
 use console_ui::kind::verb::{ListVerb, PastRows};
 use shared_api::address;
 use shared_client::{Client, Settings};
+use shared_cluster::inquiry::Question;
 
 use crate::{
-    backup, completion, datacenters, discover, doctor, help, impact, migrate, rehearsal, replay, report, restart,
-    status, tables, wait, why,
+    backup, completion, datacenters, discover, doctor, help, impact, inquiry, migrate, rehearsal, replay, report,
+    restart, status, tables, wait, why,
 };
 
 #[derive(Clone, Copy)]
@@ -38,6 +39,7 @@ pub struct Verb {
 enum Run {
     Function(fn(&Options) -> Result<ExitCode>),
     List(&'static ObjectKind, ListVerb),
+    Question(Question),
 }
 
 impl Verb {
@@ -56,7 +58,14 @@ pub fn verbs() -> impl Iterator<Item = Verb> {
         let flags = if verb.past.is_some() { SCRIPT_WITH_HISTORY } else { SCRIPT };
         Some(Verb { name: verb.name, arguments: "[flags]", help: verb.help, flags, run: Run::List(kind, verb) })
     });
-    BEFORE_LISTS.iter().copied().chain(lists).chain(AFTER_LISTS.iter().copied())
+    let questions = Question::ALL.map(|question| Verb {
+        name: question.name(),
+        arguments: question.usage(),
+        help: inquiry::help(question),
+        flags: SCRIPT,
+        run: Run::Question(question),
+    });
+    BEFORE_LISTS.iter().copied().chain(questions).chain(lists).chain(AFTER_LISTS.iter().copied())
 }
 
 /// To add a verb, add a row here or to [`AFTER_LISTS`]. Its flags are rows of `options::FLAGS`.
@@ -159,9 +168,9 @@ const BEFORE_LISTS: &[Verb] = &[
     Verb {
         name: "impact",
         arguments: "NODE...",
-        help: "print the quorum after these nodes crash, or leave\n\
+        help: "print quorum, services and locks after these nodes are lost\n\
                Exit code after a crash: 0 if one more server may fail, 2 if none may,\n\
-               3 if the quorum is lost; 1 on an error.",
+               3 if the quorum is lost; 1 on an error. For services and locks, --json has Severe.",
         flags: SCRIPT,
         run: Run::Function(|options| {
             Ok(print_report(impact::report(&target(options)?, &options.arguments, options.json)?))
@@ -280,6 +289,7 @@ fn run(arguments: Vec<String>, demo: Option<Demo>) -> Result<ExitCode> {
         (Some(demo), _) if verb.name == "demo" => run_demo(demo, &options),
         (_, Run::Function(run)) => run(&options),
         (_, Run::List(kind, verb)) => print_list(kind, verb, &options),
+        (_, Run::Question(question)) => Ok(print_report(inquiry::report(&target(&options)?, question, &options)?)),
     }
 }
 

@@ -1,15 +1,19 @@
 //! `console impact NODE...`: prints the effect of losing nodes, for scripts. Compares a crash, which keeps the
-//! number of voters, with a leave, which reduces it.
+//! number of voters, with a leave, which reduces it. Services and locks fare the same after both.
 
 use std::fmt::Write;
 
 use color_eyre::eyre::{Result, bail};
 use console_client::headless::{Observer, Target};
+use console_client::inquiry::service_impact;
+use console_platform::executor::Executor;
 use console_ui::model::Model;
 use serde_json::{Value, json};
+use shared_client::Client;
 use shared_cluster::impact;
 use shared_cluster::quorum::Quorum;
 use shared_cluster::server::{ServerRole, ServerRow};
+use shared_cluster::service_impact::{Disruption, LostLock, ServiceImpact, ServiceLoss, Visibility};
 use shared_events::Pool;
 
 use crate::status::{self, Report};
@@ -29,9 +33,62 @@ pub fn report(target: &Target, nodes: &[String], is_json: bool) -> Result<Report
         bail!("{unknown:?} is not a node of this cluster");
     }
     let impact = Impact::of(&model.cluster.servers, nodes);
-    let text =
-        if is_json { format!("{:#}\n", impact.to_json(nodes)) } else { impact.to_text(nodes) + &status::notes(&model) };
+    let of_services = read_services(target, &model, nodes)?;
+    let text = if is_json {
+        let mut fields = impact.to_json(nodes);
+        fields["ServiceImpact"] = services_to_json(&of_services);
+        format!("{fields:#}\n")
+    } else {
+        let lines = of_services.lines(usize::MAX).into_iter().map(|(mark, text)| format!("{} {text}\n", mark.glyph()));
+        impact.to_text(nodes) + &status::notes(&model) + &lines.collect::<String>()
+    };
     Ok(Report { text, code: impact.code() })
+}
+
+/// Asks the given agents in turn, until one can read the catalog.
+fn read_services(target: &Target, model: &Model, nodes: &[String]) -> Result<ServiceImpact> {
+    let loss = |given: &String| {
+        let by_raft_id = model.cluster.servers.iter().find(|row| row.id == *given);
+        Disruption::NodeLoss(by_raft_id.map_or(given.as_str(), ServerRow::name).to_owned())
+    };
+    let losses: Vec<Disruption> = nodes.iter().map(loss).collect();
+    Executor::new()?.block_on(async {
+        let mut impact = ServiceImpact::unreadable("no agent is configured".to_owned());
+        for agent in &target.agents {
+            impact = service_impact::read(&Client::new(agent)?, &losses).await;
+            if !matches!(impact.visibility, Visibility::Unreadable(_)) {
+                break;
+            }
+        }
+        Ok(impact)
+    })
+}
+
+fn services_to_json(impact: &ServiceImpact) -> Value {
+    let service = |loss: &ServiceLoss| {
+        json!({
+            "Service": loss.service,
+            "Instances": loss.instances,
+            "Healthy": loss.healthy,
+            "HealthyAfter": loss.healthy_after,
+            "Severe": loss.is_severe(),
+        })
+    };
+    let lock = |lock: &LostLock| json!({ "Key": lock.key, "Holder": lock.holder, "Deleted": lock.is_deleted });
+    let (is_filtered, error) = match &impact.visibility {
+        Visibility::Complete => (Some(false), None),
+        Visibility::Filtered => (Some(true), None),
+        Visibility::MayBeFiltered => (None, None),
+        Visibility::Unreadable(cause) => (None, Some(cause)),
+    };
+    json!({
+        "Severe": impact.is_severe(),
+        "Services": impact.services.iter().map(service).collect::<Vec<_>>(),
+        "Locks": impact.locks.iter().map(lock).collect::<Vec<_>>(),
+        "Sessions": impact.sessions,
+        "FilteredByACLs": is_filtered,
+        "Error": error,
+    })
 }
 
 fn is_known(model: &Model, node: &str) -> bool {
@@ -65,12 +122,14 @@ impl Impact {
 
     fn code(&self) -> u8 {
         let Self { crash, is_hidden, .. } = self;
-        match () {
-            () if *is_hidden || (crash.voters == 0) => 2,
-            () if crash.up + crash.unseen < crash.need() => 3,
-            () if crash.up < crash.need() || crash.is_at_risk() || !self.has_leader => 2,
-            () => 0,
+        if *is_hidden || crash.voters == 0 {
+            return 2;
         }
+        if crash.up + crash.unseen < crash.need() {
+            return 3;
+        }
+        let is_safe = crash.up >= crash.need() && !crash.is_at_risk() && self.has_leader;
+        if is_safe { 0 } else { 2 }
     }
 
     fn describe(&self, quorum: Quorum) -> String {

@@ -8,6 +8,7 @@ pub mod discover;
 pub mod doctor;
 mod help;
 pub mod impact;
+mod inquiry;
 pub mod migrate;
 pub mod rehearsal;
 pub mod replay;
