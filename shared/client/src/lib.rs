@@ -9,6 +9,7 @@ pub mod blocking;
 mod error;
 pub mod input;
 mod large_json;
+mod pacing;
 mod scope;
 mod settings;
 pub mod sse;
@@ -26,6 +27,7 @@ use bytes::{Bytes, BytesMut};
 pub use error::{Error, Failure, FileError};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use pacing::Pacing;
 use reqwest::header::{ACCEPT_ENCODING, HeaderMap, HeaderName, HeaderValue, MAX_FORWARDS};
 use reqwest::{Method, StatusCode};
 use scope::Scope;
@@ -54,6 +56,7 @@ pub struct Client {
     address: String,
     scope: Scope,
     is_balanced: bool,
+    pacing: Option<Arc<Pacing>>,
     /// The base URL: `http://127.0.0.1:8500`, or `unix:///path`.
     base: String,
     /// The base URL in messages. Consul: the path of a Unix socket stands for the host.
@@ -93,6 +96,7 @@ impl Client {
             address,
             scope,
             is_balanced: false,
+            pacing: None,
             base,
             shown,
             target,
@@ -133,6 +137,13 @@ impl Client {
     #[must_use]
     pub fn gateway(&self) -> Self {
         Self { address: address::gateway(&self.address).to_owned(), scope: Scope::AnyAgent, ..self.clone() }
+    }
+
+    /// A client for many requests at once, which then take turns on a few connections. Their time limits begin with
+    /// their turns.
+    #[must_use]
+    pub fn paced(self) -> Self {
+        Self { pacing: Some(Arc::new(Pacing::new())), ..self }
     }
 
     pub fn port(&self) -> u16 {
@@ -337,7 +348,12 @@ impl<'a> Request<'a> {
         } else if !self.body.is_empty() {
             request = request.body(self.body.clone());
         }
-        match client.transport.send(request, self.limit).await {
+        let sending = client.transport.send(request, self.limit);
+        let result = match &client.pacing {
+            Some(pacing) => pacing.run(sending).boxed().await,
+            None => sending.await,
+        };
+        match result {
             Ok(response) => Ok(Answer { response, verb: self.verb, url: shown }),
             Err(failure) => Err(Error::Request { method: self.verb, url: shown, failure }),
         }

@@ -18,7 +18,7 @@ use super::{AgentApi, REQUEST_LIMIT, Run, SURVEY_LIMIT};
 
 /// The vantage of a given address. If that does not answer, the requests of the survey find the reason.
 pub(super) async fn given(settings: &Settings) -> Result<Vantage, Error> {
-    let client = Client::new(settings)?;
+    let client = Client::new(settings)?.paced();
     let found = timeout(SURVEY_LIMIT, Vantage::find(&client, &BTreeSet::new())).await;
     Ok(found.ok().and_then(Result::ok).unwrap_or_else(|| Vantage::of_one_agent(client)))
 }
