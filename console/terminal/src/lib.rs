@@ -5,3 +5,4 @@ pub mod main_loop;
 mod migration;
 pub mod terminal;
 mod token_prompt;
+pub mod visited;

@@ -18,13 +18,14 @@ use console_doctor::{Examination, examine};
 use console_platform::{SignalAction, Signals, StarReport, clock};
 use console_ui::connection::{AgentId, ConnectionState};
 use console_ui::lookup::Lookup;
+use console_ui::model::cluster::Cluster;
 use console_ui::model::discovery::Discover;
 use console_ui::model::history::Chapter;
 use console_ui::model::{Model, Preferences, Recording, Setup, TerminalCapabilities};
 use console_ui::msg::{Action, DemoAction, DemoFault, Effect, Motion, Msg, Seek};
 use console_ui::subjects::doctor::state::Diagnosis;
 use console_ui::subjects::keys::backup::contents::Backup;
-use console_ui::{keymap, update, view};
+use console_ui::{keymap, update, view, visit};
 use crossterm::event::{Event as Input, EventStream, KeyEvent, KeyEventKind, MouseButton, MouseEventKind};
 use futures_util::StreamExt;
 use shared_client::Settings;
@@ -159,6 +160,15 @@ pub enum Next {
 
 /// Runs the screen until it is closed. Must be called on the main thread, outside of any tokio runtime.
 pub fn run(launch: Launch, demo: Option<&mut dyn DemoControl>) -> Result<Closed> {
+    Ok(resume(launch, demo, None)?.0)
+}
+
+/// The same with the cluster of an earlier screen. Also returns the cluster for a later one.
+pub(crate) fn resume(
+    launch: Launch,
+    demo: Option<&mut dyn DemoControl>,
+    kept: Option<Cluster>,
+) -> Result<(Closed, Cluster)> {
     terminal::check()?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -166,7 +176,7 @@ pub fn run(launch: Launch, demo: Option<&mut dyn DemoControl>) -> Result<Closed>
         .enable_all()
         .build()
         .wrap_err("start the runtime")?;
-    let closed = runtime.block_on(run_screen(launch, demo));
+    let closed = runtime.block_on(run_screen(launch, demo, kept));
     // A pending DNS lookup would block the shutdown.
     runtime.shutdown_timeout(Duration::from_millis(100));
     closed
@@ -203,7 +213,11 @@ struct Console<'s> {
     next: Option<Next>,
 }
 
-async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> Result<Closed> {
+async fn run_screen(
+    launch: Launch,
+    mut demo: Option<&mut dyn DemoControl>,
+    kept: Option<Cluster>,
+) -> Result<(Closed, Cluster)> {
     let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
     let client = Client::start_with_periods(&launch.agents, launch.periods, &sender)?;
     let signals = Signals::new().wrap_err("listen for signals")?;
@@ -222,6 +236,7 @@ async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> R
         recording: launch.recording.kind(),
         preferences: launch.preferences,
     });
+    let resumed = kept.map(|kept| visit::resume(&mut model, kept)).unwrap_or_default();
     model.demo.faults = demo.as_mut().map(|demo| demo.faults()).unwrap_or_default();
     let size = guard.screen.size().wrap_err("ask the terminal for its size")?;
     update::update(&mut model, Msg::Tick { now: clock::now() });
@@ -261,6 +276,7 @@ async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> R
         is_closed: false,
         next: None,
     };
+    console.perform(resumed)?;
     let result = console.run().await;
     drop(console.keys);
     drop(console.guard);
@@ -269,11 +285,12 @@ async fn run_screen(launch: Launch, mut demo: Option<&mut dyn DemoControl>) -> R
     }
     result?;
     let agent = console.model.cluster.agent();
-    Ok(Closed {
+    let closed = Closed {
         address: agent.map(|agent| agent.address.clone()).unwrap_or_default(),
         was_live: agent.is_some_and(|agent| matches!(agent.connection, ConnectionState::Live { .. })),
         next: console.next.take(),
-    })
+    };
+    Ok((closed, visit::leave(console.model)))
 }
 
 impl Console<'_> {
@@ -530,15 +547,20 @@ impl Console<'_> {
         self.handle(Msg::DemoDone { at: clock::now(), node, result, faults })
     }
 
-    /// Lets the operator edit a text. Meanwhile nothing is drawn, and messages wait in the queue.
-    fn edit(&mut self, name: &str, text: &str) -> Result<()> {
-        // Ends the stream's thread, which would take keys from the editor.
+    /// Gives the terminal to another program. Meanwhile nothing is drawn, and messages wait in the queue.
+    fn lend_terminal<T>(&mut self, run: impl FnOnce() -> T) -> Result<T> {
+        // Ends the stream's thread, which would take keys from the program.
         self.keys = None;
-        let result = self.guard.outside(|| editor::edit(name, text)).map_err(|error| error.to_string());
+        let result = self.guard.outside(run);
         self.keys = Some(EventStream::new());
-        // Signals for the editor reached this process too.
+        // Signals for the program reached this process too.
         self.signals = Signals::new().wrap_err("listen for signals")?;
         self.handle(Msg::Tick { now: clock::now() })?;
+        Ok(result)
+    }
+
+    fn edit(&mut self, name: &str, text: &str) -> Result<()> {
+        let result = self.lend_terminal(|| editor::edit(name, text))?.map_err(|error| error.to_string());
         self.handle(Msg::Edited { at: clock::now(), result })?;
         self.resize()
     }

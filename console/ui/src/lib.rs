@@ -20,4 +20,5 @@ pub mod text_width;
 pub mod theme;
 pub mod update;
 pub mod view;
+pub mod visit;
 pub mod widget;

@@ -10,7 +10,8 @@ use console_client::inquiry::backup_file;
 use console_config::configuration::{self, Configuration};
 use console_config::options::Options;
 use console_platform::executor::Executor;
-use console_terminal::main_loop::{self, Closed, Launch, Next};
+use console_terminal::main_loop::{Closed, Launch, Next};
+use console_terminal::visited::Visited;
 use console_ui::kind::ObjectKind;
 use console_ui::kind::verb::{ListVerb, PastRows};
 use shared_api::address;
@@ -365,13 +366,14 @@ fn run_screen(options: &Options) -> Result<ExitCode> {
     let (mut agents, mut is_read_only) =
         if is_offline { (Vec::new(), false) } else { cluster(options, &configuration, context.as_deref())? };
     let mut fault = configuration.fault.clone();
+    let mut visited = Visited::default();
     loop {
         let mut launch = Launch { fault: fault.take(), ..Launch::new(agents.clone(), options, &configuration) };
         launch.read_only |= is_read_only;
         launch.preferences.context.clone_from(&context);
         launch.recording = replay::beside(options);
         launch.backup.clone_from(&backup);
-        let closed = main_loop::run(launch, None)?;
+        let closed = visited.run(launch, None)?;
         let (next_context, datacenter) = match closed.next {
             Some(Next::Context(name)) => (Some(name), None),
             Some(Next::Datacenter(name)) => (context.clone(), Some(name)),
