@@ -1,16 +1,21 @@
-//! The demo's keys, with a history: a value that has changed, and a deleted folder.
+//! The demo's keys, with a history: a value that has changed, a deleted folder, and a lock.
 
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
 use console_platform::clock;
 use console_platform::executor::Executor;
+use console_ui::model::tour::{DRAINED_NODE, DRAINED_SERVICE};
+use serde_json::{Value, json};
 use shared_client::{Client, Settings};
 
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-const WRITES: [(&str, &str); 6] = [
+const WRITES: [(&str, &str); 9] = [
+    ("config/payments-api/settings.json", r#"{"currency": "EUR", "database": "db-1:5432", "retries": 3}"#),
+    ("config/payments-api/db_password", "only-a-demo"),
+    ("config/search-api/settings.json", r#"{"shards": 4, "reindex": "90s"}"#),
     ("shop/config.json", r#"{"database": "db-1:5432", "pool": 10, "timeout": "5s"}"#),
     ("shop/features/checkout", "on"),
     ("shop/features/coupons", "off"),
@@ -39,5 +44,17 @@ pub(super) fn write(address: String) -> Result<()> {
     }
     executor.block_on(client.delete("/v1/kv/shop/features/").query("recurse", "").send())?;
     executor.block_on(client.put("/v1/kv/readme").body(README).send())?;
+    // A session needs its node in the catalog.
+    let is_registered = || {
+        let checks = executor.block_on(client.get(&format!("/v1/health/node/{DRAINED_NODE}")).json::<Vec<Value>>());
+        checks.is_ok_and(|checks| checks.iter().any(|check| check["CheckID"] == "serfHealth"))
+    };
+    while clock::now() < deadline && !is_registered() {
+        std::thread::sleep(RETRY_INTERVAL);
+    }
+    let session = json!({"Name": "payments-settlement", "Node": DRAINED_NODE});
+    let session: Value = executor.block_on(client.put("/v1/session/create").json_body(&session).json())?;
+    let lock = client.put(&format!("/v1/kv/service/{DRAINED_SERVICE}/leader")).body(DRAINED_NODE);
+    executor.block_on(lock.query_some("acquire", session["ID"].as_str()).send())?;
     Ok(())
 }

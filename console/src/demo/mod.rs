@@ -10,11 +10,12 @@ mod keys;
 #[cfg(target_os = "linux")]
 mod partition;
 mod ports;
+mod services;
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
 use std::io::Write;
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
@@ -25,12 +26,12 @@ use color_eyre::eyre::{Result, WrapErr, bail};
 use console_config::configuration::Configuration;
 use console_config::options::Options;
 use console_platform::clock;
-use console_terminal::main_loop::{self, DemoControl, Launch, Next};
+use console_terminal::main_loop::{DemoControl, Launch, Next};
 use console_terminal::terminal;
+use console_terminal::visited::Visited;
 use console_ui::msg::{DemoAction, DemoFault, FaultKind};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, getpid, getppid, kill_process};
-use serde_json::{Value, json};
 use shared_client::Settings;
 use shared_text::{t, translate};
 
@@ -127,6 +128,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let mut demo = Demo::start(options.datacenters.unwrap_or(1))?;
     let mut wanted = options.datacenter.clone();
     let mut fault = configuration.fault.clone();
+    let mut visited = Visited::default();
     loop {
         match wanted {
             Some(name) if demo.nodes.iter().any(|node| node.datacenter == name) => demo.shown = name,
@@ -139,7 +141,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         let launch = Launch::new(agents.collect(), options, &configuration).without_contexts();
         // The demo harms no cluster.
         let launch = Launch { read_only: options.read_only, fault: fault.take(), ..launch };
-        let Some(Next::Datacenter(name)) = main_loop::run(launch, Some(&mut demo))?.next else { return Ok(()) };
+        let Some(Next::Datacenter(name)) = visited.run(launch, Some(&mut demo))?.next else { return Ok(()) };
         wanted = Some(name);
     }
 }
@@ -149,6 +151,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 struct Demo {
     directory: PathBuf,
     nodes: Vec<Node>,
+    /// Answers the HTTP checks of all services.
+    health_endpoint: SocketAddr,
     /// The datacenter on the screen. Each has the same names of nodes.
     shown: String,
 }
@@ -169,9 +173,10 @@ struct Node {
 
 impl Demo {
     fn start(datacenters: u8) -> Result<Self> {
+        let health_endpoint = services::serve_health().wrap_err("start the health endpoint")?;
         let directory = std::env::temp_dir().join(format!("quorate-demo-{}", getpid()));
         DirBuilder::new().mode(0o700).create(&directory).wrap_err_with(|| format!("create {}", directory.display()))?;
-        let mut demo = Self { directory, nodes: Vec::new(), shown: "dc1".to_owned() };
+        let mut demo = Self { directory, nodes: Vec::new(), health_endpoint, shown: "dc1".to_owned() };
         let all = Ports::find_free(datacenters * (SERVERS + CLIENTS))?;
         let wan = if datacenters > 1 { &all[..usize::from(SERVERS)] } else { &[] };
         for (number, ports) in (1..).zip(all.chunks(usize::from(SERVERS + CLIENTS))) {
@@ -226,7 +231,7 @@ impl Demo {
         arguments.push("-retry-interval=1s".to_owned());
         let others = servers.iter().filter(|other| **other != ports);
         arguments.extend(others.map(|other| format!("-retry-join={}:{}", other.address, other.serf_lan)));
-        if let Some(services) = services(name, &self.directory) {
+        if let Some(services) = services::of_node(name, &self.directory, self.health_endpoint) {
             let file = self.directory.join(format!("{stem}.json"));
             fs::write(&file, services).wrap_err_with(|| format!("write {}", file.display()))?;
             arguments.push(format!("-config-file={}", file.display()));
@@ -281,54 +286,6 @@ impl Drop for Demo {
         }
         remove_directory(&self.directory);
     }
-}
-
-/// The services of a node, as a configuration file. Their checks depend on real files and the clock: some pass, one
-/// warns, one fails, one alternates, and one is never updated and gets deregistered.
-fn services(name: &str, directory: &Path) -> Option<String> {
-    let at = directory.display().to_string();
-    let service = |name: &str, port: u16, tags: &[&str], check: Value| {
-        json!({
-            "name": name, "port": port, "tags": tags, "check": check,
-            "meta": {"of": "demo"},
-        })
-    };
-    let script = |name: &str, script: String| {
-        json!({
-            "name": name, "args": ["/bin/sh", "-c", script],
-            "interval": "5s", "timeout": "3s",
-        })
-    };
-    let web = |version: &str| service("web", 8080, &[version], script("files", format!("cd '{at}' && echo $(ls)")));
-    let services = match name {
-        "srv-3" => {
-            let report = json!({"name": "report", "ttl": "20s", "deregister_critical_service_after": "3m"});
-            json!([service("batch", 8083, &["nightly"], report)])
-        }
-        "web-1" => {
-            let count = format!("n=$(ls '{at}' | wc -l); echo $n files, more than 3; [ $n -le 3 ] || exit 1");
-            json!([web("v1"), service("files", 8081, &["primary"], script("count", count))])
-        }
-        "web-2" => {
-            // Passes once somebody creates the file.
-            let process = format!("cd '{at}' && cat redis.pid || exit 2");
-            let even =
-                "s=$(date +%s); [ $((s / 45 % 2)) = 0 ] && echo $s is even enough && exit; echo $s is odd; exit 1";
-            json!([
-                web("v2"),
-                service("redis", 6379, &["primary"], script("process", process)),
-                service("clock", 8082, &[], script("even", even.to_owned())),
-            ])
-        }
-        _ => return None,
-    };
-    let configuration = json!({
-        "services": services,
-        "enable_script_checks": true,
-        // The default of 5 min would delay the output of checks on the screen.
-        "check_update_interval": "1s",
-    });
-    Some(configuration.to_string())
 }
 
 /// Starts the built-in agent as a child process that ends with this one.

@@ -69,6 +69,8 @@ fn a_demo_of_two_datacenters_switches_between_them_and_keeps_their_faults_apart(
     console.wait_for_text("3 of 3 voters up");
     open("dc2");
     console.wait_for_text("2 of 3 voters up");
+    console.press("5/killed\r");
+    console.wait_for_text("was killed");
     let directory = directory(&console);
     console.press("\x03");
     assert_eq!(console.wait_for_exit(), 0);
@@ -87,7 +89,7 @@ fn guided_node(console: &Console, words: &str) -> String {
 }
 
 #[test]
-fn guide_leads_through_three_failures_by_its_own_keys() {
+fn guide_leads_through_three_failures_and_a_drain_by_its_own_keys() {
     let console = console(&["demo"]);
     for (words, key, effect) in [
         ("; K kills the leader ", "K", "was killed"),
@@ -106,6 +108,13 @@ fn guide_leads_through_three_failures_by_its_own_keys() {
         console.press(key);
         console.wait_for_text(&format!("{node} {effect}"));
     }
+    console.wait_for_text("a drain; 2 lists the members");
+    console.press("2");
+    console.wait_for_text("a drain; M shows what breaks without web-1");
+    console.press("M");
+    console.wait_for_text("web-1's own agent answers");
+    console.wait_for_text("payments-api has no other healthy instance");
+    console.press("\x1b");
     console.wait_for_text("Done: all three servers are back");
 }
 

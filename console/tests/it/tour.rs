@@ -20,7 +20,7 @@ impl Demo {
     fn new() -> Self {
         let mut demo = Self { scenario: fixture::three(), ms: 60_000, term: 41, leader: 0, faults: Vec::new() };
         demo.scenario.model.setup.demo = true;
-        demo.shows("Try 1 of 3: waiting for three servers and a leader");
+        demo.shows("Try 1 of 4: waiting for three servers and a leader");
         demo.elect(2);
         demo.report(2, MemberStatus::Alive);
         demo
@@ -96,7 +96,7 @@ impl Demo {
 #[test]
 fn each_key_hits_the_named_node_and_each_step_waits_for_its_event() {
     let mut demo = Demo::new();
-    demo.shows("Try 1 of 3: a crash; K kills the leader srv-3");
+    demo.shows("Try 1 of 4: a crash; K kills the leader srv-3");
     demo.shows("▸★ srv-3");
     demo.press("K", "srv-3");
     demo.report(2, MemberStatus::Failed);
@@ -105,7 +105,7 @@ fn each_key_hits_the_named_node_and_each_step_waits_for_its_event() {
     demo.shows("srv-2 leads now, 3 shows the votes; B starts srv-3");
     demo.scenario.press("3");
     demo.press("B", "srv-3");
-    demo.shows("Try 2 of 3: waiting for three servers");
+    demo.shows("Try 2 of 4: waiting for three servers");
     demo.report(2, MemberStatus::Alive);
     demo.shows("C cuts the leader srv-2 off");
     demo.report(2, MemberStatus::Failed);
@@ -116,7 +116,7 @@ fn each_key_hits_the_named_node_and_each_step_waits_for_its_event() {
     demo.elect(0);
     demo.shows("srv-1 leads the others, 6 compares both sides; C reconnects srv-2");
     demo.press("C", "srv-2");
-    demo.shows("Try 3 of 3: a lost quorum; K kills srv-2");
+    demo.shows("Try 3 of 4: a lost quorum; K kills srv-2");
     demo.press("K", "srv-2");
     demo.shows("K kills srv-3");
     demo.press("K", "srv-3");
@@ -132,7 +132,7 @@ fn each_key_hits_the_named_node_and_each_step_waits_for_its_event() {
     demo.report(1, MemberStatus::Alive);
     demo.shows("one server is still missing; B starts srv-3");
     demo.press("B", "srv-3");
-    demo.shows("Try 3 of 3: waiting for three servers");
+    demo.shows("Try 3 of 4: waiting for three servers");
     demo.report(2, MemberStatus::Alive);
     demo.shows("Done: all three servers are back");
     demo.scenario.tick(130_000);
@@ -147,10 +147,10 @@ fn killing_a_follower_does_not_count() {
     demo.shows("type :goto srv-3, then K kills the leader srv-3");
     demo.press("K", "srv-2");
     demo.report(1, MemberStatus::Failed);
-    demo.shows("Try 1 of 3: the guide waits; B starts srv-2");
+    demo.shows("Try 1 of 4: the guide waits; B starts srv-2");
     demo.press("B", "srv-2");
     demo.report(1, MemberStatus::Alive);
-    demo.shows("Try 1 of 3: a crash; K kills the leader srv-3");
+    demo.shows("Try 1 of 4: a crash; K kills the leader srv-3");
     demo.press("K", "srv-3");
 }
 
@@ -161,7 +161,7 @@ fn leader_that_returns_before_an_election_does_not_count() {
     demo.press("K", "srv-3");
     demo.shows("waiting for the others");
     demo.press("B", "srv-3");
-    demo.shows("Try 1 of 3: a crash; K kills the leader srv-3");
+    demo.shows("Try 1 of 4: a crash; K kills the leader srv-3");
 }
 
 #[test]

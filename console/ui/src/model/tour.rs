@@ -1,14 +1,19 @@
-//! The guided demo: three failures to cause, each with what to look at.
+//! The guided demo: three failures to cause and a drain to consider, each with what to look at.
 //!
 //! A step names one key and one node. It counts when that node has the fault and the cluster has reacted to it. After
 //! any other fault the guide waits until the operator has removed it.
 
+use shared_cluster::operation::OperationKind;
 use shared_cluster::quorum::Verdict;
 use shared_text::t;
 use shared_time::WallTime;
 
 use super::Model;
-use crate::msg::{DemoFault, FaultKind};
+use crate::msg::{DemoFault, FaultKind, Screen};
+
+/// The node of the demo that has the only healthy instance of [`DRAINED_SERVICE`].
+pub const DRAINED_NODE: &str = "web-1";
+pub const DRAINED_SERVICE: &str = "payments-api";
 
 /// How long the last line stays.
 const FAREWELL_US: u64 = 60_000_000;
@@ -29,6 +34,9 @@ pub enum Tour {
     AwaitReconnection,
     LoseQuorum,
     RestoreQuorum,
+    Drain,
+    /// The dialog of the maintenance is open.
+    ReadEffect,
     Finished(WallTime),
 }
 
@@ -61,7 +69,10 @@ impl Tour {
             Self::Reconnect(node) if !has(node, FaultKind::Isolated) => Self::AwaitReconnection,
             Self::AwaitReconnection if leader.is_some() => Self::LoseQuorum,
             Self::LoseQuorum if killed_servers(model).count() >= 2 && has_lost_quorum(model) => Self::RestoreQuorum,
+            Self::RestoreQuorum if leader.is_some() && can_drain(model) => Self::Drain,
             Self::RestoreQuorum if leader.is_some() => Self::Finished(model.now),
+            Self::Drain if shows_drain(model) => Self::ReadEffect,
+            Self::ReadEffect if model.place.dialog.is_none() => Self::Finished(model.now),
             _ => return None,
         };
         (next != *self).then_some(next)
@@ -79,6 +90,7 @@ impl Tour {
             Self::AwaitCluster | Self::KillLeader(_) | Self::AwaitElection(_) | Self::StartServer(_) => 1,
             Self::AwaitRestart | Self::CutLeaderOff(_) | Self::AwaitSuccessor(_) | Self::Reconnect(_) => 2,
             Self::AwaitReconnection | Self::LoseQuorum | Self::RestoreQuorum => 3,
+            Self::Drain | Self::ReadEffect => 4,
             Self::Finished(at) => {
                 let text = t!("Done: all three servers are back. : finds every command, q ends the demo");
                 return (model.now.micros_since(*at) < FAREWELL_US).then(|| text.to_owned());
@@ -89,11 +101,11 @@ impl Tour {
             None => self.instruction(model),
         };
         Some(match order {
-            None => t!("Try {number} of 3: {remark}", number, remark),
+            None => t!("Try {number} of 4: {remark}", number, remark),
             Some((node, order)) if model.selected_node().as_ref() == Some(&node) => {
-                t!("Try {number} of 3: {remark}; {order}", number, remark, order)
+                t!("Try {number} of 4: {remark}; {order}", number, remark, order)
             }
-            Some((node, order)) => t!("Try {number} of 3: type :goto {node}, then {order}", number, node, order),
+            Some((node, order)) => t!("Try {number} of 4: type :goto {node}, then {order}", number, node, order),
         })
     }
 
@@ -118,6 +130,16 @@ impl Tour {
             Self::Reconnect(node) => {
                 let name = successor(model, node).unwrap_or("?");
                 (t!("{name} leads the others, 6 compares both sides", name), undo(node, FaultKind::Isolated))
+            }
+            Self::Drain if model.place.screen != Screen::Members => {
+                (t!("a drain; 2 lists the members").to_owned(), None)
+            }
+            Self::Drain => {
+                let order = t!("M shows what breaks without {node}", node = DRAINED_NODE);
+                (t!("a drain").to_owned(), Some((DRAINED_NODE.to_owned(), order)))
+            }
+            Self::ReadEffect => {
+                (t!("{service} has no other healthy instance; esc cancels", service = DRAINED_SERVICE), None)
             }
             Self::LoseQuorum => match (killed_servers(model).count(), next_victim(model)) {
                 (0, Some(node)) => (t!("a lost quorum").to_owned(), Some(kill(node))),
@@ -151,6 +173,14 @@ impl Tour {
         };
         model.demo.faults.iter().find(|fault| !is_asked(fault))
     }
+}
+
+fn can_drain(model: &Model) -> bool {
+    !model.setup.read_only && model.cluster.services.find(DRAINED_SERVICE).is_some()
+}
+
+fn shows_drain(model: &Model) -> bool {
+    model.form().is_some_and(|form| form.kind() == OperationKind::Maintain && form.subject() == DRAINED_NODE)
 }
 
 fn kill(node: &str) -> (String, String) {
