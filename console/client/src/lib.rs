@@ -15,6 +15,7 @@ mod backup_comparison;
 mod backup_restore;
 mod blocking_query;
 pub mod catalog_members;
+mod changes;
 mod check_policies;
 mod compare;
 mod connector;
@@ -32,6 +33,7 @@ mod lookups;
 pub mod member_status;
 pub mod metrics;
 mod monitor;
+mod node_log;
 mod observer;
 pub mod own_agent;
 pub mod past_events;
@@ -60,6 +62,7 @@ use connector::Connector;
 use console_ui::connection::AgentId;
 use console_ui::lookup::Lookup;
 use console_ui::msg::{CatalogPurpose, CatalogWatch, Effect, Msg, Source};
+use console_ui::subjects::events::node_log::LogWatch;
 use requests::RequestTasks;
 use shared_api::address;
 use shared_client::Settings;
@@ -96,6 +99,7 @@ pub struct Client {
     agents: JoinSet<()>,
     messages: mpsc::Sender<Msg>,
     requests: RequestTasks,
+    node_log: node_log::LogTask,
 }
 
 impl Client {
@@ -129,6 +133,7 @@ impl Client {
             agents: JoinSet::new(),
             messages: messages.clone(),
             requests: RequestTasks::new(agents, messages),
+            node_log: node_log::LogTask::default(),
         };
         for settings in agents {
             client.start_connector(settings)?;
@@ -167,6 +172,7 @@ impl Client {
                 http.send_replace(shared_client::Client::new(&settings)?);
             }
         }
+        self.follow_log(self.node_log.watch().cloned());
         // Ends the pauses after failures.
         self.refresh.iter().for_each(|refresh| refresh.send_modify(|count| *count += 1));
         Ok(())
@@ -198,6 +204,9 @@ impl Client {
             Effect::Probe { agent, probe } => self.requests.probe(agent, probe),
             Effect::Watch(interest) => {
                 self.requests.follow_check_policies(interest.agent.as_ref());
+                if interest.log.as_deref() != self.node_log.watch() {
+                    self.follow_log(interest.log.as_deref().cloned());
+                }
                 self.interest.send_replace(interest);
             }
             Effect::Save { name, text } => self.requests.save(name, text),
@@ -215,6 +224,11 @@ impl Client {
         if let Some(settings) = self.requests.add_agent(like, address, with_token) {
             let _ = self.start_connector(&settings);
         }
+    }
+
+    fn follow_log(&mut self, watch: Option<LogWatch>) {
+        let agent = watch.as_ref().and_then(|watch| self.agents_starting_with(watch.agent).into_iter().next());
+        self.node_log.start(watch, agent, &self.messages);
     }
 
     /// Polls all endpoints of this agent now, or reconnects at once.

@@ -26,7 +26,7 @@ const LINE_BYTES_MAX: usize = 8 << 10;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(15);
 /// A stream that lasted this long is opened again without a pause, because lines in between are lost.
 /// Consul: `http_config.write_timeout` ends it, after 30 seconds in 1.22 and 15 minutes since 2.0.
-const LASTING: Duration = Duration::from_secs(2);
+pub(crate) const LASTING: Duration = Duration::from_secs(2);
 /// Endpoints that this console polls. A test compares them with the code.
 const POLLED_PATHS: &[&str] = &[
     "/v1/agent/events",
@@ -37,8 +37,10 @@ const POLLED_PATHS: &[&str] = &[
     "/v1/catalog/nodes",
     "/v1/catalog/service/consul",
     "/v1/catalog/services",
+    "/v1/changes",
     "/v1/coordinate/nodes",
     "/v1/health/state/any",
+    "/v1/internal/ui/nodes",
     "/v1/operator/autopilot/configuration",
     "/v1/operator/autopilot/health",
     "/v1/operator/raft/configuration",
@@ -120,12 +122,12 @@ async fn read(session: &AgentSession, mut answer: Answer, selected: Lines) {
 
 /// Splits a byte stream into lines of at most [`LINE_BYTES_MAX`].
 #[derive(Debug, Default)]
-struct LineSplitter {
+pub(crate) struct LineSplitter {
     line: Vec<u8>,
 }
 
 impl LineSplitter {
-    fn feed(&mut self, chunk: &[u8], mut take: impl FnMut(&str)) {
+    pub(crate) fn feed(&mut self, chunk: &[u8], mut take: impl FnMut(&str)) {
         for part in chunk.split_inclusive(|byte| *byte == b'\n') {
             let (text, is_complete) = match part.strip_suffix(b"\n") {
                 Some(text) => (text, true),
@@ -261,6 +263,7 @@ mod tests {
                 }
             }
         }
+        visible.dedup();
         assert_eq!(visible, VISIBLE);
     }
 

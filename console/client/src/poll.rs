@@ -25,7 +25,7 @@ use crate::agent_session::{AgentSession, REQUEST_TIMEOUT, Rows};
 use crate::blocking_query::BlockingQuery;
 use crate::poll_timer::PollTimer;
 use crate::request_error::{RequestError, poll_error, unknown_token};
-use crate::{catalog_members, key_values, metrics, monitor, resources, selection, services};
+use crate::{catalog_members, changes, key_values, metrics, monitor, resources, selection, services};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Round trips change slowly.
@@ -74,6 +74,7 @@ pub(crate) fn common(session: &AgentSession) -> BoxFuture<'_, ConnectionError> {
         coordinates(session).boxed(),
         autopilot(session).boxed(),
         metrics::follow(session),
+        changes::follow(session),
         resources::follow(session).boxed(),
     ];
     select_all(polls).map(|(reason, ..)| reason).boxed()

@@ -19,7 +19,9 @@ use crate::kind::detail::Field;
 use crate::lookup::Lookup;
 use crate::model::discovery::Discover;
 use crate::polled::Polled;
+use crate::subjects::changes::kind::CHANGES;
 use crate::subjects::doctor::state::Diagnosis;
+use crate::subjects::events::node_log::{LogReport, LogWatch};
 use crate::subjects::keys::restore::query::{Query, Reply};
 use crate::text_field::Edit;
 
@@ -92,6 +94,9 @@ pub enum Msg {
     /// Result of [`Effect::Query`].
     #[serde(skip)]
     Replied { at: WallTime, query: Query, reply: Reply },
+    /// News of [`CatalogWatch::log`].
+    #[serde(skip)]
+    NodeLog { at: WallTime, node: String, report: LogReport },
     /// Path of the written file, or the error.
     Saved { at: WallTime, result: Result<String, String> },
 }
@@ -194,6 +199,7 @@ impl Source {
             Polled::Session { .. } => Self::Session,
             Polled::Unregistered(_) => Self::Registrations,
             Polled::Instances { .. } | Polled::InstanceRows { .. } | Polled::InstanceKeys { .. } => Self::Instances,
+            Polled::Changes(_) => Self::List(&CHANGES),
             Polled::Stats(_) => Self::Stats,
             Polled::MonitorLine(_) => Self::Monitor,
             Polled::AutopilotConfiguration(_) => Self::AutopilotConfiguration,
@@ -257,6 +263,8 @@ pub enum Action {
     ReverseSort,
     Freeze,
     Follow,
+    /// Opens the live log of the selected node.
+    Log,
     NextLevel,
     NextKind,
     ZoomPane,
@@ -457,6 +465,9 @@ pub enum Screen {
     Metrics,
     /// Sessions, tokens and policies.
     Access,
+    Changes,
+    /// The live log of one node.
+    Log,
     KeyHistory,
     /// The file of `--snapshot`.
     Backup,
@@ -587,6 +598,8 @@ pub struct CatalogWatch {
     /// Agent that knows the check definitions of the selected instance.
     pub agent: Option<NodeAgent>,
     pub keys: Option<KeyWatch>,
+    #[serde(default)]
+    pub log: Option<Box<LogWatch>>,
     /// The kinds whose requests are watched.
     #[serde(default)]
     pub lists: Vec<&'static ObjectKind>,

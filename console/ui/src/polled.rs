@@ -18,6 +18,7 @@ use crate::connection::{ConnectionError, Identity, Listing, RetryJoin};
 use crate::kind::ObjectKind;
 use crate::kind::resource::ListResponse;
 use crate::msg::Source;
+use crate::subjects::changes;
 use crate::subjects::checks::state::{Check, CheckKey};
 use crate::subjects::instances::state::Instance;
 use crate::subjects::metrics::state::Sample;
@@ -91,6 +92,9 @@ pub enum Polled {
     Unregistered(Vec<EntryNode>),
     /// `/v1/agent/events?past=…`, once for each connection to a Quorate agent; `None` if it does not provide them
     PastEvents(Option<Vec<Event>>),
+    /// `/v1/changes`, or the differences between lists of other agents
+    #[serde(skip)]
+    Changes(changes::state::Report),
     /// `X-Consul-Results-Filtered-By-ACLs` of a list, whenever it changes; sent before the rows
     FilteredByAcls { list: Listing, is_filtered: bool },
 }

@@ -18,7 +18,7 @@ use console_ui::model::cluster::PastEvents;
 use console_ui::model::export::{self, Format};
 use console_ui::model::list::SelectionMode;
 use console_ui::msg::{Screen, Source};
-use console_ui::subjects::events::kind::{EVENTS, EventRows};
+use console_ui::subjects::events::kind::{EVENT_ROWS, EVENTS};
 use shared_text::format;
 
 use crate::status::{Report, exit_code};
@@ -114,7 +114,7 @@ fn write_new_events(out: &mut impl Write, model: &mut Model, is_json: bool) -> i
     }
     let first = log.shown() - count;
     for at in first..model.cluster.event_log.shown() {
-        writeln!(out, "{}", export::line(model, &EventRows, at, format(is_json)))?;
+        writeln!(out, "{}", export::line(model, &EVENT_ROWS, at, format(is_json)))?;
     }
     // A repetition of a written event becomes an event of its own.
     model.cluster.event_log.freeze();

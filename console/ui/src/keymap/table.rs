@@ -253,6 +253,22 @@ const VIEWING: &[Binding] = &[
         valid: Valid::Following,
     },
     Binding {
+        keys: "H",
+        presses: &[c('H', Action::Show(Screen::Changes))],
+        help: "what changed in the last hour",
+        footer: Some("changes"),
+        group: Group::Look,
+        valid: Valid::Reading(KeySet::EventLog),
+    },
+    Binding {
+        keys: "f",
+        presses: &[c('f', Action::Log)],
+        help: "follow the log of the node",
+        footer: None,
+        group: Group::Look,
+        valid: Valid::Reading(KeySet::Nodes),
+    },
+    Binding {
         keys: "l",
         presses: &[c('l', Action::NextLevel)],
         help: "minimum level",

@@ -18,9 +18,11 @@ use crate::kind::detail::Field;
 use crate::kind::resource::Resources;
 use crate::lookup::Lookup;
 use crate::msg::{CatalogWatch, PollError, Source};
+use crate::subjects::changes::state::Changes;
 use crate::subjects::checks::state::Checks;
 use crate::subjects::compare::state::Compare;
 use crate::subjects::doctor::state::Doctor;
+use crate::subjects::events::node_log::NodeLog;
 use crate::subjects::events::state::EventLog;
 use crate::subjects::instances::state::Instances;
 use crate::subjects::keys::state::KeyValues;
@@ -49,6 +51,10 @@ pub struct Cluster {
     pub instances: Instances,
     /// Left out of recordings and of the history, because values may be secrets.
     pub keys: KeyValues,
+    /// Left out like `keys`.
+    pub changes: Changes,
+    /// Left out like `keys`.
+    pub node_log: NodeLog,
     pub resources: Resources,
     pub doctor: Doctor,
     pub metrics: Metrics,

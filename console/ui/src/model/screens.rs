@@ -123,6 +123,22 @@ pub const INNER_SCREENS: &[ScreenRow] = &[
         history: None,
     },
     ScreenRow {
+        screen: Screen::Changes,
+        key: '5',
+        title: "Changes",
+        short_title: "Changes",
+        keys: &[KeySet::Filter, KeySet::Sort],
+        history: None,
+    },
+    ScreenRow {
+        screen: Screen::Log,
+        key: '5',
+        title: "Log",
+        short_title: "Log",
+        keys: &[KeySet::Filter, KeySet::Sort],
+        history: None,
+    },
+    ScreenRow {
         screen: Screen::Backup,
         key: 'b',
         title: "Backup",

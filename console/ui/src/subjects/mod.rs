@@ -4,6 +4,7 @@
 
 pub mod access;
 pub mod catalog;
+pub mod changes;
 pub mod checks;
 pub mod compare;
 pub mod doctor;
@@ -32,6 +33,8 @@ pub(crate) static KINDS: &[&ObjectKind] = &[
     &instances::kind::INSTANCES,
     &checks::kind::CHECKS,
     &events::kind::EVENTS,
+    &events::node_log::NODE_LOG,
+    &changes::kind::CHANGES,
     &network::kind::SUSPICIONS,
     &network::kind::ROUND_TRIPS,
     &compare::kind::COMPARE,

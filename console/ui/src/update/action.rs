@@ -13,6 +13,8 @@ use crate::model::list::scrolled;
 use crate::model::panes::Layout;
 use crate::model::place::{Overlay, StatusMessage};
 use crate::msg::{Action, CopyFormat, Effect, Motion, Screen, Zoom};
+use crate::subjects::events::kind::shown_log_mut;
+use crate::subjects::events::node_log;
 use crate::subjects::keys::restore;
 use crate::subjects::raft::recovery;
 use crate::subjects::{compare, events};
@@ -54,13 +56,11 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         | Action::Columns
         | Action::Export => return change_list(model, action),
         Action::Copy(format) => return copy(model, format),
-        Action::Freeze if model.cluster.event_log.follow => model.cluster.event_log.freeze(),
-        Action::Freeze | Action::Follow => model.cluster.event_log.follow(),
+        Action::Freeze if shown_log_mut(model).follow => shown_log_mut(model).freeze(),
+        Action::Freeze | Action::Follow => shown_log_mut(model).follow(),
+        Action::Log => return node_log::open(model),
         Action::NextLevel => return events::kind::next_level(model),
-        Action::NextKind => {
-            model.cluster.event_log.kinds = model.cluster.event_log.kinds.next();
-            model.cluster.event_log.apply_filters();
-        }
+        Action::NextKind => shown_log_mut(model).show_next_kind(),
         Action::ZoomPane => model.place.zoomed = !model.place.zoomed,
         Action::NextValueFormat => model.cluster.keys.format = model.cluster.keys.format.next(),
         Action::FolderHistory => restore::update::open_folder_history(model),
@@ -74,6 +74,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::OtherAgent => return next_agent(model),
         Action::Datacenter => palette::open(model, "datacenter "),
         Action::Compare => return compare::update::choose(model),
+        Action::Discover { with_token: true } if node_log::asks_for_consent(model) => model.cluster.node_log.allow(),
         Action::Discover { with_token } => return discovery::begin(model, with_token),
         Action::Token => {
             model.cluster.keys.reading = None;

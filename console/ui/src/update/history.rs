@@ -38,10 +38,14 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
         let chapter = model.chapter.take();
         let keys = std::mem::take(&mut model.cluster.keys);
         let private = (model.cluster.lookup.take(), model.cluster.task.take(), model.place.dialog.take());
+        let changes = std::mem::take(&mut model.cluster.changes);
+        let node_log = std::mem::take(&mut model.cluster.node_log);
         let mut copy = model.clone();
         copy.cluster.resources.forget_confidential();
         copy.place.trail.clear();
         history.store_model(copy);
+        model.cluster.changes = changes;
+        model.cluster.node_log = node_log;
         (model.cluster.lookup, model.cluster.task, model.place.dialog) = private;
         (model.past, model.chapter, model.cluster.keys) = (past, chapter, keys);
     }

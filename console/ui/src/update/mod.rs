@@ -171,6 +171,7 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::JobDone { at, outcome } => task::job_done(model, at, outcome),
         Msg::LookedUp { lookup, details } => lookup::found(model, &lookup, details),
         Msg::Replied { at, query, reply } => restore::update::replied(model, at, &query, reply),
+        Msg::NodeLog { at, node, report } => model.cluster.node_log.apply(&node, at, report),
         Msg::Saved { at, result } => recovery::update::saved(model, at, result),
         Msg::Edited { at, result } => editor::edited(model, at, result),
         Msg::NotSuspended { at } => {

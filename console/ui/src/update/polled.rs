@@ -81,6 +81,7 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
             model.cluster.raft.sync_times = times.or(model.cluster.raft.sync_times);
             metrics(model, agent, at, sample);
         }
+        Polled::Changes(report) => model.cluster.changes.apply(report, at),
         Polled::List(response) => model.cluster.resources.set(response),
         Polled::View(view) => return compare::update::reported(model, agent, at, *view),
         Polled::AgentChecks { node, checks } => catalog::agent_checks(model, &node, &checks),
@@ -152,6 +153,7 @@ pub(super) fn identity(model: &mut Model, agent: AgentId, identity: Identity) {
         model.cluster.instances.select_service("");
         (model.cluster.metrics, model.cluster.resources) = Default::default();
         model.cluster.raft = Default::default();
+        model.cluster.changes = Default::default();
         model.cluster.last_seqs.clear();
         model.cluster.discovery = Default::default();
     }

@@ -146,12 +146,12 @@ fn screen(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         Screen::Raft => raft::view::draw(scene, area, buf),
         Screen::Services => services::view::draw(scene, area, buf),
         Screen::Events => events::view::draw(scene, area, buf),
+        Screen::List(_) | Screen::Changes | Screen::Log => (scene.model.focused().pane.draw)(scene, area, buf),
         Screen::Network => network::view::draw(scene, area, buf),
         Screen::Doctor => doctor::view::draw(scene, area, buf),
         Screen::Metrics => metrics::view::draw(scene, area, buf),
         Screen::Access => access::view::draw(scene, area, buf),
         Screen::KeyHistory | Screen::Backup => restore::view::draw(scene, area, buf),
-        Screen::List(kind) => (kind.pane.draw)(scene, area, buf),
         Screen::Keys => keys::view::draw(scene, area, buf),
     }
 }

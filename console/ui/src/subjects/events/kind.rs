@@ -8,7 +8,7 @@ use shared_events::Level;
 use shared_text::t;
 use shared_time::WallTime;
 
-use super::state::{Entry, Kind, level_word};
+use super::state::{Entry, EventLog, Kind, level_word};
 use super::view;
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
@@ -31,17 +31,18 @@ const SECOND: i64 = 1_000_000;
 const DAY: i64 = 86_400 * SECOND;
 
 pub static EVENTS: ObjectKind = ObjectKind {
-    list: Some(&EventRows),
+    list: Some(&EVENT_ROWS),
     detail,
     actions: &[KeySet::EventLog],
     open: |model| {
-        if model.cluster.event_log.follow && model.cluster.event_log.selected().is_some() {
-            model.cluster.event_log.freeze();
+        let log = shown_log_mut(model);
+        if log.follow && log.selected().is_some() {
+            log.freeze();
         }
         navigation::open_detail(model)
     },
     row: |model| {
-        let row = model.cluster.event_log.selected()?;
+        let row = shown_log(model).selected()?;
         Some(vec![row.at.to_string(), row.node.to_string(), row.kind.word().to_owned(), row.text.to_string()])
     },
     verb: Some(ListVerb {
@@ -62,24 +63,48 @@ pub static EVENTS: ObjectKind = ObjectKind {
     ..ObjectKind::new("events", Screen::Events, || t!("events"))
 };
 
-pub struct EventRows;
+/// The entries of one of the logs.
+pub struct LogRows {
+    pub(super) log: fn(&Model) -> &EventLog,
+    pub(super) log_mut: fn(&mut Model) -> &mut EventLog,
+    pub(super) columns: &'static [Column<Entry>],
+}
+
+pub static EVENT_ROWS: LogRows =
+    LogRows { log: |model| &model.cluster.event_log, log_mut: |model| &mut model.cluster.event_log, columns: COLUMNS };
+
+/// The log to which the keys of the open screen refer.
+fn shown_log(model: &Model) -> &EventLog {
+    if model.place.screen == Screen::Log { &model.cluster.node_log.lines } else { &model.cluster.event_log }
+}
+
+pub(crate) fn shown_log_mut(model: &mut Model) -> &mut EventLog {
+    if model.place.screen == Screen::Log { &mut model.cluster.node_log.lines } else { &mut model.cluster.event_log }
+}
+
+pub(super) const TIME: Column<Entry> =
+    Column::<Entry>::new("TIME", &["time"], (8, 12), |_, row| Value::Clock(row.at)).faint();
+pub(super) const LEVEL: Column<Entry> =
+    Column::<Entry>::new("LEVEL", &["level"], (5, 5), |_, row| level_word(row.level).into());
+pub(super) const TEXT: Column<Entry> =
+    Column::<Entry>::new("WHAT", &["text", "what", "event"], (20, 20), |_, row| (&*row.text).into()).searched().grows();
+pub(super) const REPETITIONS: Column<Entry> = Column::<Entry>::new("", &["times"], (0, 6), |_, row| match row.times {
+    0 | 1 => Value::Empty,
+    times => format!("{times}x").into(),
+})
+.order(|_, row| u64::from(u32::MAX - row.times))
+.faint()
+.right();
 
 const COLUMNS: &[Column<Entry>] = &[
-    Column::<Entry>::new("TIME", &["time"], (8, 12), |_, row| Value::Clock(row.at)).faint(),
+    TIME,
     Column::<Entry>::new("FROM", &["from", "node"], (6, 24), |_, row| (&*row.node).into()).strong().searched(),
     Column::<Entry>::new("KIND", &["kind"], (7, 7), |_, row| kind_word(row).into())
         .mark(|_, row| Some(row.mark))
         .rank(1),
-    Column::<Entry>::new("LEVEL", &["level"], (5, 5), |_, row| level_word(row.level).into()).optional().rank(2),
-    Column::<Entry>::new("WHAT", &["text", "what", "event"], (20, 20), |_, row| (&*row.text).into()).searched().grows(),
-    // How often the entry was repeated.
-    Column::<Entry>::new("", &["times"], (0, 6), |_, row| match row.times {
-        0 | 1 => Value::Empty,
-        times => format!("{times}x").into(),
-    })
-    .order(|_, row| u64::from(u32::MAX - row.times))
-    .faint()
-    .right(),
+    LEVEL.optional().rank(2),
+    TEXT,
+    REPETITIONS,
 ];
 
 /// Log lines with errors and warnings show their level instead of `log`.
@@ -91,51 +116,51 @@ pub fn kind_word(entry: &Entry) -> &'static str {
     }
 }
 
-impl List for EventRows {
+impl List for LogRows {
     fn settings<'a>(&self, model: &'a Model) -> &'a TableSettings {
-        &model.cluster.event_log.settings
+        &(self.log)(model).settings
     }
 
     fn change<'a>(&self, model: &'a mut Model) -> &'a mut TableSettings {
-        model.cluster.event_log.invalidate();
-        &mut model.cluster.event_log.settings
+        (self.log_mut)(model).invalidate();
+        &mut (self.log_mut)(model).settings
     }
 
     fn len(&self, model: &Model) -> usize {
-        model.cluster.event_log.shown()
+        (self.log)(model).shown()
     }
 
     fn total(&self, model: &Model) -> usize {
-        model.cluster.event_log.len()
+        (self.log)(model).len()
     }
 
     fn position(&self, model: &Model) -> (usize, Option<usize>) {
-        let log = &model.cluster.event_log;
+        let log = (self.log)(model);
         (log.list.top, (!log.follow).then_some(log.list.at))
     }
 
     fn headings(&self) -> Vec<&'static Heading> {
-        COLUMNS.iter().map(|column| &column.heading).collect()
+        self.columns.iter().map(|column| &column.heading).collect()
     }
 
     fn title<'a>(&self, _: &'a Model, column: usize) -> Option<Cow<'a, str>> {
-        Some(COLUMNS[column].heading.title.into())
+        Some(self.columns[column].heading.title.into())
     }
 
     fn value<'a>(&self, model: &'a Model, at: usize, column: usize) -> Value<'a> {
-        model.cluster.event_log.shown_at(at).map_or(Value::Empty, |row| (COLUMNS[column].value)(model, row))
+        (self.log)(model).shown_at(at).map_or(Value::Empty, |row| (self.columns[column].value)(model, row))
     }
 
     fn cell_mark(&self, model: &Model, at: usize, column: usize) -> Option<Mark> {
-        COLUMNS[column].mark?(model, model.cluster.event_log.shown_at(at)?)
+        self.columns[column].mark?(model, (self.log)(model).shown_at(at)?)
     }
 
     fn row_mark(&self, model: &Model, at: usize) -> Option<Mark> {
-        Some(model.cluster.event_log.shown_at(at)?.mark)
+        Some((self.log)(model).shown_at(at)?.mark)
     }
 
     fn rank(&self, _: &Model, column: usize) -> u8 {
-        COLUMNS[column].heading.rank
+        self.columns[column].heading.rank
     }
 
     fn own_sort(&self) -> Option<usize> {
@@ -143,40 +168,40 @@ impl List for EventRows {
     }
 
     fn refresh(&self, model: &mut Model, page: usize, _: SelectionMode) {
-        if model.cluster.event_log.is_outdated() {
-            let time = time(model);
-            model.cluster.event_log.settings.filter.keeps_rows |= time.is_some();
-            model.cluster.event_log.apply_filters();
+        if (self.log_mut)(model).is_outdated() {
+            let time = self.sought_time(model);
+            (self.log_mut)(model).settings.filter.keeps_rows |= time.is_some();
+            (self.log_mut)(model).apply_filters();
             if let Some(time) = time {
-                model.cluster.event_log.go_to(time);
+                (self.log_mut)(model).go_to(time);
             }
-            let order = sorted(model);
-            model.cluster.event_log.show_sorted(order);
+            let order = sorted(model, self);
+            (self.log_mut)(model).show_sorted(order);
         }
-        model.cluster.event_log.refresh(page);
+        (self.log_mut)(model).refresh(page);
     }
 
     fn go(&self, model: &mut Model, motion: Motion) {
-        model.cluster.event_log.go(motion);
+        (self.log_mut)(model).go(motion);
     }
 
     fn matches(&self, model: &Model, at: usize) -> bool {
-        model.cluster.event_log.shown_at(at).is_some_and(|entry| model.cluster.event_log.is_match(entry))
+        (self.log)(model).shown_at(at).is_some_and(|entry| (self.log)(model).is_match(entry))
     }
 
     fn select(&self, model: &mut Model, at: usize) {
-        model.cluster.event_log.select(at);
+        (self.log_mut)(model).select(at);
     }
 
     fn selected_id(&self, model: &Model) -> Option<RowId> {
-        model.cluster.event_log.list.selected.map(RowId::new)
+        (self.log)(model).list.selected.map(RowId::new)
     }
 
     fn select_id(&self, model: &mut Model, id: &RowId) {
-        if model.cluster.event_log.follow {
-            model.cluster.event_log.freeze();
+        if (self.log_mut)(model).follow {
+            (self.log_mut)(model).freeze();
         }
-        model.cluster.event_log.list.selected = id.key();
+        (self.log_mut)(model).list.selected = id.key();
     }
 
     /// Each moment shows the end of its own log.
@@ -187,15 +212,15 @@ impl List for EventRows {
     }
 
     fn sought_time(&self, model: &Model) -> Option<WallTime> {
-        time(model)
+        parse_time(&self.settings(model).filter.text, model.now, model.setup.utc_offset_s)
     }
 }
 
 /// Positions of the entries in the chosen order, if that is not the order of time.
-fn sorted(model: &Model) -> Option<Vec<u64>> {
-    let TableSettings { sort, reversed, .. } = &model.cluster.event_log.settings;
-    let entries = model.cluster.event_log.admitted();
-    let Some(column) = sort.and_then(|column| COLUMNS.get(column)) else {
+fn sorted(model: &Model, rows: &LogRows) -> Option<Vec<u64>> {
+    let TableSettings { sort, reversed, .. } = rows.settings(model);
+    let entries = (rows.log)(model).admitted();
+    let Some(column) = sort.and_then(|column| rows.columns.get(column)) else {
         let mut order: Vec<u64> = entries.map(|entry| entry.seq).collect();
         order.reverse();
         return reversed.then_some(order);
@@ -206,10 +231,6 @@ fn sorted(model: &Model) -> Option<Vec<u64>> {
 }
 
 /// The time that the text of the filter names: `02:25`, `02:25:10`, or `5m` for five minutes ago.
-fn time(model: &Model) -> Option<WallTime> {
-    parse_time(&model.cluster.event_log.settings.filter.text, model.now, model.setup.utc_offset_s)
-}
-
 fn parse_time(text: &str, now: WallTime, utc_offset_s: i32) -> Option<WallTime> {
     let now = now.micros();
     let offset = i64::from(utc_offset_s) * SECOND;
@@ -229,7 +250,7 @@ fn parse_time(text: &str, now: WallTime, utc_offset_s: i32) -> Option<WallTime> 
 }
 
 fn detail(model: &Model) -> Option<Detail> {
-    let entry = model.cluster.event_log.selected()?;
+    let entry = shown_log(model).selected()?;
     let is_row_of = |election: &&Election| {
         let mark = if election.outcome == Outcome::Won { Mark::Leader } else { Mark::Candidate };
         let distance_us = election.at.micros_since(entry.at).max(entry.at.micros_since(election.until));
@@ -256,16 +277,18 @@ fn detail(model: &Model) -> Option<Detail> {
 
 /// Cycles from info to more detailed levels, then to less detailed ones.
 pub(crate) fn next_level(model: &mut Model) -> Vec<Effect> {
-    let level = match model.cluster.event_log.level {
+    let log = shown_log_mut(model);
+    let level = match log.level {
         Level::Info => Level::Debug,
         Level::Debug => Level::Trace,
         Level::Trace => Level::Error,
         Level::Error => Level::Warn,
         Level::Warn => Level::Info,
     };
-    model.cluster.event_log.level = level;
-    model.cluster.event_log.apply_filters();
-    vec![Effect::LogLevel(level)]
+    log.level = level;
+    log.apply_filters();
+    // The level of a node's log is part of its watch.
+    if model.place.screen == Screen::Log { Vec::new() } else { vec![Effect::LogLevel(level)] }
 }
 
 #[cfg(test)]

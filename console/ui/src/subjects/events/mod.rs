@@ -4,6 +4,7 @@ pub mod kind;
 pub(crate) mod log_entries;
 pub(crate) mod log_parser;
 pub(crate) mod monitor_log;
+pub mod node_log;
 pub(crate) mod past_events;
 pub mod state;
 pub(crate) mod view;

@@ -126,7 +126,7 @@ fn is_shown_of_others(model: &Model, fact: Option<Fact<'_>>) -> bool {
 }
 
 /// Kind and mark of the event log entry.
-fn classify(line: &Line<'_>) -> (Kind, Mark) {
+pub(super) fn classify(line: &Line<'_>) -> (Kind, Mark) {
     let kind = match line.logger {
         logger if logger.ends_with(".raft") || logger.ends_with(".autopilot") => Kind::Raft,
         logger if logger.contains("memberlist") || logger.contains(".serf.") => Kind::Gossip,

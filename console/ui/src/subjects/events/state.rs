@@ -366,6 +366,11 @@ impl EventLog {
         })
     }
 
+    pub(crate) fn show_next_kind(&mut self) {
+        self.kinds = self.kinds.next();
+        self.apply_filters();
+    }
+
     /// Applies changed level, kind or text filters.
     pub fn apply_filters(&mut self) {
         let shown = self.entries.iter().filter(|entry| self.admits(entry)).map(|entry| entry.seq).collect();

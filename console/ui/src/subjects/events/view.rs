@@ -7,7 +7,7 @@ use shared_events::Level;
 use shared_text::{format, t};
 
 use super::kind::{EVENTS, kind_word};
-use super::state::{ENTRIES_MAX, Entry, Kind, Kinds, level_word};
+use super::state::{ENTRIES_MAX, Entry, EventLog, Kind, Kinds, level_word};
 use crate::connection::AgentKind;
 use crate::model::panes::Layout;
 use crate::subjects::overview::kind::RECENT_EVENTS;
@@ -15,13 +15,13 @@ use crate::theme::Part;
 use crate::view::{Scene, filter_line, labels, list, placeholder};
 use crate::widget::panel::Panel;
 use crate::widget::table::{Cell, Column, Table};
-use crate::widget::{Piece, piece, row};
+use crate::widget::{Piece, line, piece, row};
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
     let event_log = &model.cluster.event_log;
-    filter_line::draw(scene, row(area, 0), buf, &EVENTS, &follow_state(scene));
+    filter_line::draw(scene, row(area, 0), buf, &EVENTS, &follow_state(scene, event_log));
     let area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
     let focused = scene.focused(&EVENTS);
     let text = theme.part(Part::Text);
@@ -46,6 +46,15 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         return placeholder::draw(scene, inner, &words, buf);
     }
     list::draw(scene, &EVENTS, inner, buf);
+}
+
+/// Draws warnings below the filter line, and returns the rest of the area.
+pub(crate) fn draw_notes(scene: Scene<'_>, notes: Vec<String>, area: Rect, buf: &mut Buffer) -> Rect {
+    let taken = area.height.min(1 + notes.len() as u16);
+    for (at, note) in (1..taken).zip(notes) {
+        line(buf, row(area, at), &[piece(format!(" {note}"), scene.theme.mark(Mark::Warning))], scene.ellipsis());
+    }
+    Rect { y: area.y + taken, height: area.height - taken, ..area }
 }
 
 fn cell<'a>(scene: Scene<'a>, entry: &'a Entry, column: usize, wide: bool) -> Cell<'a> {
@@ -86,7 +95,7 @@ fn repetitions_width(visible: &[&Entry]) -> u16 {
     )
 }
 
-fn kinds_words(kinds: Kinds) -> String {
+pub(super) fn kinds_words(kinds: Kinds) -> String {
     match kinds {
         Kinds::All => String::new(),
         Kinds::Only(_) => format!("   {}", t!("{kind} only", kind = kinds.word())),
@@ -98,8 +107,7 @@ fn count(n: usize) -> String {
 }
 
 /// `following`, or `frozen, 12 newer  f follows`.
-fn follow_state(scene: Scene<'_>) -> Vec<Piece<'static>> {
-    let event_log = &scene.model.cluster.event_log;
+pub(super) fn follow_state(scene: Scene<'_>, event_log: &EventLog) -> Vec<Piece<'static>> {
     let theme = scene.theme;
     if event_log.follow {
         return vec![

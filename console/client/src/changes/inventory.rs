@@ -1,0 +1,192 @@
+//! Reduces Consul's lists to names and versions, and compares them. Values and secrets are skipped while decoding.
+
+use std::collections::{BTreeMap, HashMap};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::io::{BufReader, Read};
+
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use shared_api::changes::{Action, Kind, Object};
+use shared_cluster::health::SERF_HEALTH;
+
+/// A longer list fails to decode.
+const BODY_BYTES_MAX: u64 = 64 << 20;
+
+pub(super) type Decode = fn(&mut dyn Read) -> serde_json::Result<Inventory>;
+
+/// The objects of a list, keyed without their names, which can change.
+#[derive(Debug, Default)]
+pub(super) struct Inventory(HashMap<Object, State>);
+
+#[derive(Debug, PartialEq)]
+struct State {
+    name: String,
+    /// Differs after an update. A key's is the index up to which its writes are reported.
+    version: u64,
+}
+
+impl FromIterator<(Object, u64)> for Inventory {
+    fn from_iter<I: IntoIterator<Item = (Object, u64)>>(objects: I) -> Self {
+        let split = |(mut object, version): (Object, u64)| {
+            let name = std::mem::take(&mut object.name);
+            (object, State { name, version })
+        };
+        Self(objects.into_iter().map(split).collect())
+    }
+}
+
+impl Inventory {
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn differences(&self, later: &Self) -> Vec<(Object, Action)> {
+        let mut found = Vec::new();
+        let mut add = |object: &Object, state: &State, action| {
+            found.push((Object { name: state.name.clone(), ..object.clone() }, action));
+        };
+        for (object, state) in &later.0 {
+            match self.0.get(object) {
+                None if object.kind == Kind::Key => add(object, state, Action::Written),
+                None => add(object, state, Action::Created),
+                Some(before) if before != state => add(object, state, Action::Updated),
+                Some(_) => {}
+            }
+        }
+        for (object, state) in self.0.iter().filter(|(object, _)| !later.0.contains_key(object)) {
+            add(object, state, Action::Deleted);
+        }
+        found.sort_by(|(a, _), (b, _)| (&a.node, a.kind, &a.id).cmp(&(&b.node, b.kind, &b.id)));
+        found
+    }
+
+    /// Gives the names of keys their earlier versions, and new ones the index of their list.
+    pub(super) fn inherit_versions(&mut self, earlier: Option<&Self>, index: u64) {
+        for (object, state) in &mut self.0 {
+            state.version = earlier.and_then(|earlier| earlier.0.get(object)).map_or(index, |known| known.version);
+        }
+    }
+
+    /// Takes the higher versions of known keys, and returns them in ascending order.
+    pub(super) fn raise_versions(&mut self, current: Self) -> Vec<(Object, u64)> {
+        let mut raised = Vec::new();
+        for (object, State { version, .. }) in current.0 {
+            if let Some(known) = self.0.get_mut(&object).filter(|known| known.version < version) {
+                known.version = version;
+                raised.push((object, version));
+            }
+        }
+        raised.sort_by_key(|(_, version)| *version);
+        raised
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Node {
+    node: String,
+    address: String,
+    meta: Option<BTreeMap<String, String>>,
+    services: Option<Vec<Row>>,
+    checks: Option<Vec<Row>>,
+}
+
+/// An instance, check, key, token, policy or role.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Row {
+    #[serde(rename = "ID", alias = "CheckID", alias = "AccessorID", alias = "Key")]
+    id: String,
+    #[serde(alias = "ServiceName")]
+    service: String,
+    name: String,
+    description: String,
+    modify_index: u64,
+}
+
+fn rows<T: DeserializeOwned>(body: &mut dyn Read) -> serde_json::Result<std::vec::IntoIter<T>> {
+    let rows: Option<Vec<T>> = serde_json::from_reader(BufReader::new(body.take(BODY_BYTES_MAX)))?;
+    Ok(rows.unwrap_or_default().into_iter())
+}
+
+pub(super) fn nodes(body: &mut dyn Read) -> serde_json::Result<Inventory> {
+    let mut objects = Vec::new();
+    for Node { node, address, meta, services, checks } in rows(body)? {
+        // Consul: this list has no index for a node.
+        objects.push((Object::node(&node), BuildHasherDefault::<DefaultHasher>::new().hash_one((address, meta))));
+        let object = |kind, row: &Row| Object::on_node(kind, &node, &row.id, &row.service);
+        objects.extend(services.iter().flatten().map(|row| (object(Kind::Service, row), row.modify_index)));
+        // The index of a check grows with its results, which are no changes.
+        let checks = checks.iter().flatten().filter(|row| row.id != SERF_HEALTH);
+        objects.extend(checks.map(|row| (object(Kind::Check, row), 0)));
+    }
+    Ok(objects.into_iter().collect())
+}
+
+pub(super) fn acl(kind: Kind, body: &mut dyn Read) -> serde_json::Result<Inventory> {
+    let object = |row: Row| {
+        let name = if kind == Kind::Token { row.description } else { row.name };
+        (Object::of_acl(kind, row.id, &name), row.modify_index)
+    };
+    Ok(rows(body)?.map(object).collect())
+}
+
+pub(super) fn key_names(body: &mut dyn Read) -> serde_json::Result<Inventory> {
+    Ok(rows(body)?.map(|key: String| (Object::key(&key), 0)).collect())
+}
+
+pub(super) fn key_versions(body: &mut dyn Read) -> serde_json::Result<Inventory> {
+    Ok(rows(body)?.map(|row: Row| (Object::key(&row.id), row.modify_index)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn decoded(decode: Decode, body: &Value) -> Inventory {
+        decode(&mut body.to_string().as_bytes()).expect("a list")
+    }
+
+    #[track_caller]
+    fn check(decode: Decode, before: &Value, after: &Value, expected: &[&str]) {
+        let found = decoded(decode, before).differences(&decoded(decode, after));
+        let lines: Vec<_> =
+            found.iter().map(|(object, action)| format!("{action:?} {}:{}", object.id, object.name)).collect();
+        assert_eq!(lines, expected);
+    }
+
+    #[test]
+    fn registrations_differ_and_results_of_checks_do_not() {
+        let node = |address: &str, service: u64, check: u64| {
+            let checks =
+                json!([{"CheckID": "c", "ServiceName": "web", "ModifyIndex": check}, {"CheckID": "serfHealth"}]);
+            let services = json!([{"ID": "w", "Service": "web", "ModifyIndex": service}]);
+            json!([{"Node": "n", "Address": address, "Services": services, "Checks": checks}])
+        };
+        check(nodes, &json!(null), &node("a", 1, 1), &["Created n:", "Created w:web", "Created c:web"]);
+        check(nodes, &node("a", 1, 1), &node("a", 1, 2), &[]);
+        check(nodes, &node("a", 1, 1), &node("b", 2, 1), &["Updated n:", "Updated w:web"]);
+        check(nodes, &node("a", 1, 1), &json!([]), &["Deleted n:", "Deleted w:web", "Deleted c:web"]);
+    }
+
+    #[test]
+    fn a_renamed_token_is_updated() {
+        let token = |description: &str| json!([{"AccessorID": "t", "SecretID": "s", "Description": description}]);
+        check(|body| acl(Kind::Token, body), &token("old"), &token("new"), &["Updated t:new"]);
+    }
+
+    #[test]
+    fn each_write_of_a_key_is_reported_once() {
+        let mut first = decoded(key_names, &json!(["idle", "updated"]));
+        first.inherit_versions(None, 10);
+        let mut second = decoded(key_names, &json!(["idle", "new", "updated"]));
+        second.inherit_versions(Some(&first), 20);
+        assert_eq!(first.differences(&second), [(Object::key("new"), Action::Written)]);
+        let versions =
+            [("idle", 5), ("new", 20), ("updated", 15)].map(|(key, at)| json!({"Key": key, "ModifyIndex": at}));
+        assert_eq!(second.raise_versions(decoded(key_versions, &json!(versions))), [(Object::key("updated"), 15)]);
+        assert_eq!(second.raise_versions(decoded(key_versions, &json!(versions))), []);
+    }
+}

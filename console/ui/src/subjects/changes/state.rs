@@ -1,0 +1,83 @@
+//! The known changes, and how complete they are.
+
+use shared_api::changes::{Change, ChangeKey, ChangeLog, RecentChanges, WINDOW_US};
+use shared_time::WallTime;
+
+use crate::model::table_state::TableState;
+
+/// The news since the last report.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Report {
+    pub origin: Origin,
+    pub recent: RecentChanges,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// `/v1/changes`. The first response of a connection has all changes.
+    Servers { is_first: bool },
+    /// The console compares lists, so it knows no authors, and misses repetitions between two reads.
+    Comparison { unobserved: Vec<Subject> },
+}
+
+/// A list that the console compares.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject {
+    Registrations,
+    KeyNames,
+    KeyUpdates,
+    Tokens,
+    Policies,
+    Roles,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Changes {
+    log: ChangeLog,
+    /// The changes of `log`, newest first.
+    pub(super) rows: Vec<Change>,
+    pub(super) table: TableState<ChangeKey>,
+    /// The last report, without its changes.
+    pub(super) coverage: Option<Report>,
+}
+
+impl Changes {
+    pub(crate) fn apply(&mut self, mut report: Report, now: WallTime) {
+        let is_whole = report.origin == Origin::Servers { is_first: true };
+        if is_whole {
+            self.log = ChangeLog::default();
+        }
+        // The servers' clock may differ from this one, and their `since` follows it.
+        let start = match report.origin {
+            Origin::Servers { .. } => report.recent.since.min(hour_before(now)),
+            Origin::Comparison { .. } => hour_before(now),
+        };
+        let has_expired = self.rows.last().is_some_and(|oldest| oldest.time < start);
+        let is_outdated = is_whole || has_expired || !report.recent.changes.is_empty();
+        for change in std::mem::take(&mut report.recent.changes) {
+            match report.origin {
+                Origin::Servers { .. } => self.log.replace(change),
+                Origin::Comparison { .. } => self.log.record(change),
+            }
+        }
+        if is_outdated {
+            self.rows = self.log.after(0);
+            self.rows.retain(|change| change.time >= start);
+            self.rows.sort_by_key(|change| change.time);
+            self.rows.reverse();
+            self.table.invalidate();
+        }
+        let recent = &mut report.recent;
+        recent.since = recent.since.max(start);
+        recent.dropped_until = recent.dropped_until.max(self.log.dropped_until()).filter(|until| *until > start);
+        self.coverage = Some(report);
+    }
+
+    pub(super) fn is_compared(&self) -> bool {
+        matches!(self.coverage, Some(Report { origin: Origin::Comparison { .. }, .. }))
+    }
+}
+
+fn hour_before(now: WallTime) -> WallTime {
+    WallTime::from_micros(now.micros() - WINDOW_US)
+}

@@ -1,0 +1,60 @@
+//! The screen of a node's log, with the reasons why it cannot be read.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use shared_text::{format, t};
+
+use super::{Link, NODE_LOG, asks_for_consent, host};
+use crate::model::Model;
+use crate::subjects::events::state::level_word;
+use crate::subjects::events::view::{draw_notes, follow_state, kinds_words};
+use crate::text_width;
+use crate::theme::Part;
+use crate::view::{Scene, filter_line, list, placeholder};
+use crate::widget::panel::Panel;
+use crate::widget::{piece, row};
+
+/// Filter line, borders, header and notes.
+pub(super) fn overhead(model: &Model, _: u16) -> u16 {
+    4 + notes(model).len() as u16
+}
+
+pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let Scene { model, theme, .. } = scene;
+    let log = &model.cluster.node_log;
+    let address = if let Link::Open { address } = &log.link { Some(address.as_str()) } else { None };
+    let state = address.map(|_| follow_state(scene, &log.lines)).unwrap_or_default();
+    filter_line::draw(scene, row(area, 0), buf, &NODE_LOG, &state);
+    let panel = draw_notes(scene, notes(model), area, buf);
+    let level = t!("level {level}+", level = level_word(log.lines.level));
+    let mut title = vec![
+        piece(t!("Log of {node}", node = log.node), theme.part(Part::Strong)),
+        piece(format!("   {level}{}", kinds_words(log.lines.kinds)), theme.part(Part::Text)),
+    ];
+    title.extend(list::order(scene, &NODE_LOG));
+    let hint = address.unwrap_or_default();
+    let inner = Panel { title, note: Vec::new(), hint, focused: scene.focused(&NODE_LOG) }.draw(theme, panel, buf);
+    let text = match log.link {
+        _ if log.lines.shown() > 0 => return list::draw(scene, &NODE_LOG, inner, buf),
+        _ if model.moment.is_some() => t!("not in the history: \\ returns to the present"),
+        _ if !log.lines.is_empty() => t!("no row matches the filter"),
+        Link::Connecting => t!("connecting"),
+        Link::Open { .. } => t!("no new line yet; l shows more levels"),
+        Link::Failed(_) => t!("the agent of this node is out of reach"),
+    };
+    placeholder::draw(scene, inner, text, buf);
+}
+
+/// The next step, then the failed attempts, wrapped.
+fn notes(model: &Model) -> Vec<String> {
+    let Link::Failed(attempts) = &model.cluster.node_log.link else { return Vec::new() };
+    let advice = match host(model) {
+        None => t!("This node is no member of the LAN pool, so its agent is unknown.").to_owned(),
+        Some(host) if asks_for_consent(model) => t!("D tries {host} with your token, and then by ssh.", host),
+        Some(host) => t!("The log needs agent:read, and the HTTP port of {host} or ssh without a prompt.", host),
+    };
+    let attempts = attempts.iter().map(|(address, error)| format!("{address} {}", error.text()));
+    let width = usize::from(model.width.saturating_sub(2));
+    let lines = std::iter::once(advice).chain(attempts).flat_map(|note| text_width::wrap(&format::clean(&note), width));
+    lines.take(usize::from(model.body_height() / 2)).collect()
+}
