@@ -20,6 +20,7 @@ mod first_line;
 mod fixture;
 mod hashicorp_elections;
 mod history;
+mod inquiries;
 mod key_history;
 mod key_values;
 mod kinds;
