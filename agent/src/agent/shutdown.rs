@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use agent_config::Config;
-use agent_raft::Operation;
+use agent_raft::{ChangeError, Operation};
 use shared_events::consul_server::ConsulServer;
 use shared_events::{AgentEvent, Role};
 use tokio::sync::oneshot;
@@ -124,7 +124,14 @@ impl Running {
             return;
         }
         let removal = Operation::Remove(raft.id().as_u128());
-        match timeout(REMOVAL_MAX, raft.operate(removal, REMOVAL_MAX)).await {
+        let removed = async {
+            match raft.operate(removal, REMOVAL_MAX).await {
+                // An election may have interrupted it, and a second removal does no harm.
+                Err(ChangeError::Unknown(_)) => raft.operate(removal, REMOVAL_MAX).await,
+                result => result,
+            }
+        };
+        match timeout(REMOVAL_MAX, removed).await {
             Ok(Ok(_)) => {
                 raft.reconfiguration().disable_elections();
                 tracing::info!(target: "agent.server", "this server is no longer part of the Raft configuration");

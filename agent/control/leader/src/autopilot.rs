@@ -12,7 +12,7 @@ use agent_gossip::{Gossip, NEW_LEADER};
 use agent_raft::{ChangeError, Follower, Raft};
 use agent_runtime::clock;
 use agent_store::command::{AutopilotCommand, AutopilotFields};
-use shared_events::{MemberState, RaftState};
+use shared_events::{MemberState, RaftPeer, RaftState};
 use tokio::time::sleep;
 use uuid::Uuid;
 
@@ -55,12 +55,12 @@ impl Autopilot {
     }
 
     /// Returns only when gossip or Raft ends.
-    pub(super) async fn run(&self, duties: &Duties) {
+    pub(super) async fn run(&self, duties: &Duties, inherited_peers: Vec<RaftPeer>) {
         let mut members = duties.members.clone();
         let mut state = duties.raft.clone();
         let mut lost = self.raft.reconfiguration().lost_voters();
         let (config_index, config) = self.stored_config(&duties.backend).await;
-        let planner = VoterPlanner::default();
+        let planner = VoterPlanner::new(inherited_peers);
         let health = HealthHistory::default();
         let mut leadership = Leadership { planner, health, config, config_index };
         loop {

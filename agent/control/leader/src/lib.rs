@@ -26,7 +26,7 @@ use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_sessions::SessionTimers;
 use shared_events::consul_server::ConsulServer;
-use shared_events::{MemberState, RaftState, Role};
+use shared_events::{MemberState, RaftPeer, RaftState, Role};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{error, info};
@@ -83,6 +83,7 @@ impl Duties {
     async fn run(self) {
         let mut raft = self.raft.clone();
         let mut announced = None;
+        let mut inherited_peers = Vec::new();
         loop {
             let state = raft.borrow_and_update().clone();
             let is_leader = self.is_leader(&state);
@@ -107,13 +108,16 @@ impl Duties {
                     }
                     () = cluster_id::assign(&self.backend) => return,
                     () = self.reconcile_catalog() => return,
-                    () = self.run_autopilot() => return,
+                    () = self.run_autopilot(std::mem::take(&mut inherited_peers)) => return,
                     () = session_expiry::expire_sessions(&self.backend, &self.session_timers) => return,
                     () = history_expiry::expire_versions(&self.backend) => return,
                     () = self.run_access_control() => return,
                 }
-            } else if raft.changed().await.is_err() {
-                return;
+            } else {
+                inherited_peers = state.peers;
+                if raft.changed().await.is_err() {
+                    return;
+                }
             }
         }
     }
@@ -149,9 +153,9 @@ impl Duties {
         }
     }
 
-    async fn run_autopilot(&self) {
+    async fn run_autopilot(&self, inherited_peers: Vec<RaftPeer>) {
         match &self.autopilot {
-            Some(autopilot) => autopilot.run(self).await,
+            Some(autopilot) => autopilot.run(self, inherited_peers).await,
             None => std::future::pending().await,
         }
     }

@@ -98,6 +98,12 @@ pub struct Plan {
 }
 
 impl VoterPlanner {
+    /// Takes the configuration from before the election. A leader that leaves has its successor remove it before the
+    /// first plan, and must not be taken for a new server.
+    pub fn new(inherited_peers: Vec<RaftPeer>) -> Self {
+        Self { peers: inherited_peers, ..Self::default() }
+    }
+
     pub fn plan(
         &mut self,
         now: Moment,

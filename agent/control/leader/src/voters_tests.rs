@@ -296,6 +296,14 @@ fn a_server_that_an_operator_removed_is_not_added_again_at_once() {
 }
 
 #[test]
+fn a_server_that_was_removed_before_the_first_plan_is_not_added_again_at_once() {
+    let mut world = World::of(&[1, 2, 3]);
+    world.planner = VoterPlanner::new(world.peers.clone());
+    world.peers.retain(|peer| peer.node != "n3");
+    world.check(0, None);
+}
+
+#[test]
 fn a_server_that_left_is_added_as_soon_as_it_is_back() {
     let mut world = World::of(&[1, 2, 3]);
     world.check(0, None);

@@ -1,5 +1,4 @@
-//! Membership changes and leadership transfers, executed on the leader. `leader` and operators request them; only one
-//! task changes the configuration.
+//! Membership changes and leadership transfers, executed on the leader. `leader` and operators request them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -23,7 +22,7 @@ use super::peer_directory::PeerDirectory;
 use super::stranger_log::StrangerLog;
 use crate::election::timing::Timing;
 use crate::storage::OpenRaft;
-use crate::types::{LogId, Peer, ServerId, consul_index};
+use crate::types::{Config, LogId, Peer, ServerId, consul_index};
 
 /// A change is two entries, each acknowledged by a majority. Slow links and disks add to this and the next limit.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,7 +35,7 @@ pub enum ChangeError {
     /// Nothing changed.
     #[error("not the leader")]
     NotLeader,
-    /// Nothing changed; retry once the current change is complete.
+    /// Another change or the first entry of a new leader is in the way. A retry is safe.
     #[error("another change of the Raft configuration is in progress")]
     Busy,
     /// Nothing changed.
@@ -179,13 +178,7 @@ impl Reconfiguration {
             let changed = self.within(CHANGE_TIMEOUT, self.core.change_membership(change, false)).await;
             match changed {
                 Ok(Ok(_)) => Ok(()),
-                Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Err(ChangeError::NotLeader),
-                Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
-                    ChangeMembershipError::InProgress(_),
-                )))) => Err(ChangeError::Busy),
-                Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error)))) => {
-                    Err(ChangeError::Refused(error.to_string()))
-                }
+                Ok(Err(RaftError::APIError(error))) => Err(change_error(error)),
                 Ok(Err(error)) => Err(ChangeError::Unknown(error.to_string())),
                 Err(waited) => Err(ChangeError::Unknown(format!("no answer from Raft within {waited:.0?}"))),
             }
@@ -234,6 +227,7 @@ impl Reconfiguration {
             return Err(ChangeError::Refused(format!("server {id} is no other voter")));
         }
         let is_candidate = |f: &Follower| voters.contains(&f.id.into()) && to.is_none_or(|id| id == f.id.into());
+        self.await_first_answer(is_candidate).await;
         let mut followers = self.followers();
         followers.retain(|f| is_candidate(f) && self.answers(f));
         followers.sort_by_key(|f| (self.state.borrow().is_outvoted(&f.id.to_string()), std::cmp::Reverse(f.matched)));
@@ -249,6 +243,17 @@ impl Reconfiguration {
         })))
     }
 
+    /// Gives a new leader the time to hear from one of the candidates.
+    async fn await_first_answer(&self, is_candidate: impl Fn(&Follower) -> bool) {
+        let has_no_answer = || {
+            let mut candidates = self.followers().into_iter().filter(&is_candidate).peekable();
+            candidates.peek().is_some() && candidates.all(|follower| follower.last_contact.is_none())
+        };
+        let mut metrics = self.core.metrics();
+        let answer = async { while has_no_answer() && metrics.changed().await.is_ok() {} };
+        let _ = timeout(self.timing.current().silence(), answer).await;
+    }
+
     /// Whether a server answers at `address`. An open connection is no proof: the process may have been killed a moment
     /// ago.
     async fn is_running(&self, address: SocketAddr) -> bool {
@@ -258,6 +263,18 @@ impl Reconfiguration {
             .await;
         // Raft refuses an empty message, which is an answer too.
         matches!(answer, Ok(_) | Err(Error::Refused { .. }))
+    }
+}
+
+fn change_error(error: ClientWriteError<Config>) -> ChangeError {
+    use ChangeMembershipError::{InProgress, UncommittedLeaderLog};
+    match error {
+        ClientWriteError::ForwardToLeader(_) => ChangeError::NotLeader,
+        // The precondition of the second entry fails if autopilot has completed the joint configuration first.
+        ClientWriteError::ChangeMembershipError(InProgress(_) | UncommittedLeaderLog(_))
+        | ClientWriteError::PreconditionFailed(_) => ChangeError::Busy,
+        ClientWriteError::ChangeMembershipError(error) => ChangeError::Refused(error.to_string()),
+        ClientWriteError::LogEntryDiscarded(_) => ChangeError::Unknown(error.to_string()),
     }
 }
 

@@ -17,6 +17,7 @@ use crate::membership::changes::ChangeError;
 use crate::node::Raft;
 
 const AGAIN: Duration = Duration::from_millis(150);
+const HOLD: Duration = Duration::from_secs(5);
 const TRIES: u32 = 40;
 /// Maximum lag at which a learner is promoted.
 const BEHIND_MAX: u64 = 50;
@@ -57,6 +58,21 @@ impl Operator {
         if let Some(raft) = leader(&self.running) {
             self.spawn(async move { drop(raft.reconfiguration().transfer_leadership(None).await) });
         }
+    }
+
+    /// Sends each request as soon as the one before has made a new leader.
+    pub(crate) async fn relay(&self) -> Result<(), ChangeError> {
+        let servers: Vec<Raft> = held(&self.running).iter().flatten().cloned().collect();
+        let mut last = leader(&self.running).ok_or(ChangeError::NotLeader)?;
+        for next in servers.iter().cycle().take(2 * servers.len()) {
+            if next.id() != last.id() {
+                last.operate(Operation::Transfer(Some(next.id().as_u128())), HOLD).await?;
+                last = next.clone();
+            }
+        }
+        last.operate(Operation::Remove(last.id().as_u128()), HOLD).await?;
+        held(&self.removed).push(last.id());
+        Ok(())
     }
 
     pub(crate) fn add(&self, id: Uuid, name: String, address: String) {

@@ -81,6 +81,8 @@ pub(crate) enum Fault {
     Lasting(Conditions),
     /// All connections of the leader are reset while it runs on.
     FalseDeath,
+    /// The leadership goes around without a pause, and the last leader leaves. No request may fail.
+    Relay,
 }
 
 impl fmt::Display for Fault {

@@ -66,6 +66,11 @@ fn leaders_hand_over_while_servers_come_and_go() {
 }
 
 #[test]
+fn a_leader_accepts_transfers_and_removals_from_its_first_moment() {
+    check(vec![(300, Fault::Add(3)), (2_500, Fault::Relay)]);
+}
+
+#[test]
 fn all_servers_come_back_with_new_addresses_and_then_with_each_others() {
     check(vec![
         (1_500, Fault::Move(vec![0, 1, 2])),

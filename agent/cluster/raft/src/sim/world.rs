@@ -437,6 +437,12 @@ impl World {
                     self.violation(format!("a false death: {failure}"));
                 }
             }
+            Fault::Relay => {
+                self.machines.iter().for_each(|machine| seams::slow(&machine.name, Some(5..=40)));
+                if let Err(error) = self.operator.relay().await {
+                    self.violation(format!("a request to a new leader failed: {error}"));
+                }
+            }
             Fault::Probe => {
                 if let Err(step) = probe::run(&self.running, self.rng.random()).await {
                     self.violation(format!("the probe failed: {step}\n{}", self.states()));

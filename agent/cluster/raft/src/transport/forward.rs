@@ -36,7 +36,6 @@ pub(crate) async fn operate(
             None => Err(ChangeError::NotLeader),
         };
         match result {
-            // Nothing changed.
             Err(error @ (ChangeError::NotLeader | ChangeError::Busy)) if clock::now() < until => {
                 // Raft has ended here: the state will not change any more.
                 if let Ok(Err(_)) = timeout(RETRY_INTERVAL, state.changed()).await {
