@@ -7,6 +7,7 @@ import shutil
 import signal
 import sys
 import tempfile
+import textwrap
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
@@ -17,8 +18,6 @@ from conformance.compare import Result, Verdict
 from lab import hosts, programs
 
 HERE = Path(__file__).resolve().parent
-# Consul has races of its own. A scenario starts again if nothing failed but Consul, at an expectation that Quorate met.
-ATTEMPTS_MAX = 3
 # Marks the directory of a scenario as one that a later run may delete.
 MARK = ".conformance"
 
@@ -84,21 +83,20 @@ def main() -> int:
             signal.signal(number, interrupt)
 
     def run(scenario: steps.Scenario, directory: Path) -> list[Result]:
-        for attempt in range(1, ATTEMPTS_MAX + 1):
+        earlier: list[Result] = []
+        while True:
             side.end_if_interrupted()
             shutil.rmtree(directory, ignore_errors=True)
             directory.mkdir(parents=True, exist_ok=True)
             (directory / MARK).touch()
             began = time.monotonic()
-            results = compare.run(scenario, consul, agent, known, additions, directory)
-            repeats = attempt < ATTEMPTS_MAX and {one.verdict for one in results if one.has_failed()} == {
-                Verdict.CONSUL
-            }
-            text = report(scenario, results, time.monotonic() - began, args.verbose)
-            print(f"{text}; repeating it\n" if repeats else f"{text}\n", end="", flush=True)
-            if not repeats:
-                break
-        return results
+            results = compare.run(scenario, consul, agent, known, additions, directory, earlier)
+            text = report(scenario, results, time.monotonic() - began, args.verbose) + "\n"
+            if not compare.is_repeated(results, earlier):
+                print(text, end="", flush=True)
+                return results
+            earlier.append(results[-1])
+            print(textwrap.indent(text, f"attempt {len(earlier)}: "), end="", flush=True)
 
     with tempfile.TemporaryDirectory(prefix="conformance-") as temporary, ThreadPoolExecutor(args.jobs) as pool:
         top = (args.out or Path(temporary)).resolve()

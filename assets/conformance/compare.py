@@ -20,6 +20,8 @@ from lab.hosts import Lab
 READ_RETRY_S = 6
 # Later failures mostly follow from the first ones, and each may cost a time-out.
 FAILURES_MAX = 10
+# Consul has races of its own, so a scenario starts again if its first failure may be one of them.
+ATTEMPTS_MAX = 5
 LAB_PREFIX = f"conformance-{os.getpid()}-"
 
 
@@ -68,9 +70,14 @@ class Result:
     step: Step
     verdict: Verdict
     lines: list[str]
+    # Quorate's answer, if it meets the step's expectations and differs from Consul's: either side may be the odd one.
+    disputed: Answer | None = None
 
     def has_failed(self) -> bool:
         return self.verdict not in (Verdict.PASS, Verdict.KNOWN)
+
+    def may_be_consuls_race(self) -> bool:
+        return self.verdict is Verdict.CONSUL or self.disputed is not None
 
 
 def unmet(step: Step, answer: Answer) -> Iterator[str]:
@@ -105,10 +112,20 @@ def judge(step: Step, consul: Answer, quorate: Answer, known: Known | None, addi
     if consul.seen.get("exit") == quorate.seen.get("exit") == "timeout":
         lines.append("the command timed out on both sides")
     if not lines:
-        return Result(step, Verdict.STALE if known else Verdict.PASS, lines)
+        return Result(step, Verdict.STALE, lines, quorate) if known else Result(step, Verdict.PASS, lines)
     if known and known.explains(lines):
         return Result(step, Verdict.KNOWN, lines)
-    return Result(step, Verdict.CONSUL if theirs and not ours else Verdict.DIFF, lines)
+    if ours:
+        return Result(step, Verdict.DIFF, lines)
+    return Result(step, Verdict.CONSUL, lines) if theirs else Result(step, Verdict.DIFF, lines, quorate)
+
+
+def judge_all(
+    step: Step, consul: Answer, answers: Sequence[Answer], known: Known | None, additions: list[later.Addition]
+) -> Result:
+    """Judges Quorate's answer, and its disputed ones of earlier attempts: a repetition must not hide a race of ours."""
+    results = [judge(step, consul, answer, known, additions) for answer in answers]
+    return next((one for one in results if one.has_failed()), results[0])
 
 
 def retry_s(step: Step) -> float:
@@ -118,6 +135,12 @@ def retry_s(step: Step) -> float:
     return READ_RETRY_S if step.kind in reads and re.match(reads[step.kind], step.what) else 0
 
 
+def is_repeated(results: Sequence[Result], earlier: Sequence[Result]) -> bool:
+    """`earlier` has the failure that ended each earlier attempt."""
+    first = next((one for one in results if one.has_failed()), None)
+    return first is not None and first.may_be_consuls_race() and len(earlier) + 1 < ATTEMPTS_MAX
+
+
 def run(
     scenario: Scenario,
     consul: str,
@@ -125,8 +148,9 @@ def run(
     known: dict[Step, Known],
     additions: list[later.Addition],
     directory: Path,
+    earlier: Sequence[Result],
 ) -> list[Result]:
-    """Stops early where the list says so, where Consul fails, and after too many differences."""
+    """Stops early for another attempt, where Consul fails, and after too many differences."""
     results: list[Result] = []
     with contextlib.ExitStack() as stack:
         sides = []
@@ -139,14 +163,16 @@ def run(
         pool = stack.enter_context(ThreadPoolExecutor(2))
         for step in scenario.steps:
             deadline = time.monotonic() + retry_s(step)
+            disputed = [one.disputed for one in earlier if one.step is step and one.disputed]
             while True:
                 first, second = pool.map(Side.do, sides, [step, step])
-                result = judge(step, first, second, known.get(step), additions)
+                result = judge_all(step, first, [second, *disputed], known.get(step), additions)
                 is_final = time.monotonic() >= deadline or any(side.has_exited(step.host) for side in sides)
                 if is_final or not result.has_failed():
                     break
                 time.sleep(0.25)
             results.append(result)
-            if result.verdict is Verdict.CONSUL or sum(one.has_failed() for one in results) >= FAILURES_MAX:
+            has_too_many = sum(one.has_failed() for one in results) >= FAILURES_MAX
+            if has_too_many or result.verdict is Verdict.CONSUL or is_repeated(results, earlier):
                 break
     return results

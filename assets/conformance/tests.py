@@ -1,5 +1,7 @@
 """Tests of the comparison itself: it must see differences, and its list of known ones must not rot."""
 
+import contextlib
+import io
 import subprocess
 import tempfile
 import unittest
@@ -8,8 +10,19 @@ from typing import Any
 from unittest import mock
 
 from conformance import later, normalise
-from conformance.compare import Known, StaleEntryError, Verdict, judge, known_steps
+from conformance.compare import (
+    ATTEMPTS_MAX,
+    Known,
+    StaleEntryError,
+    Verdict,
+    is_repeated,
+    judge,
+    judge_all,
+    known_steps,
+)
 from conformance.sequence import generate
+from conformance.sequence.__main__ import RUNS_MAX, decide
+from conformance.sequence.lockstep import Outcome
 from conformance.sequence.shrink import shrink
 from conformance.side import Side
 from conformance.steps import Answer, Scenario, Step
@@ -109,6 +122,27 @@ class Judging(unittest.TestCase):
             self.assertEqual(result.verdict, verdict, result)
             self.assertEqual(result.has_failed(), verdict not in (Verdict.PASS, Verdict.KNOWN))
 
+    def test_only_a_failure_that_consul_may_have_caused_is_repeated(self) -> None:
+        for consul, quorate, repeats in [
+            (answer(200), answer(200), False),
+            (answer(500), answer(200), True),
+            (answer(200, "odd"), answer(200), True),
+            (answer(200), answer(500), False),
+            (answer(500), answer(500), False),
+        ]:
+            results = [judge(Step("http", status=200), consul, quorate, None, [])]
+            self.assertEqual(is_repeated(results, []), repeats, results)
+            self.assertFalse(is_repeated(results, results * (ATTEMPTS_MAX - 1)))
+
+    def test_a_repetition_excuses_a_race_of_consul_and_none_of_quorate(self) -> None:
+        step = Step("http")
+        usual = answer(200)
+        odd = answer(200, "odd")
+        for consul, quorate, verdict in [(odd, usual, Verdict.PASS), (usual, odd, Verdict.DIFF)]:
+            disputed = judge(step, consul, quorate, None, []).disputed
+            assert disputed
+            self.assertEqual(judge_all(step, usual, [usual, disputed], None, []).verdict, verdict)
+
     def test_only_listed_additions_are_left_out(self) -> None:
         additions = later.load(Path(__file__).with_name("later.toml").read_text())
         check = {"Name": "c", "Interval": "1s"}
@@ -183,6 +217,20 @@ class Sequences(unittest.TestCase):
     def test_a_seed_decides_the_case(self) -> None:
         self.assertEqual(generate.draw_case(7, 50), generate.draw_case(7, 50))
         self.assertNotEqual(generate.draw_case(7, 50), generate.draw_case(9, 50))
+
+    def test_a_sequence_fails_if_a_difference_repeats_or_no_run_passes(self) -> None:
+        case = generate.draw_case(0, 5)
+        same = Outcome(case)
+        differs = Outcome(case, ["answer.status: Consul 200, Quorate 500"])
+        void = Outcome(case, ["Consul fails: timed out"], is_void=True)
+        for runs, last in [
+            ([differs, differs, same], same),
+            ([differs, void, differs, differs, same], differs),
+            ([void, void, void, same], same),
+            ([void] * RUNS_MAX + [same], void),
+        ]:
+            with contextlib.redirect_stdout(io.StringIO()):
+                self.assertIs(decide(mock.Mock(side_effect=runs), 0, 5), last)
 
     def test_shrinking_leaves_the_steps_and_fields_that_matter(self) -> None:
         def fails(case: generate.Case) -> bool:

@@ -7,7 +7,6 @@ from conformance.steps import (
     restart,
     section,
     signal,
-    sleep,
     start,
     stop,
     wait,
@@ -56,7 +55,7 @@ section("a second signal does not wait for the leave")
 restart("n2")
 wait(cli("n2", "members"), until="two", timeout=5)
 signal("n2", "INT")
-sleep(0.3)
+log("n2", ["Gracefully shutting down agent"])
 stop("n2", "INT")
 
 section("SIGHUP reloads")

@@ -2,6 +2,7 @@
 
 import argparse
 import itertools
+import math
 import re
 import signal
 import sys
@@ -20,8 +21,9 @@ from conformance.sequence.shrink import shrink
 from lab import programs
 from lab.isolation import isolate
 
-# A difference must show this often in a row: Consul has races of its own.
+# A difference must show this often: Consul has races of its own.
 SIGHTINGS_MIN = 3
+RUNS_MAX = 6
 LINES_MAX = 8
 INTERRUPTED = threading.Event()
 
@@ -33,9 +35,9 @@ def parse() -> argparse.Namespace:
         "assets/conformance/sequences", description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter
     )
     parser.add_argument("--agent", type=programs.executable, help="another program than the release build")
-    parser.add_argument("--seconds", type=float, default=60, help="begin no sequence after this time")
+    parser.add_argument("--seconds", type=float, default=math.inf, help="begin no sequence after this time")
     parser.add_argument("--seed", type=int, default=0, help="of the first sequence; the next ones count up")
-    parser.add_argument("--count", type=int, help="the most sequences")
+    parser.add_argument("--count", type=int, default=24, help="of sequences")
     parser.add_argument("--steps", type=int, default=50, help="of a sequence")
     parser.add_argument("--jobs", type=int, default=6, help="sequences at a time")
     parser.add_argument("--shrink", type=int, default=100, help="the most runs to shrink each kind of difference")
@@ -53,28 +55,42 @@ def describe(title: str, outcome: Outcome) -> str:
     return "\n".join([f"{title}, {'with' if outcome.case.has_acls else 'without'} ACLs", *steps, *lines])
 
 
-def explore(run: Run, args: argparse.Namespace) -> tuple[dict[int, Outcome], list[int]]:
-    """Returns the outcomes by seed, and the seeds whose difference repeats."""
-    seeds = itertools.islice(itertools.count(args.seed), args.count)
+def decide(run: Run, seed: int, steps: int) -> Outcome:
+    """Repeats a sequence until it passes as a whole, or until the same step has differed `SIGHTINGS_MIN` times."""
+    sightings = Counter[int]()
+    for number in range(1, RUNS_MAX + 1):
+        outcome = run(draw_case(seed, steps))
+        outcome.is_unsteady = bool(sightings)
+        if not outcome.lines or INTERRUPTED.is_set():
+            break
+        print(f"run {number} of seed {seed}, {first_difference(outcome)}", flush=True)
+        if not outcome.is_void:
+            sightings[len(outcome.case.steps)] += 1
+        if SIGHTINGS_MIN in sightings.values():
+            break
+    return outcome
+
+
+def first_difference(outcome: Outcome) -> str:
+    steps = outcome.case.steps
+    return f"step {len(steps)}: {outcome.lines[0]}\n    at {steps[-1] if steps else 'the start'}"
+
+
+def explore(run: Run, args: argparse.Namespace) -> dict[int, Outcome]:
+    """Returns the outcomes by seed."""
+    seeds = iter(range(args.seed, args.seed + args.count))
     deadline = time.monotonic() + args.seconds
     outcomes = {}
-    failing = []
 
     def work(_job: int) -> None:
         for seed in itertools.takewhile(lambda _: time.monotonic() < deadline and not INTERRUPTED.is_set(), seeds):
-            outcomes[seed] = outcome = run(draw_case(seed, args.steps))
-            if not outcome.lines or INTERRUPTED.is_set():
-                continue
-            repeats = all(kind_of(run(outcome.case)) == kind_of(outcome) for _ in range(SIGHTINGS_MIN - 1))
-            if repeats:
-                failing.append(seed)
-            last = outcome.case.steps[-1] if outcome.case.steps else "the start"
-            verdict = "differs" if repeats else "is unsteady"
-            print(f"seed {seed} {verdict} at {last}\n    {outcome.lines[0]}", flush=True)
+            outcomes[seed] = outcome = decide(run, seed, args.steps)
+            if outcome.lines and not INTERRUPTED.is_set():
+                print(f"DIFF seed {seed}, {first_difference(outcome)}", flush=True)
 
     with ThreadPoolExecutor(args.jobs) as pool:
         list(pool.map(work, range(args.jobs)))
-    return outcomes, failing
+    return outcomes
 
 
 def smallest(found: Outcome, run: Run, args: argparse.Namespace) -> Outcome:
@@ -86,7 +102,7 @@ def smallest(found: Outcome, run: Run, args: argparse.Namespace) -> Outcome:
         found = min(alike, key=lambda it: len(repr(it.case)), default=found)
         return found.case if alike else None
 
-    if found.case.steps:
+    if found.case.steps and not found.is_void:
         shrink(found.case, find_failure, args.jobs, args.shrink)
     return found
 
@@ -99,19 +115,20 @@ def main() -> int:
     for number in signal.SIGINT, signal.SIGTERM:
         signal.signal(number, lambda *_: INTERRUPTED.set())
     run = partial(lockstep.run, consul=consul, agent=agent, judge=Judge())
-    outcomes, failing = explore(run, args)
+    outcomes = explore(run, args)
+    failing = [seed for seed, outcome in outcomes.items() if outcome.lines]
     longest_first = sorted(failing, key=lambda seed: -len(outcomes[seed].case.steps))
     for seed in {kind_of(outcomes[seed]): seed for seed in longest_first}.values():
-        print(describe(f"DIFF seed {seed}", smallest(outcomes[seed], run, args)), flush=True)
+        print(describe(f"the steps of seed {seed}", smallest(outcomes[seed], run, args)), flush=True)
     for name, count in sum((it.known for it in outcomes.values()), Counter[str]()).most_common():
         print(f"{count:>6} known: {name}")
     steps = sum(len(it.case.steps) for it in outcomes.values())
-    passed = sum(not it.lines for it in outcomes.values())
-    print(f"{len(outcomes)} sequences, {steps} steps, {len(outcomes) - passed - len(failing)} unsteady")
-    print(f"{passed} passed, {len(failing)} failed")
+    unsteady = sum(it.is_unsteady and not it.lines for it in outcomes.values())
+    print(f"{len(outcomes)} sequences, {steps} steps, {unsteady} unsteady")
+    print(f"{len(outcomes) - len(failing)} passed, {len(failing)} failed")
     if INTERRUPTED.is_set():
         return 130
-    return 1 if failing or 2 * passed <= len(outcomes) else 0
+    return 1 if failing or 2 * unsteady >= len(outcomes) else 0
 
 
 if __name__ == "__main__":

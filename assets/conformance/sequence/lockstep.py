@@ -22,6 +22,10 @@ from lab.launcher import ExitedError
 class SideError(Exception):
     """An agent has exited, or does not answer."""
 
+    def __init__(self, side: str, cause: Exception) -> None:
+        super().__init__(f"{side} fails: {cause}")
+        self.side = side
+
 
 @dataclass
 class Outcome:
@@ -30,6 +34,10 @@ class Outcome:
     # The differences after the last of them that have no verdict.
     lines: list[str] = field(default_factory=list)
     known: Counter[str] = field(default_factory=Counter)
+    # Only Consul has exited or stopped answering, which says nothing about Quorate.
+    is_void: bool = False
+    # An earlier run of the case has differed.
+    is_unsteady: bool = False
 
 
 class Pair:
@@ -44,7 +52,7 @@ class Pair:
         calls = {name: thread.submit(call, cluster) for name, (cluster, thread) in self.sides.items()}
         for name, running in calls.items():
             if isinstance(error := running.exception(), OSError | ExitedError | TimeoutExpired):
-                raise SideError(f"{name} fails: {error}")
+                raise SideError(name, error)
         return calls["Consul"].result(), calls["Quorate"].result()
 
     def settle(self, host: str, judge: Judge) -> list[str]:
@@ -63,7 +71,8 @@ class Pair:
 def run(case: Case, consul: str, agent: str, judge: Judge) -> Outcome:
     outcome = Outcome(replace(case, steps=()))
     with contextlib.ExitStack() as stack:
-        pair = Pair(stack, {"Consul": consul, "Quorate": agent}, case.has_acls)
+        # If both sides fail, the first is reported.
+        pair = Pair(stack, {"Quorate": agent, "Consul": consul}, case.has_acls)
         try:
             pair.both(methodcaller("form"))
             for count, step in enumerate(case.steps, 1):
@@ -83,4 +92,5 @@ def run(case: Case, consul: str, agent: str, judge: Judge) -> Outcome:
                     return replace(outcome, lines=of_state)
         except SideError as error:
             outcome.lines = [str(error)]
+            outcome.is_void = error.side == "Consul"
     return outcome
