@@ -186,7 +186,10 @@ def migrations(agents: dict[str, str], console: str, args: argparse.Namespace) -
             else:
                 migration_faults.run(site, *cases[name])
         except (ProcedureError, TimeoutError) as error:
-            print(f"{name} FAILED: {error}", *getattr(error, "__notes__", []), sep="\n", file=sys.stderr, flush=True)
+            # The console's output ends with the cause.
+            *before, cause = str(error).strip().split("\n")
+            lines = [*before, f"FAILED {name}: {cause}", *getattr(error, "__notes__", [])]
+            print("\n".join(lines), file=sys.stderr, flush=True)
             return False
         return True
 

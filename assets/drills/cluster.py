@@ -162,6 +162,23 @@ class Cluster(Launcher):
         until("the far leader answers", lambda: self.ask(f"status/leader?dc={self.far_datacenter}"))
         until("the near leader answers", lambda: self.ask(f"status/leader?dc={self.datacenter}", "n6"))
 
+    def await_pools(self) -> None:
+        """Waits until the running agents know each other. One that joins a pool late misses a change of the keyring."""
+        hosts = filter(self.is_running, (*SERVERS, CLIENT, OPERATOR, *FAR_SERVERS))
+        agents = {it: until(f"{it} answers", partial(self.ask, "agent/self", it))["Config"] for it in hosts}
+        servers = [host for host, own in agents.items() if own["Server"]]
+
+        def knows(host: str, path: str, others: Sequence[str]) -> bool:
+            alive = {it["Addr"] for it in self.ask(path, host) or [] if it["Status"] == 1}
+            return alive.issuperset(map(address, others))
+
+        for host, own in agents.items():
+            near = [it for it in agents if agents[it]["Datacenter"] == own["Datacenter"]]
+            until(f"{host} knows its LAN pool", partial(knows, host, "agent/members", near))
+        for host in servers:
+            # If gossip misses a server, it learns of the others by a push/pull, which the WAN pool has once a minute.
+            until(f"{host} knows the WAN pool", partial(knows, host, "agent/members?wan=1", servers), 150)
+
     def rotate_keyring(self) -> None:
         """Leaves the old key in the configuration, so that only the keyring has the right one."""
 
@@ -171,6 +188,7 @@ class Cluster(Launcher):
                 raise ChildProcessError(done.stdout + done.stderr)
             return True
 
+        self.await_pools()
         # Consul gossips a query to members at random, so now and then one misses it, and the command fails.
         for flag in (f"-install={ROTATED_KEY}", f"-use={ROTATED_KEY}", f"-remove={GOSSIP_KEY}"):
             wait_for(f"keyring {flag}", partial(change, flag), every_s=1, retry_on=(ChildProcessError,))

@@ -504,6 +504,7 @@ def rotate_ca(reader: Reader) -> None:
 def rotate_gossip_key(reader: Reader) -> None:
     cluster = reader.cluster
     cluster.form()
+    cluster.await_pools()
     reader.workload.start()
     key = reader.quote(ROTATE_KEY, "agent keygen").strip()
     reader.words |= {"OLD_KEY": GOSSIP_KEY, "NEW_KEY": key}

@@ -131,7 +131,8 @@ class Reader:
         done = self.cluster.run(host, "enter", *bash, seconds=STEP_SECONDS + 10)
         output = done.stdout + done.stderr
         self.transcript.append(f"{host}, {time.monotonic() - began:.1f} s $ {commands.strip()}\n{output[-1000:]}")
-        expect(done.returncode == code, f"exit code {done.returncode} on {host}")
+        last_line = output.strip().rpartition("\n")[2]
+        expect(done.returncode == code, f"exit code {done.returncode} on {host}: {last_line}")
         if printed := re.search(r"^SecretID: +(\S+)", output, re.M):
             self.words |= dict.fromkeys(LAST_SECRET, printed[1])
         return output
