@@ -242,8 +242,15 @@ mod tests {
     #[test]
     fn every_polled_endpoint_is_hidden() {
         // These send single requests. Every other file of the package counts as polling.
-        const NOT_POLLING: [&str; 6] =
-            ["backup_comparison.rs", "backup_restore.rs", "datacenters.rs", "jobs", "lookups.rs", "permissions.rs"];
+        const NOT_POLLING: [&str; 7] = [
+            "backup_comparison.rs",
+            "backup_restore.rs",
+            "datacenters.rs",
+            "inquiry",
+            "jobs",
+            "lookups.rs",
+            "permissions.rs",
+        ];
         // To hide the console's reads of keys would hide those of all applications.
         const VISIBLE: [&str; 1] = ["kv/"];
 

@@ -7,6 +7,7 @@ mod agent_restarts;
 mod backup;
 mod balancer;
 mod catalog_lists;
+mod changes;
 mod chinese;
 mod client;
 mod client_catalog;
