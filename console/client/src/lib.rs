@@ -201,6 +201,7 @@ impl Client {
             Effect::Lookup { lookup: Lookup::CheckHistory { .. }, .. } => return Some(effect),
             Effect::Lookup { agent, lookup } => self.requests.look_up(agent, lookup),
             Effect::Query { agent, query } => self.requests.query(agent, query),
+            Effect::Forecast { agent, change } => self.requests.forecast(agent, change),
             Effect::Probe { agent, probe } => self.requests.probe(agent, probe),
             Effect::Watch(interest) => {
                 self.requests.follow_check_policies(interest.agent.as_ref());

@@ -6,13 +6,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use console_platform::clock;
+use console_ui::actions::forecast::Change;
 use console_ui::change_request::{AddressProbe, OpenPort, ProbeResult, Response};
 use console_ui::connection::{AgentId, ConnectionError, Destination};
 use console_ui::job::Job;
 use console_ui::lookup::Lookup;
 use console_ui::msg::{ListedServer, Msg, NodeAgent, RaftPort};
 use console_ui::subjects::keys::restore::query::Query;
-use futures_util::future::join_all;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join_all};
 use shared_api::{address, query};
 use shared_client::{Client, Error, Settings};
 use shared_cluster::change_request::{ChangeRequest, JOIN_ADDRESSES_MAX, Method};
@@ -50,6 +52,7 @@ pub(crate) struct RequestTasks {
     probe: Option<AbortHandle>,
     lookup: Option<AbortHandle>,
     query: Option<AbortHandle>,
+    forecast: Option<AbortHandle>,
     new_key: jobs::NewKey,
     /// Tasks that poll the compared agents.
     compared: Vec<AbortHandle>,
@@ -69,6 +72,7 @@ impl RequestTasks {
             probe: None,
             lookup: None,
             query: None,
+            forecast: None,
             new_key: jobs::NewKey::default(),
             compared: Vec::new(),
             processes: JoinSet::new(),
@@ -180,7 +184,10 @@ impl RequestTasks {
         let new_key = self.new_key.clone();
         let messages = self.messages.clone();
         self.tasks.spawn(async move {
-            let outcome = jobs::run(&settings, job, &new_key).await;
+            let (outcome, secret) = jobs::run_for_secret(&settings, job, &new_key).await;
+            if let Some(secret) = secret {
+                let _ = messages.send(Msg::TokenCreated(secret)).await;
+            }
             let _ = messages.send(Msg::JobDone { at: clock::now(), outcome }).await;
         });
     }
@@ -214,6 +221,17 @@ impl RequestTasks {
         }));
     }
 
+    pub(crate) fn forecast(&mut self, agent: AgentId, change: Change) {
+        self.forecast.take().inspect(AbortHandle::abort);
+        self.reap();
+        let Some(settings) = self.settings(agent, None) else { return };
+        let messages = self.messages.clone();
+        self.forecast = Some(self.tasks.spawn(async move {
+            let forecast = Box::new(jobs::forecast::read(&settings, &change).await);
+            let _ = messages.send(Msg::Forecast { change, forecast }).await;
+        }));
+    }
+
     pub(crate) fn save(&mut self, name: String, text: String) {
         self.reap();
         let messages = self.messages.clone();
@@ -230,20 +248,11 @@ impl RequestTasks {
             previous.abort();
         }
         self.reap();
-        let address = match &probe {
-            AddressProbe::Gossip { .. } => None,
-            AddressProbe::Agent { address, .. } => Some(address.clone()),
-        };
-        let settings = self.settings(agent, address.as_deref());
+        let settings = self.settings(agent, None);
         let messages = self.messages.clone();
         self.probe = Some(self.tasks.spawn(async move {
             tokio::time::sleep(TYPING_PAUSE).await;
-            let result = match &probe {
-                AddressProbe::Gossip { addresses } => {
-                    ProbeResult::Ports(join_all(addresses.iter().map(|address| probe_port(address))).await)
-                }
-                AddressProbe::Agent { node, .. } => probe_agent(settings, node).await,
-            };
+            let result = run_probe(settings.as_ref(), &probe).await;
             let _ = messages.send(Msg::Probed { at: clock::now(), probe, result }).await;
         }));
     }
@@ -333,6 +342,20 @@ async fn send_change(settings: &Settings, node: Option<&str>, change: &ChangeReq
         }
         Err(error @ Error::NotForwarded { .. }) => Response::NotSent(error.to_string()),
         Err(error) => Response::NoAnswer(classify(&error)),
+    }
+}
+
+fn run_probe<'a>(settings: Option<&'a Settings>, probe: &'a AddressProbe) -> BoxFuture<'a, ProbeResult> {
+    match probe {
+        AddressProbe::Gossip { addresses } => {
+            join_all(addresses.iter().map(|address| probe_port(address))).map(ProbeResult::Ports).boxed()
+        }
+        AddressProbe::Agent { address, node } => {
+            probe_agent(settings.map(|settings| settings.at(address)), node).boxed()
+        }
+        AddressProbe::Each(probes) => {
+            join_all(probes.iter().map(|probe| run_probe(settings, probe))).map(ProbeResult::Each).boxed()
+        }
     }
 }
 

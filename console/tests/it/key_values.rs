@@ -197,6 +197,23 @@ fn text_that_could_not_be_written_is_offered_again() {
 }
 
 #[test]
+fn invalid_json_is_edited_again() {
+    let mut scenario = store();
+    scenario.press("e");
+    edited(&mut scenario, "{\"port\": }\n");
+    assert_shows(&mut scenario, &["it was valid JSON", "[ Edit again  enter ]"]);
+    for key in ["enter", "e"] {
+        assert_eq!(scenario.press(key), [Effect::Edit { name: "web.json".into(), text: "{\"port\": }\n".into() }]);
+        scenario.send(Msg::Edited { at: t(62_000), result: Ok(None) });
+    }
+    scenario.press("e");
+    edited(&mut scenario, "{\"port\": 81}\n");
+    assert_hides(&mut scenario, &["it was valid JSON"]);
+    let effects = scenario.press("enter");
+    assert!(matches!(requests(&effects)[..], [ChangeRequest::WriteKey { value, .. }] if value.as_bytes() == PORT_81));
+}
+
+#[test]
 fn unchanged_text_is_not_written() {
     let mut scenario = store();
     scenario.press("e");

@@ -19,6 +19,8 @@ mod every_key;
 mod fake_agent;
 mod first_line;
 mod fixture;
+mod forecasts;
+mod guarded_changes;
 mod hashicorp_elections;
 mod history;
 mod inquiries;

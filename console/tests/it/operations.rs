@@ -12,22 +12,22 @@ use shared_events::*;
 use crate::fixture::{self, AGENT, IDS, Scenario, member, peers, t};
 use crate::scenarios::{assert_hides, assert_shows};
 
-fn success() -> Response {
+pub(crate) fn success() -> Response {
     Response::Answered { status: 200, text: String::new(), warning: None }
 }
 
-fn send_response(scenario: &mut Scenario, ms: i64, id: u64, response: Response) {
+pub(crate) fn send_response(scenario: &mut Scenario, ms: i64, id: u64, response: Response) {
     scenario.send(Msg::Answered { id, at: t(ms), took_us: 41_000, response });
 }
 
 /// The agent of `node` answers at the address in the dialog.
-fn send_probed_agent(scenario: &mut Scenario, ms: i64, address: &str, node: &str) {
+pub(crate) fn send_probed_agent(scenario: &mut Scenario, ms: i64, address: &str, node: &str) {
     let result = ProbeResult::Agent(Identity { node: node.into(), datacenter: "dc1".into(), ..Identity::default() });
     let node = scenario.model.form().expect("an open dialog").subject().to_owned();
     scenario.send(Msg::Probed { at: t(ms), probe: AddressProbe::Agent { address: address.into(), node }, result });
 }
 
-fn send_member(scenario: &mut Scenario, ms: i64, state: MemberState) {
+pub(crate) fn send_member(scenario: &mut Scenario, ms: i64, state: MemberState) {
     let news = MemberReport::from(state);
     let event = match news.state.status {
         MemberStatus::Leaving => MemberEvent::Leaving(news),
@@ -39,7 +39,7 @@ fn send_member(scenario: &mut Scenario, ms: i64, state: MemberState) {
 }
 
 /// Removes a server from the Raft configuration.
-fn remove_from_raft(scenario: &mut Scenario, ms: i64, at: usize) {
+pub(crate) fn remove_from_raft(scenario: &mut Scenario, ms: i64, at: usize) {
     let mut peers = peers(3);
     peers.remove(at);
     scenario.event(ms, "srv-1", Body::Raft(RaftEvent::MembershipChanged { peers }));

@@ -138,7 +138,9 @@ fn a_session_shows_its_locks_and_is_ended() {
     console.press("\x1b");
     console.wait_until_gone("holds ");
     console.press("X");
-    confirm(&console, "[ End  y ]", "y");
+    console.wait_for_text("jobs/leader");
+    confirm(&console, "type  cron  to confirm", "\x1b[200~cron\x1b[201~");
+    confirm(&console, "[ End  enter ]", "\r");
     close_after(&console, "the session has ended");
     assert_eq!(agent.get("session/list"), Some(json!([])));
 }

@@ -30,6 +30,8 @@ pub enum AddressProbe {
     Gossip { addresses: Vec<String> },
     /// Finds out whether a request to this address is certain to arrive at the agent of this node.
     Agent { address: String, node: String },
+    /// Several probes at the same time.
+    Each(Vec<AddressProbe>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +42,8 @@ pub enum ProbeResult {
     /// A proxy is between, and the agents behind it would obey a request that is meant for another one.
     Proxy,
     Unreachable(ConnectionError),
+    /// One result for each probe of [`AddressProbe::Each`].
+    Each(Vec<ProbeResult>),
 }
 
 /// A TCP connection to this address succeeded.

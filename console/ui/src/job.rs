@@ -1,9 +1,15 @@
 //! Jobs: work that the model hands to the client, as plain data.
 
+use std::fmt;
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
+use shared_api::acl::Policy;
+use shared_cluster::dependents::AclObject;
 use shared_cluster::mark::Mark;
 
-use crate::subjects::keys::restore::query::Preview;
+use crate::subjects::access::actions::write_token::TokenDraft;
+use crate::subjects::keys::restore::query::{CasWrite, Preview};
 
 /// One step of a [task](crate::model::task). It may take many requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,12 +45,28 @@ pub enum Job {
         from: String,
         file: String,
     },
-    Undo(KeyChange),
+    #[serde(skip)]
+    DeleteKeys(Arc<KeyDeletion>),
+    #[serde(skip)]
+    Undo(Undoable),
     #[serde(skip)]
     Restore(Box<Preview>),
-    EndSession {
-        id: String,
+    /// The ID and the label of each.
+    EndSessions(Vec<(String, String)>),
+    RemoveNodes(Vec<String>),
+    /// Creates a policy without an ID. Replaces another one if it still has its `modify_index`.
+    WritePolicy(Box<Policy>),
+    #[serde(skip)]
+    CreateToken(Box<TokenDraft>),
+    /// Changes description and grants if the token still has this index.
+    #[serde(skip)]
+    EditToken {
+        accessor: String,
+        index: u64,
+        draft: Box<TokenDraft>,
     },
+    /// Each object with its label.
+    DeleteAccess(Vec<(AclObject, String)>),
     /// `service` may be empty.
     Datacenters {
         service: String,
@@ -93,4 +115,39 @@ pub struct KeyChange {
     pub flags: u64,
     pub before: Option<Vec<u8>>,
     pub after: Option<Vec<u8>>,
+}
+
+/// The keys that a deletion finds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyDeletion {
+    /// Keys, and folders with a `/` at their end.
+    pub names: Vec<String>,
+    pub count: usize,
+    /// All keys with their values, unless they are too many or too large.
+    pub keys: Option<Vec<CasWrite>>,
+    pub locked: Vec<String>,
+    /// The agent says that ACLs hide keys.
+    pub is_filtered: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Undoable {
+    Change(KeyChange),
+    Deletion(Arc<KeyDeletion>),
+}
+
+/// The secret of a token that a job has created. It can neither be serialized nor printed by `Debug`.
+#[derive(Clone, PartialEq, Eq, Deserialize)]
+pub struct NewSecret(String);
+
+impl NewSecret {
+    pub(crate) fn reveal(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Debug for NewSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<hidden>")
+    }
 }

@@ -11,9 +11,10 @@ use shared_cluster::operation::OperationKind;
 use shared_events::{Event, Level};
 use shared_time::WallTime;
 
+use crate::actions::forecast::{Change, Forecast};
 use crate::change_request::{AddressProbe, ProbeResult, Response};
 use crate::connection::{AgentId, ConnectionError, ConnectionState, Destination, Route};
-use crate::job::{Job, MigrationEvent, Outcome};
+use crate::job::{Job, MigrationEvent, NewSecret, Outcome};
 use crate::kind::ObjectKind;
 use crate::kind::detail::Field;
 use crate::lookup::Lookup;
@@ -87,6 +88,12 @@ pub enum Msg {
     Examined { at: WallTime, diagnosis: Diagnosis },
     /// Result of [`Effect::Run`].
     JobDone { at: WallTime, outcome: Outcome },
+    /// Precedes the [`Msg::JobDone`] of a job that has created a token.
+    #[serde(skip)]
+    TokenCreated(NewSecret),
+    /// Result of [`Effect::Forecast`].
+    #[serde(skip)]
+    Forecast { change: Change, forecast: Box<Forecast> },
     /// Results of [`Effect::PlanMigration`].
     Migration { at: WallTime, event: MigrationEvent },
     /// Result of [`Effect::Lookup`].
@@ -527,6 +534,9 @@ pub enum Effect {
     /// The result is a [`Msg::Replied`]. A newer query cancels the previous one.
     #[serde(skip)]
     Query { agent: AgentId, query: Query },
+    /// Read what a change would affect. A newer forecast cancels the previous one.
+    #[serde(skip)]
+    Forecast { agent: AgentId, change: Change },
     /// Inject or remove a fault in a demo node. The result is a [`Msg::DemoDone`].
     Demo { node: String, action: DemoAction },
     /// Check who listens at an address. A newer probe cancels the previous one.

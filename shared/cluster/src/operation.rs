@@ -54,6 +54,19 @@ pub enum Task {
     RestoreBefore,
     /// Restores a whole folder to the state just before a write, also if that wrote only one key.
     RestoreFolder,
+    /// Deletes folders, or several keys.
+    DeleteKeys,
+    /// Removes nodes without a living agent from the catalog.
+    RemoveNode,
+    CreatePolicy,
+    EditPolicy,
+    DeletePolicy,
+    CreateToken,
+    CloneToken,
+    /// Creates a token like another one, and then offers to delete that.
+    RotateToken,
+    EditToken,
+    DeleteToken,
 }
 
 impl Task {
@@ -119,10 +132,12 @@ impl Confirmation {
         let is_server = kind == OperationKind::RemovePeer || target.impact.is_some() || target.is_server;
         // Without a leader, the configuration cannot change and the gossip change cannot be undone.
         let is_fatal = target.impact.is_some_and(|impact| impact.is_lost || !target.has_leader);
-        match () {
-            () if is_fatal => Self::Words(LOSE_QUORUM.to_owned()),
-            () if is_server => Self::Words(target.name.to_owned()),
-            () => Self::Yes,
+        if is_fatal {
+            Self::Words(LOSE_QUORUM.to_owned())
+        } else if is_server {
+            Self::Words(target.name.to_owned())
+        } else {
+            Self::Yes
         }
     }
 

@@ -1,19 +1,22 @@
 //! Runs the jobs of tasks. Each ends with lines for the operator.
 
+mod access;
 pub mod exec;
-mod explain;
+pub mod forecast;
+mod key_deletion;
 mod keyring;
 pub(crate) mod keys;
 
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, BufReader, Write};
 use std::process::Stdio;
 use std::time::Duration;
 
 use console_platform::secret_file;
-use console_ui::job::{InstanceAt, Job, Outcome};
+use console_ui::job::{InstanceAt, Job, NewSecret, Outcome, Undoable};
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, TryFutureExt};
 pub use keyring::NewKey;
 use serde_json::{Value, json};
 use shared_client::{Client, Request, Settings};
@@ -24,9 +27,12 @@ use shared_text::{format, t};
 use self::exec::Input;
 use super::request_error::{classify, summary};
 use super::{datacenters, own_agent, permissions};
+use crate::inquiry::{InquiryError, explain_token};
 use crate::roll_call::{self, Wanted};
 
 pub const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// The limit of one request. Servers hold it during an election.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
 pub enum JobError {
@@ -34,6 +40,8 @@ pub enum JobError {
     Request(#[from] shared_client::Error),
     #[error("{path}: {cause}")]
     File { path: String, cause: io::Error },
+    #[error(transparent)]
+    Inquiry(#[from] InquiryError),
     #[error(transparent)]
     Snapshot(#[from] shared_snapshot::Error),
     #[error("{}", t!("cannot run the command: {cause}", cause = .0))]
@@ -55,10 +63,22 @@ fn describe(error: &shared_client::Error) -> String {
 }
 
 pub fn run<'a>(settings: &'a Settings, job: Job, new_key: &'a NewKey) -> BoxFuture<'a, Outcome> {
-    try_run(settings, job, new_key).unwrap_or_else(|error| vec![(Mark::Failed, error.to_string())]).boxed()
+    run_for_secret(settings, job, new_key).map(|(outcome, _)| outcome).boxed()
 }
 
-async fn try_run(settings: &Settings, job: Job, new_key: &NewKey) -> Result<Outcome, JobError> {
+/// Also returns the secret of a token that the job has created, which no line of the outcome has.
+pub async fn run_for_secret(settings: &Settings, job: Job, new_key: &NewKey) -> (Outcome, Option<NewSecret>) {
+    let mut secret = None;
+    let outcome = try_run(settings, job, new_key, &mut secret).boxed().await;
+    (outcome.unwrap_or_else(|error| vec![(Mark::Failed, error.to_string())]), secret)
+}
+
+async fn try_run(
+    settings: &Settings,
+    job: Job,
+    new_key: &NewKey,
+    new_secret: &mut Option<NewSecret>,
+) -> Result<Outcome, JobError> {
     let good = |text| vec![(Mark::Good, text)];
     let client = Client::new(settings)?;
     Ok(match job {
@@ -85,28 +105,60 @@ async fn try_run(settings: &Settings, job: Job, new_key: &NewKey) -> Result<Outc
         Job::Snapshot { file } => good(snapshot(&client, &file).await?),
         Job::Keyring(step) => good(keyring::run(&client, step, new_key).await?),
         Job::Deregister(instances) => {
-            let mut outcome = Vec::new();
-            for instance in &instances {
-                outcome.push(match deregister(settings, &client, instance).await {
-                    Ok(how) => (Mark::Good, format!("{}/{}: {how}", instance.node, instance.id)),
-                    Err(error) => (Mark::Failed, format!("{}/{}: {error}", instance.node, instance.id)),
-                });
-            }
-            outcome
+            let steps =
+                instances.iter().map(|it| (format!("{}/{}", it.node, it.id), deregister(settings, &client, it)));
+            one_by_one(steps.collect()).await
+        }
+        Job::RemoveNodes(nodes) => {
+            one_by_one(nodes.iter().map(|node| (node.clone(), remove_node(&client, node))).collect()).await
         }
         Job::CopyKeys { from, to, removes } => good(keys::copy(&client, &from, &to, removes).await?),
         Job::ExportKeys { from, file } => good(keys::export(&client, &from, &file).await?),
-        Job::Undo(change) => good(keys::undo(&client, change).await?),
+        Job::DeleteKeys(deletion) => good(key_deletion::run(&client, &deletion).await?),
+        Job::Undo(Undoable::Deletion(deletion)) => good(key_deletion::undo(&client, &deletion).await?),
+        Job::Undo(Undoable::Change(change)) => good(keys::undo(&client, change).await?),
         Job::Restore(preview) => good(crate::restore::run(&client, &preview).await?),
-        Job::EndSession { id } => {
-            client.put(&format!("/v1/session/destroy/{id}")).send().await?;
-            good(t!("the session has ended").to_owned())
+        Job::EndSessions(sessions) => {
+            one_by_one(sessions.iter().map(|(id, label)| (label.clone(), end_session(&client, id))).collect()).await
+        }
+        Job::WritePolicy(policy) => good(access::write_policy(&client, &policy).await?),
+        Job::CreateToken(draft) => {
+            let (text, secret) = access::create_token(&client, &draft).await?;
+            *new_secret = Some(secret);
+            good(text)
+        }
+        Job::EditToken { accessor, index, draft } => good(access::edit_token(&client, &accessor, index, &draft).await?),
+        Job::DeleteAccess(objects) => {
+            one_by_one(objects.iter().map(|(it, label)| (label.clone(), access::delete(&client, it))).collect()).await
         }
         Job::Datacenters { service } => {
             datacenters::lines(&datacenters::read(&client, &service, datacenters::REQUEST_LIMIT).await?)
         }
-        Job::ExplainToken { accessor, question } => explain::run(&client, &accessor, &question).await?,
+        Job::ExplainToken { accessor, question } => explain_token::run(&client, &accessor, &question).await?,
     })
+}
+
+/// Runs all steps, and gives each a line with its label. The failures come last, where the status line reads.
+async fn one_by_one<T: Display>(steps: Vec<(String, impl Future<Output = Result<T, JobError>>)>) -> Outcome {
+    let mut outcome = Vec::new();
+    for (label, step) in steps {
+        outcome.push(match step.await {
+            Ok(text) => (Mark::Good, format!("{label}: {text}")),
+            Err(error) => (Mark::Failed, format!("{label}: {error}")),
+        });
+    }
+    outcome.sort_by_key(|(mark, _)| *mark == Mark::Failed);
+    outcome
+}
+
+async fn end_session(client: &Client, id: &str) -> Result<&'static str, JobError> {
+    client.put(&format!("/v1/session/destroy/{id}")).within(CHANGE_TIMEOUT).send().await?;
+    Ok(t!("the session has ended"))
+}
+
+async fn remove_node(client: &Client, node: &str) -> Result<&'static str, JobError> {
+    client.put("/v1/catalog/deregister").json_body(&json!({ "Node": node })).within(CHANGE_TIMEOUT).send().await?;
+    Ok(t!("removed from the catalog"))
 }
 
 /// Never overwrites a file.

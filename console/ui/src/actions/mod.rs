@@ -3,18 +3,27 @@
 //!
 //! A new one needs a [`DialogAction`], a [`Definition`], and a line in each of the two tables here.
 
+pub mod batch;
 pub mod cluster;
+pub(crate) mod document;
+pub mod forecast;
+pub(crate) mod marks;
 pub(crate) mod own_agent;
 pub(crate) mod progress;
+mod refusal;
 pub(crate) mod target;
 
+use batch::Batch;
+use document::Document;
+use forecast::{Change, Forecast};
+pub(crate) use marks::Marks;
 use own_agent::agent_address;
 use progress::expire;
+pub(crate) use refusal::Refusal;
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::impact::QuorumImpact;
 use shared_cluster::operation::{Confirmation, OperationKind, Target, Task};
 use shared_events::Pool;
-use shared_text::t;
 
 use crate::change_request::{AddressProbe, ProbeResult, Response};
 use crate::connection::Destination;
@@ -49,6 +58,12 @@ macro_rules! any_action {
             }
         }
 
+        $(impl From<$action> for AnyAction {
+            fn from(action: $action) -> Self {
+                Self::$variant(action)
+            }
+        })*
+
         $(impl From<$action> for Opening {
             fn from(action: $action) -> Self {
                 Self::Dialog(Box::new(AnyAction::$variant(action)))
@@ -63,11 +78,17 @@ any_action! {
     ForceLeave(members::actions::force_leave::ForceLeave),
     Prune(members::actions::prune::Prune),
     Maintain(members::actions::maintain::Maintain),
+    LeaveBatch(Batch<members::actions::leave::Leave>),
+    ForceLeaveBatch(Batch<members::actions::force_leave::ForceLeave>),
+    PruneBatch(Batch<members::actions::prune::Prune>),
+    MaintainBatch(Batch<members::actions::maintain::Maintain>),
+    RemoveNode(members::actions::remove_node::RemoveNode),
     Transfer(raft::actions::transfer::Transfer),
     RemovePeer(raft::actions::remove_peer::RemovePeer),
     CreateKey(keys::actions::create::CreateKey),
     WriteKey(keys::actions::write::WriteKey),
     DeleteKey(keys::actions::delete::DeleteKey),
+    DeleteKeys(keys::actions::delete_many::DeleteKeys),
     CopyKeys(keys::actions::copy::CopyKeys),
     ExportKeys(keys::actions::export::ExportKeys),
     Undo(keys::actions::undo::Undo),
@@ -75,6 +96,9 @@ any_action! {
     Deregister(instances::actions::deregister::Deregister),
     EndSession(access::actions::end_session::EndSession),
     ExplainToken(access::actions::explain_token::ExplainToken),
+    WritePolicy(access::actions::write_policy::WritePolicy),
+    WriteToken(access::actions::write_token::WriteToken),
+    DeleteAccess(access::actions::delete::DeleteAccess),
     Restart(cluster::restart::Restart),
     Migrate(cluster::migrate::Migrate),
     Snapshot(cluster::snapshot::Snapshot),
@@ -93,7 +117,7 @@ pub(crate) fn definition(kind: OperationKind) -> Definition {
         OperationKind::RemovePeer => raft::actions::remove_peer::DEFINITION,
         OperationKind::CreateKey => keys::actions::create::DEFINITION,
         OperationKind::WriteKey => keys::actions::write::DEFINITION,
-        OperationKind::DeleteKey => keys::actions::delete::DEFINITION,
+        OperationKind::DeleteKey | OperationKind::Task(Task::DeleteKeys) => keys::actions::delete::DEFINITION,
         OperationKind::Task(Task::CopyKeys) => keys::actions::copy::COPY,
         OperationKind::Task(Task::MoveKeys) => keys::actions::copy::MOVE,
         OperationKind::Task(Task::ExportKeys) => keys::actions::export::DEFINITION,
@@ -104,6 +128,15 @@ pub(crate) fn definition(kind: OperationKind) -> Definition {
         OperationKind::Task(Task::Deregister) => instances::actions::deregister::DEFINITION,
         OperationKind::Task(Task::EndSession) => access::actions::end_session::DEFINITION,
         OperationKind::Task(Task::ExplainToken) => access::actions::explain_token::DEFINITION,
+        OperationKind::Task(Task::RemoveNode) => members::actions::remove_node::DEFINITION,
+        OperationKind::Task(Task::CreatePolicy) => access::actions::write_policy::CREATE,
+        OperationKind::Task(Task::EditPolicy) => access::actions::write_policy::EDIT,
+        OperationKind::Task(Task::CreateToken) => access::actions::write_token::CREATE,
+        OperationKind::Task(Task::CloneToken) => access::actions::write_token::CLONE,
+        OperationKind::Task(Task::RotateToken) => access::actions::write_token::ROTATE,
+        OperationKind::Task(Task::EditToken) => access::actions::write_token::EDIT,
+        OperationKind::Task(Task::DeletePolicy) => access::actions::delete::POLICY,
+        OperationKind::Task(Task::DeleteToken) => access::actions::delete::TOKEN,
         OperationKind::Task(Task::Restart) => cluster::restart::DEFINITION,
         OperationKind::Task(Task::Migrate) => cluster::migrate::DEFINITION,
         OperationKind::Task(Task::Snapshot) => cluster::snapshot::DEFINITION,
@@ -115,8 +148,9 @@ pub(crate) fn definition(kind: OperationKind) -> Definition {
 /// The facts about an action that do not depend on its target.
 pub(crate) struct Definition {
     pub(crate) name: fn() -> &'static str,
-    /// Takes the target from the selected row, or tells why that has none.
-    pub(crate) open: fn(&Model) -> Result<Opening, String>,
+    /// Takes the target from the marked or selected rows, or tells why they have none.
+    pub(crate) open: fn(&Model) -> Result<Opening, Refusal>,
+    pub(crate) marks: Marks,
     /// Whether the footer lists the key, if that is not whenever `open` succeeds.
     pub(crate) offered_if: Option<fn(&Model) -> bool>,
     /// It is refused through `?dc=`: the addresses of those members may mean other hosts here.
@@ -128,27 +162,38 @@ pub(crate) struct Definition {
 }
 
 impl Definition {
-    pub(crate) const fn new(name: fn() -> &'static str, open: fn(&Model) -> Result<Opening, String>) -> Self {
-        Self { name, open, offered_if: None, needs_local_agent: false, usage: |_, _| None, logs_steps: false }
+    pub(crate) const fn new(name: fn() -> &'static str, open: fn(&Model) -> Result<Opening, Refusal>) -> Self {
+        Self {
+            name,
+            open,
+            marks: Marks::REFUSED,
+            offered_if: None,
+            needs_local_agent: false,
+            usage: |_, _| None,
+            logs_steps: false,
+        }
     }
 
     pub(crate) fn is_offered(&self, model: &Model) -> bool {
         self.offered_if.map_or_else(|| (self.open)(model).is_ok(), |applies| applies(model))
     }
 
-    /// Why the agent in use cannot take this action, if it cannot.
-    pub(crate) fn route_refusal(&self, model: &Model) -> Option<&'static str> {
-        let Some(agent) = model.cluster.agent() else {
-            return Some(t!("no cluster: --addr compares with one, and restores into it"));
-        };
-        let is_too_far = agent.is_remote() && self.needs_local_agent;
-        is_too_far.then(|| t!("this needs an agent of that datacenter: give its address with --addr"))
+    /// Opens the action, if the agent in use and the marks permit it.
+    pub(crate) fn try_open(&self, model: &Model) -> Result<Opening, Refusal> {
+        let agent = model.cluster.agent().ok_or(Refusal::NoCluster)?;
+        if agent.is_remote() && self.needs_local_agent {
+            return Err(Refusal::OtherDatacenter);
+        }
+        self.marks.check(model)?;
+        (self.open)(model)
     }
 }
 
 /// The first thing that the key of an action shows.
 pub(crate) enum Opening {
     Dialog(Box<AnyAction>),
+    /// The dialog opens the editor as soon as its document is known.
+    Document(Box<AnyAction>),
     Editor(Draft),
 }
 
@@ -163,6 +208,8 @@ pub(crate) struct Title {
 pub(crate) enum Plan {
     /// Each request becomes an operation, which [`DialogAction::follow`] ends.
     Send(Delivery),
+    /// Each of these sends its request when the one before has had its effect.
+    Sequence(Vec<AnyAction>),
     /// A task that begins with this job.
     Run(Job),
     Restart(Rollout),
@@ -229,10 +276,23 @@ pub(crate) trait DialogAction {
     /// Selects the next option of its choice, or toggles its checkbox.
     fn next_choice(&mut self, _model: &Model) {}
 
-    /// Enter in any of its fields confirms it.
-    fn is_sent_from_fields(&self) -> bool {
+    /// Enter in this field confirms it.
+    fn is_sent_from(&self, _field: Field) -> bool {
         false
     }
+
+    /// It has a [`Self::document`], and so a button for the editor.
+    fn is_editable(&self) -> bool {
+        false
+    }
+
+    /// The text for the editor, once it is known.
+    fn document(&self, _model: &Model) -> Option<Document> {
+        None
+    }
+
+    /// Takes the text from the editor.
+    fn set_document(&mut self, _model: &mut Model, _text: String) {}
 
     /// The check of the entered address. It is sent whenever it changes.
     fn probe(&self, _focus: Field) -> Option<AddressProbe> {
@@ -261,7 +321,20 @@ pub(crate) trait DialogAction {
         None
     }
 
-    /// The confirmation that the current state of the cluster requires. The default is the rule of the web view too.
+    /// The change whose forecast the dialog reads and shows. One key confirms it only if that is known and harmless.
+    fn change(&self, _model: &Model) -> Option<Change> {
+        None
+    }
+
+    /// Takes the data of its target from a forecast.
+    fn receive(&mut self, _forecast: &Forecast) {}
+
+    /// The words that confirm a severe forecast.
+    fn words(&self) -> String {
+        self.subject().to_owned()
+    }
+
+    /// The confirmation that it requires with a harmless forecast. The default is the rule of the web view too.
     fn confirmation(&self, model: &Model) -> Confirmation {
         let member = model.cluster.members.find(Pool::Lan, self.subject());
         let impact = self.impact(model);
@@ -291,6 +364,11 @@ pub(crate) trait DialogAction {
 
     /// It was confirmed: notes the state that the result is compared with.
     fn begin(&mut self, _model: &mut Model) {}
+
+    /// The action that is offered when its task has succeeded.
+    fn sequel(&self) -> Option<AnyAction> {
+        None
+    }
 
     /// `force-leave srv-3`
     fn operation_title(&self, _operation: &Operation) -> String {

@@ -42,6 +42,22 @@ impl OwnAgent {
         found.node == self.node && self.datacenter.as_ref().is_none_or(|datacenter| *datacenter == found.datacenter)
     }
 
+    pub(crate) fn is_refuted(&self) -> bool {
+        self.probe_result.is_some() && !self.is_verified()
+    }
+
+    /// The result of the probe, for a list of several nodes.
+    pub(crate) fn summary(&self) -> (Mark, String) {
+        let address = self.address.value();
+        match &self.probe_result {
+            _ if self.is_verified() => (Mark::Good, t!("its agent answers at {address}", address)),
+            None => (Mark::Unknown, t!("checking {full} ...", full = address)),
+            Some(ProbeResult::Unreachable(error)) => (Mark::Failed, format!("{address} {}", error.text())),
+            Some(ProbeResult::Proxy) => (Mark::Failed, proxy_refusal(&self.node)),
+            Some(_) => (Mark::Failed, t!("{address} is not the agent of {node}", address, node = self.node)),
+        }
+    }
+
     /// An ssh address is probed only when it is complete: its beginning may be that of another host.
     fn is_typing_login(&self, has_focus: bool) -> bool {
         has_focus && address::is_ssh(self.address.value())
@@ -60,8 +76,7 @@ impl OwnAgent {
     }
 
     pub(crate) fn command(&self, model: &Model, request: &ChangeRequest) -> String {
-        let is_refuted = self.probe_result.is_some() && !self.is_verified();
-        command_at(model, &self.node, self.address.value(), is_refuted, request)
+        command_at(model, &self.node, self.address.value(), self.is_refuted(), request)
     }
 
     /// The address of the node's own agent, and whether that agent answers there. Only it can make the change.
@@ -98,7 +113,7 @@ impl OwnAgent {
                 view.marked(Mark::Failed, &text)
             }
             Some(ProbeResult::Proxy) => view.marked(Mark::Failed, &proxy_refusal(node)),
-            Some(ProbeResult::Ports(_)) => Vec::new(),
+            Some(ProbeResult::Ports(_) | ProbeResult::Each(_)) => Vec::new(),
         });
         lines
     }

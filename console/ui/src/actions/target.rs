@@ -1,4 +1,4 @@
-//! Targets of actions: the object on the selected row, and whether an action applies to it.
+//! Targets of actions: the objects on the marked or selected rows, and whether an action applies to them.
 
 use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
@@ -6,42 +6,79 @@ use shared_cluster::server::ServerRow;
 use shared_events::{MemberStatus, Pool};
 use shared_text::{format, t};
 
-use super::Title;
+use super::{Refusal, Title, marks};
+use crate::kind::ObjectKind;
+use crate::kind::object::ServiceInstance;
 use crate::model::Model;
+use crate::subjects::catalog::all_instances::{ALL_INSTANCES, InstanceRow};
+use crate::subjects::instances::kind::INSTANCES;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::members::state::Member;
 use crate::subjects::raft::kind::{SERVERS, selected_row};
 
-/// The selected member, if it is one of the LAN pool to which the action applies.
-pub(crate) fn lan_member(model: &Model, kind: OperationKind) -> Result<String, String> {
-    let name = model.selected_node().ok_or(t!("no member is selected"))?;
-    if model.cluster.members.pool == Pool::Wan && model.focused() == &MEMBERS {
-        return Err(t!("this works in the LAN pool only: press tab").to_owned());
+/// The marked nodes of the focused list, or else the node of its selected row.
+pub(crate) fn nodes(model: &Model) -> Vec<String> {
+    let kind = model.focused();
+    let keys: Vec<String> = if kind.lists_nodes { marks::keys(model, kind) } else { Vec::new() };
+    if keys.is_empty() {
+        return model.selected_node().into_iter().collect();
     }
-    unavailable_reason(model, kind, &name).map_or(Ok(name), Err)
+    if kind.original() != &SERVERS {
+        return keys;
+    }
+    model.cluster.servers.iter().filter(|row| keys.contains(&row.id)).map(|row| row.name().to_owned()).collect()
+}
+
+pub(crate) fn lists_instances(kind: &ObjectKind) -> bool {
+    [&INSTANCES, &ALL_INSTANCES].contains(&kind)
+}
+
+/// The marked instances of a list, or else that of its selected row if it has the focus; each with its node.
+pub(crate) fn instances(model: &Model, kind: &ObjectKind) -> Vec<(String, ServiceInstance)> {
+    let instance =
+        |node: &str, id: &str, name: &str| (node.to_owned(), ServiceInstance { id: id.into(), name: name.into() });
+    if kind == &ALL_INSTANCES {
+        let rows = marks::resources::<InstanceRow>(model);
+        return rows.iter().map(|row| instance(&row.node, &row.service_id, &row.service)).collect();
+    }
+    let marked: Vec<(String, String)> = if kind == &INSTANCES { marks::keys(model, kind) } else { Vec::new() };
+    if marked.is_empty() && kind == model.focused() {
+        return (kind.node)(model).zip((kind.instance)(model)).into_iter().collect();
+    }
+    marked.iter().map(|(node, id)| instance(node, id, &model.cluster.instances.service)).collect()
+}
+
+/// The chosen members, if all are of the LAN pool and the action applies to them.
+pub(crate) fn lan_members(model: &Model, kind: OperationKind) -> Result<Vec<String>, Refusal> {
+    if model.cluster.members.pool == Pool::Wan && model.focused() == &MEMBERS {
+        return Err(Refusal::WanPool);
+    }
+    let nodes = nodes(model);
+    nodes.iter().try_for_each(|node| check_member(model, kind, node))?;
+    Ok(nodes)
+}
+
+/// Fails unless the operation applies to this member.
+pub(crate) fn check_member(model: &Model, kind: OperationKind, name: &str) -> Result<(), Refusal> {
+    let status = model.cluster.members.find(Pool::Lan, name).map(|member| member.state.status);
+    if status.is_some_and(|status| kind.applies_to(status)) {
+        return Ok(());
+    }
+    let name = name.to_owned();
+    Err(match (kind, status) {
+        (OperationKind::Maintain, None) => Refusal::NoAgentToMaintain(name),
+        (_, None) => Refusal::NotAMember(name),
+        (OperationKind::Maintain, Some(status)) => Refusal::CannotMaintain(name, status),
+        (OperationKind::ForceLeave, Some(MemberStatus::Left)) => Refusal::HasLeft(name),
+        (OperationKind::ForceLeave, Some(status)) => Refusal::CannotForceLeave(name, status),
+        (OperationKind::Prune, Some(status)) => Refusal::CannotPrune(name, status),
+        (_, Some(status)) => Refusal::CannotLeave(name, status),
+    })
 }
 
 /// Why an operation is unavailable for this member, if it is.
 pub(crate) fn unavailable_reason(model: &Model, kind: OperationKind, name: &str) -> Option<String> {
-    let Some(member) = model.cluster.members.find(Pool::Lan, name) else {
-        return Some(t!("{name} is not a member", name));
-    };
-    let status = member.state.status;
-    let word = status_word(status);
-    match (kind, status) {
-        _ if kind.applies_to(status) => None,
-        (OperationKind::Leave, _) => Some(t!("{name} is {word}: only a running agent can leave", name, word)),
-        (OperationKind::ForceLeave, MemberStatus::Left) => {
-            Some(t!("{name} has already left: P removes it from the list", name))
-        }
-        (OperationKind::ForceLeave, _) => {
-            Some(t!("{name} is {word}: force-leave is for failed members, use L", name, word))
-        }
-        (OperationKind::Prune, _) => {
-            Some(t!("{name} is {word}: only failed or left members can be pruned", name, word))
-        }
-        _ => None,
-    }
+    check_member(model, kind, name).err().map(|refusal| refusal.to_string())
 }
 
 /// `srv-3: failed 2m ago`
@@ -74,6 +111,6 @@ pub(crate) fn find_server<'m>(model: &'m Model, id: &str) -> Option<&'m ServerRo
     model.cluster.servers.iter().find(|row| row.in_raft && row.id == id)
 }
 
-pub(crate) fn selected_key(model: &Model) -> Result<String, &'static str> {
-    model.cluster.keys.selected().map(str::to_owned).ok_or(t!("no key or folder is selected"))
+pub(crate) fn selected_key(model: &Model) -> Result<String, Refusal> {
+    model.cluster.keys.selected().map(str::to_owned).ok_or(Refusal::NoKey)
 }

@@ -114,10 +114,14 @@ pub fn action(model: &Model, key: KeyEvent) -> Option<Action> {
     if let Some((_, action)) = model.setup.preferences.keys.iter().find(|(key, _)| *key == name) {
         return action.filter(|action| works(model, *action));
     }
-    let binding = |binding: &&Binding| binding.is_valid(model);
-    let mut presses = TABLE.iter().filter(binding).flat_map(|binding| binding.presses);
-    let found = presses.find(|(code, with, _)| *code == key.code && *with == modifiers);
-    found.map(|(_, _, action)| *action)
+    let action_of = |binding: &Binding| {
+        let press = binding.presses.iter().find(|(code, with, _)| *code == key.code && *with == modifiers);
+        press.filter(|_| binding.is_valid(model)).map(|(_, _, action)| *action)
+    };
+    // The panes of one screen may give a key different meanings.
+    let is_of_focus =
+        |binding: &&Binding| matches!(binding.valid, Valid::Change(_, keys) if model.focused().actions.contains(&keys));
+    TABLE.iter().filter(is_of_focus).chain(TABLE.iter()).find_map(action_of)
 }
 
 /// Whether a key of the table could do this now.

@@ -13,6 +13,7 @@ use super::agent::Agent;
 use super::discovery::Discovery;
 use super::operation::Operations;
 use super::task::TaskRun;
+use crate::actions::forecast::Reading;
 use crate::connection::{AgentId, AgentKind, ConnectionState, Identity, Listing};
 use crate::kind::detail::Field;
 use crate::kind::resource::Resources;
@@ -87,6 +88,8 @@ pub struct Cluster {
     pub operations: Operations,
     /// Left out like `keys`: an undo holds a value.
     pub task: Option<TaskRun>,
+    /// Left out like `keys`.
+    pub forecast: Option<Reading>,
     /// Last value sent with [`crate::msg::Effect::WatchProcesses`].
     pub process_watch: Vec<AgentId>,
     /// A token was asked for because the agent refused. Later ones are asked for by a key.

@@ -7,8 +7,10 @@ use shared_text::t;
 use shared_time::WallTime;
 
 use super::Model;
-use crate::actions::AnyAction;
+use crate::actions::forecast::Forecast;
+use crate::actions::{AnyAction, DialogAction};
 use crate::change_request::AddressProbe;
+use crate::job::NewSecret;
 use crate::text_field::{Edit, TextField};
 
 /// Confirmations within this time after a change of the dialog are ignored, because the user cannot have read it.
@@ -21,9 +23,38 @@ pub enum Dialog {
     /// Shows the operations with these IDs: one for each request.
     Sent(Range<u64>),
     /// Shows the steps of [`Cluster::task`].
-    Running {
-        subject: String,
-    },
+    Running(TaskDialog),
+}
+
+/// The part of a task that ends with its dialog.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TaskDialog {
+    /// `None` if the dialog was opened again.
+    pub(crate) action: Option<Box<AnyAction>>,
+    pub(crate) secret: Option<(NewSecret, Disclosure)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Disclosure {
+    Hidden,
+    Copied,
+    Shown,
+}
+
+impl TaskDialog {
+    /// The action, if it has input that a failure must not lose.
+    pub(crate) fn retry(&self) -> Option<&AnyAction> {
+        self.action.as_deref().filter(|action| !action.get().fields().is_empty())
+    }
+
+    pub(crate) fn has_unread_secret(&self) -> bool {
+        matches!(self.secret, Some((_, Disclosure::Hidden)))
+    }
+
+    /// The next action, once the operator has the secret: its dialog replaces this one.
+    pub(crate) fn sequel(&self) -> Option<AnyAction> {
+        self.action.as_ref().filter(|_| !self.has_unread_secret())?.get().sequel()
+    }
 }
 
 impl Model {
@@ -45,6 +76,8 @@ pub enum Field {
     /// Radio buttons.
     Choice,
     Checkbox,
+    /// The button that opens the editor.
+    Edit,
     Cancel,
     Do,
 }
@@ -52,6 +85,10 @@ pub enum Field {
 impl Field {
     pub fn is_text(self) -> bool {
         matches!(self, Self::Text(_))
+    }
+
+    fn is_button(self) -> bool {
+        matches!(self, Self::Edit | Self::Cancel | Self::Do)
     }
 }
 
@@ -81,6 +118,9 @@ pub struct Form {
     pub confirmation: Confirmation,
     /// The required confirmation became stronger while the dialog was open.
     pub is_worse: bool,
+    awaits_forecast: bool,
+    /// The editor opens as soon as the document is known.
+    pub(crate) is_editor_due: bool,
 }
 
 impl Form {
@@ -91,7 +131,9 @@ impl Form {
             blocked_reason: action.get().blocked_reason(model),
             typed_confirmation: TextField::short(""),
             focus: action.get().first_focus(),
-            confirmation: action.get().confirmation(model),
+            confirmation: required(model, action.get()),
+            awaits_forecast: awaits_forecast(model, action.get()),
+            is_editor_due: false,
             is_worse: false,
             action,
         }
@@ -110,11 +152,40 @@ impl Form {
     }
 
     pub fn move_focus(&mut self, by: isize) {
+        self.focus = self.neighbour(by);
+    }
+
+    /// The next or the previous field in tab order.
+    pub(crate) fn neighbour(&self, by: isize) -> Field {
         let mut fields = self.action.get().fields();
-        fields.extend([Field::Cancel, Field::Do]);
+        fields.extend(self.action.get().is_editable().then_some(Field::Edit));
+        fields.push(Field::Cancel);
+        let is_out_of_reach = self.needs_words() && !self.is_unlocked() && self.focus != Field::Do;
+        fields.extend((!is_out_of_reach).then_some(Field::Do));
         let at = fields.iter().position(|field| *field == self.focus).unwrap_or(0);
         let step = by + isize::try_from(fields.len()).unwrap_or(1);
-        self.focus = fields[at.saturating_add_signed(step) % fields.len()];
+        fields[at.saturating_add_signed(step) % fields.len()]
+    }
+
+    pub(crate) fn needs_words(&self) -> bool {
+        matches!(self.confirmation, Confirmation::Words(_))
+    }
+
+    /// Whether the key of the confirmation, `y` or enter, sends an unlocked action with the focus there.
+    pub(crate) fn is_sent_from(&self, focus: Field) -> bool {
+        if self.confirmation == Confirmation::Yes {
+            return !focus.is_text();
+        }
+        if focus.is_button() {
+            return focus == Field::Do;
+        }
+        let is_harmless_task = matches!(self.kind(), OperationKind::Task(_)) && !self.needs_words();
+        self.action.get().is_sent_from(focus) || is_harmless_task && focus.is_text()
+    }
+
+    /// Whether `e` opens the editor, and is no letter of a text.
+    pub(crate) fn is_edited_by_letter(&self) -> bool {
+        self.action.get().is_editable() && !self.focus.is_text() && !self.needs_words()
     }
 
     /// Why a confirmation should be rejected once, although the dialog is unlocked.
@@ -140,6 +211,7 @@ impl Form {
     /// Inserts text at the cursor, or nothing if it does not fit.
     pub fn insert(&mut self, text: &str) -> InsertResult {
         if !self.focus.is_text()
+            && !self.needs_words()
             && let Some(field) = self.action.get().default_text_field()
         {
             self.focus = field;
@@ -155,7 +227,7 @@ impl Form {
     /// sends the request.
     pub fn is_unlocked(&self) -> bool {
         let is_confirmed = match &self.confirmation {
-            Confirmation::Enter | Confirmation::Yes => true,
+            Confirmation::Enter | Confirmation::Yes => !self.awaits_forecast,
             Confirmation::Words(words) => self.typed_confirmation.value() == words,
         };
         is_confirmed && self.blocked_reason.is_none() && self.action.get().has_target()
@@ -163,13 +235,20 @@ impl Form {
 
     /// Moves the focus to the action once the words are complete, and away from it while they are not.
     pub fn follow_typed_words(&mut self, focus_before: Field) {
-        let has_chosen_cancel = self.focus == Field::Cancel && focus_before != Field::Cancel;
-        if has_chosen_cancel {
+        let has_chosen_focus = self.focus != focus_before;
+        if has_chosen_focus || !self.needs_words() || !self.focus.is_button() {
             return;
         }
-        if matches!(self.confirmation, Confirmation::Words(_)) && matches!(self.focus, Field::Cancel | Field::Do) {
-            self.focus = if self.is_unlocked() { Field::Do } else { Field::Cancel };
+        if self.is_unlocked() {
+            self.focus = Field::Do;
+        } else if self.focus == Field::Do {
+            self.focus = self.harmless_button();
         }
+    }
+
+    /// The button on which enter changes nothing in the cluster, and loses no edit.
+    pub(crate) fn harmless_button(&self) -> Field {
+        if self.action.get().is_editable() { Field::Edit } else { Field::Cancel }
     }
 
     /// Re-evaluates what blocks the operation and required confirmation. A changed question must be read again.
@@ -178,20 +257,35 @@ impl Form {
         if self.action.get_mut().retarget(model) {
             self.unread_since = model.now;
         }
-        let confirmation = self.action.get().confirmation(model);
+        let confirmation = required(model, self.action.get());
         if self.confirmation != confirmation {
             self.unread_since = model.now;
             self.require(confirmation);
         }
+        self.awaits_forecast = awaits_forecast(model, self.action.get());
     }
 
-    /// Sets the required confirmation. A stronger one clears the input.
+    /// Sets the required confirmation, and clears the input.
     fn require(&mut self, confirmation: Confirmation) {
-        let had = std::mem::replace(&mut self.confirmation, confirmation);
-        if had != Confirmation::Enter {
-            self.is_worse = self.confirmation.level() > had.level();
-            self.typed_confirmation.edit(Edit::Clear);
-            self.focus = Field::Cancel;
+        let is_first_forecast = self.awaits_forecast && !self.needs_words();
+        self.is_worse = confirmation.level() > self.confirmation.level() && !is_first_forecast;
+        self.confirmation = confirmation;
+        self.typed_confirmation.edit(Edit::Clear);
+        if self.focus == Field::Do {
+            self.focus = self.harmless_button();
         }
+    }
+}
+
+fn awaits_forecast(model: &Model, action: &dyn DialogAction) -> bool {
+    action.change(model).is_some_and(|change| model.forecast_of(&change).is_none())
+}
+
+/// The confirmation of an action, raised to typed words by a severe forecast.
+fn required(model: &Model, action: &dyn DialogAction) -> Confirmation {
+    let is_severe = action.change(model).and_then(|change| model.forecast_of(&change)).is_some_and(Forecast::is_severe);
+    match action.confirmation(model) {
+        Confirmation::Enter | Confirmation::Yes if is_severe => Confirmation::Words(action.words()),
+        usual => usual,
     }
 }

@@ -11,9 +11,10 @@ use shared_text::t;
 use shared_time::WallTime;
 
 use crate::actions::AnyAction;
+use crate::actions::batch::PARTS_MAX;
 
 /// Operations kept. The oldest are dropped first.
-const KEPT_MAX: usize = 32;
+const KEPT_MAX: usize = 2 * PARTS_MAX;
 const STEPS_MAX: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +52,15 @@ pub struct Operation {
     pub accepted: Option<WallTime>,
     pub steps: Vec<Step>,
     pub finished: Option<WallTime>,
+    /// Set until it is sent, if it waits for the operation with the ID before its own.
+    pub(crate) queued: Option<Consent>,
+}
+
+/// The circumstances for which a sequence of operations was confirmed.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Consent {
+    pub(crate) datacenter: Option<String>,
+    pub(crate) may_lose_quorum: bool,
 }
 
 impl Operation {
@@ -116,16 +126,20 @@ impl Operations {
         self.rows.iter_mut().find(|operation| operation.id == id)
     }
 
+    /// The newest one that does not wait for its turn.
     pub fn newest(&self) -> Option<&Operation> {
-        self.rows.back()
+        self.rows.iter().rfind(|operation| operation.queued.is_none())
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Operation> {
         self.rows.iter()
     }
 
-    /// IDs of unfinished operations.
+    /// IDs of the operations that are sent and unfinished.
     pub fn open(&self) -> impl Iterator<Item = u64> {
-        self.rows.iter().filter(|operation| operation.finished.is_none()).map(|operation| operation.id)
+        self.rows
+            .iter()
+            .filter(|operation| operation.finished.is_none() && operation.queued.is_none())
+            .map(|operation| operation.id)
     }
 }

@@ -270,7 +270,8 @@ impl Rollout {
         self.leader = Some(leader.to_owned()).filter(|_| !is_leading);
         self.process = Process::of(model, &next.0);
         self.unchanged_since = None;
-        (self.current, self.has_restarted) = (Some(next.clone()), false);
+        self.current = Some(next.clone());
+        self.has_restarted = false;
         Move::Restart { node: next.0, address, is_leading }
     }
 

@@ -58,6 +58,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
         operation::advance(model);
         dialog::refresh(model);
         let mut effects = discovery::effects(model);
+        effects.extend(dialog::effects(model));
         effects.extend(task::advance(model));
         effects.extend(task::watch_processes(model));
         effects.extend(doctor::update::examine(model));

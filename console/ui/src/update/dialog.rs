@@ -6,11 +6,13 @@ use shared_events::Level;
 use shared_text::t;
 use shared_time::WallTime;
 
-use super::{operation, selection, task};
+use super::{forecast, operation, selection, sequence, task};
+use crate::actions::document::Document;
 use crate::actions::{self, AnyAction, Opening, Plan};
 use crate::change_request::{AddressProbe, ProbeResult};
+use crate::job::NewSecret;
 use crate::model::Model;
-use crate::model::dialog::{Dialog, Field, Form, InsertResult};
+use crate::model::dialog::{Dialog, Disclosure, Field, Form, InsertResult, TaskDialog};
 use crate::model::operation::Operation;
 use crate::model::place::{Overlay, StatusMessage};
 use crate::model::task::{TaskRun, TaskState};
@@ -21,24 +23,27 @@ use crate::text_field::Edit;
 
 /// Opens the dialog of an action for the selected row, or reports why that is impossible.
 pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
-    let definition = actions::definition(kind);
-    if let Some(why) = definition.route_refusal(model) {
-        return reject(model, why.to_owned());
-    }
+    let opening = actions::definition(kind).try_open(model);
+    let opened = if let Ok(Opening::Dialog(action)) = &opening { action.get().kind() } else { kind };
     // There is one task at a time.
     let is_busy = model.cluster.task.as_ref().is_some_and(|run| !run.has_ended());
-    if is_busy && matches!(kind, OperationKind::Task(_)) {
-        set(model, Some(Dialog::Running { subject: String::new() }));
+    if is_busy && matches!(opened, OperationKind::Task(_)) {
+        set(model, Some(Dialog::Running(TaskDialog::default())));
         return Vec::new();
     }
-    match (definition.open)(model) {
+    match opening {
+        Ok(Opening::Document(action)) => {
+            show(model, *action);
+            with_form(model, |form, _| form.is_editor_due = true);
+            Vec::new()
+        }
         Ok(Opening::Dialog(action)) => {
             show(model, *action);
             let unverified = model.form().filter(|form| !form.action.get().has_target());
             probe_effect(model, unverified.and_then(Form::probe))
         }
         Ok(Opening::Editor(draft)) => editor::open(model, draft),
-        Err(why) => reject(model, why),
+        Err(refusal) => reject(model, refusal.to_string()),
     }
 }
 
@@ -48,6 +53,7 @@ pub(crate) fn show(model: &mut Model, action: AnyAction) {
     {
         selection::pin(model, &node);
     }
+    model.cluster.forecast = None;
     let form = Form::new(model, action);
     set(model, Some(Dialog::Asking(Box::new(form))));
 }
@@ -71,8 +77,9 @@ fn probe_effect(model: &Model, probe: Option<AddressProbe>) -> Vec<Effect> {
 pub(super) fn key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
     match &model.place.dialog {
         Some(Dialog::Asking(_)) => return form_key(model, key),
-        Some(Dialog::Running { .. }) => return task_key(model, key),
+        Some(Dialog::Running(_)) => return task_key(model, key),
         Some(Dialog::Sent(_)) if key == DialogKey::Confirm => close(model),
+        Some(Dialog::Sent(ids)) if key == DialogKey::Char('s') => sequence::stop(model, ids.clone()),
         Some(Dialog::Sent(_)) | None => {}
     }
     Vec::new()
@@ -80,13 +87,52 @@ pub(super) fn key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
 
 /// Handles a key in a dialog that shows the steps of a task.
 fn task_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
+    let Some(Dialog::Running(dialog)) = &mut model.place.dialog else { return Vec::new() };
     match (key, model.cluster.task.as_ref().map(|run| &run.state)) {
         (DialogKey::Char('y'), Some(TaskState::Asking { .. } | TaskState::Planned)) => return task::proceed(model),
         (DialogKey::Char('s'), _) => return task::stop(model),
-        (DialogKey::Confirm, Some(TaskState::Ended { .. })) => close(model),
+        (DialogKey::Char('u'), _) if let Some((_, disclosure)) = &mut dialog.secret => *disclosure = Disclosure::Shown,
+        (DialogKey::Char('c'), _) if let Some((secret, disclosure)) = &mut dialog.secret => {
+            *disclosure = Disclosure::Copied;
+            return vec![Effect::Copy(secret.reveal().to_owned())];
+        }
+        (DialogKey::Char('e'), Some(TaskState::Ended { has_failed: true, .. }))
+            if let Some(action) = dialog.retry().cloned() =>
+        {
+            show(model, action)
+        }
+        (DialogKey::Char('X'), Some(TaskState::Ended { has_failed: false, .. }))
+            if let Some(action) = dialog.sequel() =>
+        {
+            show(model, action)
+        }
+        (DialogKey::Confirm, Some(TaskState::Ended { .. })) if !dialog.has_unread_secret() => close(model),
         _ => {}
     }
     Vec::new()
+}
+
+/// Only the open dialog of its task keeps a secret.
+pub(super) fn token_created(model: &mut Model, secret: NewSecret) -> bool {
+    if let Some(Dialog::Running(dialog)) = &mut model.place.dialog {
+        dialog.secret = Some((secret, Disclosure::Hidden));
+    }
+    true
+}
+
+fn open_editor(model: &mut Model) -> Option<Effect> {
+    let Document { name, text } = model.form()?.action.get().document(model)?;
+    model.form_mut()?.is_editor_due = false;
+    Some(Effect::Edit { name, text })
+}
+
+/// Asks anew after the editor, which may have been open for long. `None` is an unchanged text.
+pub(crate) fn edited(model: &mut Model, text: Option<String>) {
+    let Some(mut action) = model.form().map(|form| form.action.clone()) else { return };
+    if let Some(text) = text {
+        action.get_mut().set_document(model, text);
+    }
+    show(model, action);
 }
 
 fn form_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
@@ -101,6 +147,7 @@ fn form_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
         DialogKey::Char('h' | 'l') if letters_choose => next_choice(model),
         DialogKey::Char('y') if awaits_yes && form.is_unlocked() => send(model),
         DialogKey::Char('y') if awaits_yes => Vec::new(),
+        DialogKey::Char('e') if form.is_edited_by_letter() => Vec::from_iter(open_editor(model)),
         DialogKey::Char(c) => insert_char(model, c),
         DialogKey::Edit(edit) => input(model, |form, _| {
             if let Some(field) = form.text_field() {
@@ -172,17 +219,19 @@ fn input(model: &mut Model, change: impl FnOnce(&mut Form, &Model)) -> Vec<Effec
 
 fn confirm(model: &mut Model) -> Vec<Effect> {
     let Some(form) = model.form() else { return Vec::new() };
-    let is_harmless_task = matches!(form.kind(), OperationKind::Task(_)) && form.confirmation == Confirmation::Enter;
+    // Enter does not replace the confirmation `y`.
+    let sends = form.confirmation != Confirmation::Yes && form.is_sent_from(form.focus);
     match form.focus {
         Field::Cancel => {
             close(model);
             Vec::new()
         }
-        // Enter does not replace the confirmation `y`.
-        Field::Do if form.is_unlocked() && form.confirmation != Confirmation::Yes => send(model),
+        Field::Edit => Vec::from_iter(open_editor(model)),
+        _ if sends && form.is_unlocked() => send(model),
         Field::Do => Vec::new(),
-        _ if form.action.get().is_sent_from_fields() && form.is_unlocked() => send(model),
-        Field::Text(_) if is_harmless_task => send(model),
+        // On a button, letters go to the confirmation.
+        Field::Text(_) if sends && form.needs_words() => input(model, |form, _| form.focus = form.harmless_button()),
+        Field::Text(_) if sends => send(model),
         Field::Text(_) => input(model, |form, _| form.move_focus(1)),
         Field::Choice | Field::Checkbox => next_choice(model),
     }
@@ -192,14 +241,16 @@ pub(super) fn close(model: &mut Model) {
     match model.place.dialog.take() {
         Some(Dialog::Asking(form)) => form.action.get().cancel(model),
         Some(Dialog::Sent(ids)) => {
-            let is_unanswered = |operation: &&Operation| operation.finished.is_none() && operation.accepted.is_none();
+            let is_unanswered = |operation: &&Operation| {
+                operation.finished.is_none() && operation.accepted.is_none() && operation.queued.is_none()
+            };
             if let Some(operation) = ids.filter_map(|id| model.cluster.operations.find(id)).find(is_unanswered) {
                 let title = operation.title();
                 let text = t!("{title}: stopped waiting, the change may still happen", title);
                 model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
             }
         }
-        Some(Dialog::Running { .. }) | None => {}
+        Some(Dialog::Running(_)) | None => {}
     }
     set(model, None);
 }
@@ -213,14 +264,21 @@ fn send(model: &mut Model) -> Vec<Effect> {
     }
     let Some(plan) = form.action.get().plan(model) else { return Vec::new() };
     let mut action = form.action.clone();
+    let confirmation = form.confirmation.clone();
     action.get_mut().begin(model);
+    actions::definition(action.get().kind()).marks.clear(model);
     if let OperationKind::Task(task) = action.get().kind() {
         model.cluster.task = Some(TaskRun::new(task, None));
-        set(model, Some(Dialog::Running { subject: action.get().subject().to_owned() }));
+        set(model, Some(Dialog::Running(TaskDialog { action: Some(Box::new(action.clone())), secret: None })));
     }
+    let first = model.cluster.operations.next_id();
     match plan {
+        Plan::Sequence(parts) => {
+            let effect = sequence::begin(model, &parts, &confirmation);
+            set(model, Some(Dialog::Sent(first..model.cluster.operations.next_id())));
+            Vec::from_iter(effect)
+        }
         Plan::Send(delivery) => {
-            let first = model.cluster.operations.next_id();
             let effects =
                 delivery.requests.iter().map(|request| operation::begin(model, &action, &delivery, request)).collect();
             set(model, Some(Dialog::Sent(first..model.cluster.operations.next_id())));
@@ -250,6 +308,16 @@ pub(super) fn probed(model: &mut Model, probe: &AddressProbe, result: ProbeResul
 /// Re-evaluates the open dialog.
 pub(super) fn refresh(model: &mut Model) {
     with_form(model, Form::refresh);
+}
+
+/// The requests that are due without a key.
+pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
+    let mut effects = sequence::advance(model);
+    effects.extend(forecast::request(model));
+    if model.form().is_some_and(|form| form.is_editor_due) {
+        effects.extend(open_editor(model));
+    }
+    effects
 }
 
 /// Injects a fault into the selected demo node, without confirmation.

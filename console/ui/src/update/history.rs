@@ -42,6 +42,7 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
         let node_log = std::mem::take(&mut model.cluster.node_log);
         let mut copy = model.clone();
         copy.cluster.resources.forget_confidential();
+        copy.cluster.forecast = None;
         copy.place.trail.clear();
         history.store_model(copy);
         model.cluster.changes = changes;

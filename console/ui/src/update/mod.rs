@@ -12,6 +12,7 @@ mod detail;
 pub(crate) mod dialog;
 mod discovery;
 mod event;
+mod forecast;
 mod history;
 mod lookup;
 pub mod navigation;
@@ -21,6 +22,7 @@ mod paste;
 pub mod permissions;
 mod polled;
 pub(crate) mod selection;
+mod sequence;
 pub mod task;
 mod tour;
 
@@ -168,6 +170,8 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::RaftPorts { at, open, closed } => discovery::probed(model, at, open, closed),
         Msg::Examined { at, diagnosis } => doctor::update::examined(model, at, diagnosis),
         Msg::Migration { at, event } => task::migration_event(model, at, event),
+        Msg::TokenCreated(secret) => dialog::token_created(model, secret),
+        Msg::Forecast { change, forecast } => forecast::received(model, &change, *forecast),
         Msg::JobDone { at, outcome } => task::job_done(model, at, outcome),
         Msg::LookedUp { lookup, details } => lookup::found(model, &lookup, details),
         Msg::Replied { at, query, reply } => restore::update::replied(model, at, &query, reply),

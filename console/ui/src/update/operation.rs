@@ -20,23 +20,36 @@ use crate::subjects::events::state::{Kind, NewEntry};
 
 /// Starts tracking a request, and returns the effect that sends it.
 pub(super) fn begin(model: &mut Model, action: &AnyAction, delivery: &Delivery, request: &ChangeRequest) -> Effect {
-    let id = model.cluster.operations.next_id();
+    let mut operation = unsent(model, action, request);
+    let effect = send(model, &mut operation, delivery);
+    model.cluster.operations.begin(operation);
+    effect
+}
+
+/// The operation with the next ID.
+pub(super) fn unsent(model: &Model, action: &AnyAction, request: &ChangeRequest) -> Operation {
     let name = if let ChangeRequest::Join { address, .. } = request { address } else { action.get().subject() };
-    let address = delivery.to.address.clone().unwrap_or_else(|| agent_address(model).to_owned());
-    let mut operation = Operation {
-        id,
+    Operation {
+        id: model.cluster.operations.next_id(),
         action: action.clone(),
         subject: name.to_owned(),
         request: request.clone(),
-        agent_address: address.clone(),
+        agent_address: String::new(),
         started: model.now,
         accepted: None,
         steps: Vec::new(),
         finished: None,
-    };
+        queued: None,
+    }
+}
+
+pub(super) fn send(model: &Model, operation: &mut Operation, delivery: &Delivery) -> Effect {
+    let address = delivery.to.address.clone().unwrap_or_else(|| agent_address(model).to_owned());
+    let request = operation.request.clone();
     operation.step(model.now, Mark::Candidate, t!("sent to {address}: {line}", address, line = request.line()));
-    model.cluster.operations.begin(operation);
-    Effect::Send { id, to: delivery.to.clone(), node: delivery.node.clone(), request: request.clone() }
+    operation.agent_address = address;
+    operation.started = model.now;
+    Effect::Send { id: operation.id, to: delivery.to.clone(), node: delivery.node.clone(), request }
 }
 
 /// Handles the response to a change request, or its absence.

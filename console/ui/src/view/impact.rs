@@ -1,14 +1,18 @@
 //! The impact popup: the quorum after a crash of each server, after the fewest crashes that end it, and after a leave
-//! of the selected server.
+//! of the selected server; and the services and locks that depend on the marked or selected nodes.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_cluster::{impact, wording};
 use shared_text::t;
 
 use super::Scene;
+use super::dialog::{DialogView, Line};
 use super::popup::Popup;
+use crate::actions::forecast::Change;
+use crate::actions::target;
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, piece};
@@ -18,7 +22,32 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         piece(t!("Impact"), scene.theme.part(Part::Strong)),
         piece(t!("   if a server fails"), scene.theme.part(Part::Text)),
     ];
-    Popup::text(title, &lines(scene)).draw(scene, area, buf);
+    let mut lines = lines(scene);
+    lines.extend(loss_of_nodes(&DialogView::new(scene, area)));
+    Popup::text(title, &lines).draw(scene, area, buf);
+}
+
+fn loss_of_nodes(view: &DialogView<'_>) -> Vec<Line> {
+    let model = view.model();
+    let nodes = target::nodes(model);
+    // Only the present can be asked for its services and locks.
+    if nodes.is_empty() || model.moment.is_some() {
+        return Vec::new();
+    }
+    let nodes: Vec<&str> = nodes.iter().map(String::as_str).collect();
+    let mut lines = vec![Vec::new(), vec![view.faint(t!("after a crash of {nodes}:", nodes = names(nodes.clone())))]];
+    let servers = model.cluster.servers.iter().filter(|row| nodes.contains(&row.node.as_str()));
+    if servers.count() > 1 && model.cluster.are_votes_known() {
+        let (after, _) = impact::crashing(&model.cluster.servers, &nodes);
+        let counts = t!("voters up: {up}, needed: {need}", up = after.up, need = after.need());
+        lines.extend(if after.is_met() {
+            view.marked(if after.is_at_risk() { Mark::Warning } else { Mark::Good }, &counts)
+        } else {
+            view.marked(Mark::Failed, &format!("{}: {counts}", t!("NO QUORUM")))
+        });
+    }
+    lines.extend(view.forecast(&Change::loss_of(nodes)));
+    lines
 }
 
 fn lines(scene: Scene<'_>) -> Vec<Vec<Piece<'static>>> {

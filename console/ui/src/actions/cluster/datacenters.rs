@@ -5,7 +5,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_text::t;
 
-use crate::actions::{Definition, DialogAction, Plan};
+use crate::actions::{Definition, DialogAction, Marks, Plan};
 use crate::job::Job;
 use crate::model::Model;
 use crate::model::dialog::Field;
@@ -16,6 +16,7 @@ const SERVICE: Field = Field::Text("service");
 
 pub(crate) const DEFINITION: Definition = Definition {
     usage: |_, _| Some(shell("SERVICE")),
+    marks: Marks::Ignored,
     ..Definition::new(|| t!("Datacenters"), |_| Ok(Datacenters { service: TextField::long("") }.into()))
 };
 

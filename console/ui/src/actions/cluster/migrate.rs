@@ -4,12 +4,13 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_text::t;
 
-use crate::actions::{Definition, DialogAction, Plan};
+use crate::actions::{Definition, DialogAction, Marks, Plan};
 use crate::model::Model;
 use crate::view::dialog::{DialogView, Line};
 
 pub(crate) const DEFINITION: Definition = Definition {
     usage: |_, _| Some("console migrate".to_owned()),
+    marks: Marks::Ignored,
     ..Definition::new(|| t!("Migrate the servers"), |_| Ok(Migrate.into()))
 };
 

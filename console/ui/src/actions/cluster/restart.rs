@@ -3,9 +3,11 @@
 use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
+use shared_cluster::service_impact::Disruption;
 use shared_text::t;
 
-use crate::actions::{Definition, DialogAction, Opening, Plan};
+use crate::actions::forecast::Change;
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal};
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::rollout::{PlanError, RestartOptions, Rollout};
@@ -17,6 +19,7 @@ const COMMAND: Field = Field::Text("command");
 pub(crate) const DEFINITION: Definition = Definition {
     usage: |_, _| Some(shell("COMMAND")),
     logs_steps: true,
+    marks: Marks::Ignored,
     ..Definition::new(|| t!("Rolling restart"), open)
 };
 
@@ -26,7 +29,7 @@ pub struct Restart {
     command: TextField,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
+fn open(model: &Model) -> Result<Opening, Refusal> {
     let command = model.setup.preferences.restart.command.clone().unwrap_or_default();
     Ok(Restart { command: TextField::long(command) }.into())
 }
@@ -50,6 +53,15 @@ impl DialogAction for Restart {
 
     fn blocked_reason(&self, model: &Model) -> Option<String> {
         self.rollout(model).err().map(|error| error.to_string())
+    }
+
+    fn change(&self, model: &Model) -> Option<Change> {
+        let servers = self.rollout(model).ok()?.remaining();
+        Some(Change::Disrupt(servers.into_iter().map(Disruption::NodeRestart).collect()))
+    }
+
+    fn words(&self) -> String {
+        "restart".to_owned()
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {

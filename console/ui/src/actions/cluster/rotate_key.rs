@@ -4,7 +4,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_text::t;
 
-use crate::actions::{Definition, DialogAction, Plan};
+use crate::actions::{Definition, DialogAction, Marks, Plan};
 use crate::job::{Job, KeyringStep};
 use crate::model::Model;
 use crate::model::task::TaskState;
@@ -13,6 +13,7 @@ use crate::view::dialog::{DialogView, Line};
 pub(crate) const DEFINITION: Definition = Definition {
     usage: |program, _| Some(format!("{program} keyring -install NEW, -use NEW, -remove OLD")),
     logs_steps: true,
+    marks: Marks::Ignored,
     ..Definition::new(|| t!("Rotate the gossip key"), |_| Ok(RotateKey.into()))
 };
 

@@ -5,7 +5,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_text::t;
 
-use crate::actions::{self, Definition, DialogAction, Opening, Plan};
+use crate::actions::{self, Definition, DialogAction, Marks, Opening, Plan, Refusal};
 use crate::job::Job;
 use crate::model::Model;
 use crate::model::dialog::Field;
@@ -17,6 +17,7 @@ const FILE: Field = Field::Text("file");
 pub(crate) const DEFINITION: Definition = Definition {
     usage: |program, _| Some(shell(program, "FILE")),
     logs_steps: true,
+    marks: Marks::Ignored,
     ..Definition::new(|| t!("Save a snapshot"), open)
 };
 
@@ -25,7 +26,7 @@ pub struct Snapshot {
     file: TextField,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
+fn open(model: &Model) -> Result<Opening, Refusal> {
     Ok(Snapshot { file: TextField::long(format!("snapshot-{}Z.snap", actions::file_time(model))) }.into())
 }
 

@@ -1,21 +1,29 @@
 //! The policies, roles and identities that a token or a role has.
 
 use serde::{Deserialize, Serialize};
-use shared_api::acl::{Link, NodeIdentity, ServiceIdentity, TemplatedPolicy};
+use shared_acl::{Template, is_identity_name};
+use shared_api::acl::{Link, NodeIdentity, PolicyStub, ServiceIdentity, TemplateVariables, TemplatedPolicy};
 use shared_text::t;
 
 use super::policies::POLICIES;
-use super::roles::ROLES;
+use super::roles::{ROLES, RoleRow};
 use crate::kind::ObjectKind;
 use crate::kind::detail::Field;
+use crate::model::Model;
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, thiserror::Error)]
+#[error("{}", t!("{label} is no policy, role, identity or template", label = .0))]
+pub(super) struct UnknownGrant(String);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Grants {
     policies: Option<Vec<Link>>,
     roles: Option<Vec<Link>>,
     service_identities: Option<Vec<ServiceIdentity>>,
     node_identities: Option<Vec<NodeIdentity>>,
+    /// Consul refuses the field before 1.17.
+    #[serde(skip_serializing_if = "Option::is_none")]
     templated_policies: Option<Vec<TemplatedPolicy>>,
 }
 
@@ -35,6 +43,57 @@ impl Grants {
         self.all().map(|(label, _)| label).collect::<Vec<_>>().join(" ")
     }
 
+    /// The grants with these labels. Those that stay keep their datacenters, which no label shows.
+    pub(super) fn changed_to(&self, model: &Model, labels: &[&str]) -> Result<Self, UnknownGrant> {
+        let mut changed = self.clone();
+        // The lists follow in the order of `all`.
+        let mut is_kept = self.all().map(|(label, _)| labels.contains(&label.as_str()));
+        retain(&mut changed.policies, &mut is_kept);
+        retain(&mut changed.roles, &mut is_kept);
+        retain(&mut changed.service_identities, &mut is_kept);
+        retain(&mut changed.node_identities, &mut is_kept);
+        retain(&mut changed.templated_policies, &mut is_kept);
+        for label in labels {
+            if changed.all().all(|(known, _)| known != *label) {
+                changed.add(model, label).ok_or_else(|| UnknownGrant((*label).to_owned()))?;
+            }
+        }
+        Ok(changed)
+    }
+
+    fn add(&mut self, model: &Model, label: &str) -> Option<()> {
+        let resources = &model.cluster.resources;
+        if let Some(policy) = resources.rows::<PolicyStub>().iter().find(|policy| policy.name == label) {
+            self.policies.get_or_insert_default().push(Link { id: policy.id.clone(), name: policy.name.clone() });
+            return Some(());
+        }
+        let (kind, name) = label.split_once(':').unwrap_or((label, ""));
+        let name = name.to_owned();
+        match kind {
+            "role" => {
+                let id = resources.rows::<RoleRow>().iter().find(|role| role.name == name)?.id.clone();
+                self.roles.get_or_insert_default().push(Link { id, name });
+            }
+            "service" if is_identity_name(&name) => {
+                let identity = ServiceIdentity { service: name, datacenters: Vec::new() };
+                self.service_identities.get_or_insert_default().push(identity);
+            }
+            "node" if is_identity_name(&name) => {
+                let datacenter = model.cluster.datacenter.clone()?;
+                self.node_identities.get_or_insert_default().push(NodeIdentity { node: name, datacenter });
+            }
+            _ => {
+                Template::named(kind)?.render(&name)?;
+                self.templated_policies.get_or_insert_default().push(TemplatedPolicy {
+                    template_name: kind.to_owned(),
+                    template_variables: (!name.is_empty()).then_some(TemplateVariables { name }),
+                    ..TemplatedPolicy::default()
+                });
+            }
+        }
+        Some(())
+    }
+
     /// Whether a name without its kind passes the test of a filter.
     pub(super) fn any_name(&self, test: &dyn Fn(&str) -> bool) -> bool {
         self.all().any(|(label, _)| test(label.rsplit(':').next().unwrap_or(&label)))
@@ -43,5 +102,11 @@ impl Grants {
     pub(super) fn fields(&self) -> impl Iterator<Item = Field> {
         self.all()
             .map(|(label, target)| Field::new(t!("grants"), label).linked(target.map(|(kind, id)| kind.object(id))))
+    }
+}
+
+fn retain<T>(list: &mut Option<Vec<T>>, is_kept: &mut impl Iterator<Item = bool>) {
+    if let Some(list) = list {
+        list.retain(|_| is_kept.next() == Some(true));
     }
 }

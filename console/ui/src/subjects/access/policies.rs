@@ -3,9 +3,11 @@
 use shared_api::acl::{Policy, PolicyStub};
 use shared_text::t;
 
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, DetailRequest, FIELDS_MAX, Field};
+use crate::kind::json::JsonRequest;
 use crate::kind::resource::Resource;
 use crate::kind::verb::ListVerb;
 
@@ -16,6 +18,7 @@ pub static POLICIES: ObjectKind = ObjectKind {
         may_be_missing: false,
         decode: rules,
     }),
+    actions: &[KeySet::Policies],
     command: |_| Some(("acl policy list", String::new())),
     verb: Some(ListVerb::new("policies", "list the policies")),
     ..super::definition::<PolicyStub>("policies", || t!("policies"))
@@ -51,6 +54,10 @@ impl Resource for PolicyStub {
 
     fn detail(&self) -> Detail {
         Detail::new(&self.name, vec![Field::new("ID", &self.id), Field::new(t!("description"), &self.description)])
+    }
+
+    fn json(&self) -> JsonRequest {
+        JsonRequest::new(format!("/v1/acl/policy/{}", self.id))
     }
 
     fn copied(&self) -> Vec<String> {

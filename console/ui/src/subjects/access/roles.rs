@@ -18,10 +18,10 @@ pub static ROLES: ObjectKind = ObjectKind {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct RoleRow {
+pub(super) struct RoleRow {
     #[serde(rename = "ID")]
-    id: String,
-    name: String,
+    pub(super) id: String,
+    pub(super) name: String,
     description: String,
     #[serde(flatten)]
     grants: Grants,

@@ -11,8 +11,11 @@ use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, DetailRequest, Field};
 use crate::kind::resource::{self, Resource};
 use crate::kind::verb::ListVerb;
+use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::keys::kind::key_ref;
-use crate::subjects::members::kind::MEMBERS;
+use crate::subjects::members::kind::node_ref;
+
+const LISTED: ObjectKind = super::definition::<Session>("sessions", || t!("sessions and locks"));
 
 pub static SESSIONS: ObjectKind = ObjectKind {
     // Consul has no way from a session to its keys but through all of them.
@@ -22,6 +25,13 @@ pub static SESSIONS: ObjectKind = ObjectKind {
         may_be_missing: true,
         decode: held_keys,
     }),
+    // The link to the node depends on whether that is a member.
+    detail: |model| {
+        let node = &resource::selected::<Session>(model)?.node;
+        let mut detail = (LISTED.detail)(model)?;
+        detail.sections.first_mut()?.insert(0, Field::new(t!("node"), node).linked(node_ref(model, node)));
+        Some(detail)
+    },
     actions: &[KeySet::Sessions],
     node: |model| Some(resource::selected::<Session>(model)?.node.clone()),
     verb: Some(ListVerb {
@@ -32,7 +42,7 @@ pub static SESSIONS: ObjectKind = ObjectKind {
         },
         ..ListVerb::new("sessions", "list the sessions")
     }),
-    ..super::definition::<Session>("sessions", || t!("sessions and locks"))
+    ..LISTED
 };
 
 impl Resource for Session {
@@ -67,14 +77,15 @@ impl Resource for Session {
 
     fn detail(&self) -> Detail {
         let delay = Duration::from_nanos(self.lock_delay.try_into().unwrap_or(0));
-        let fields = vec![
+        let mut fields = vec![
             Field::new("ID", &self.id),
-            Field::new(t!("node"), &self.node).linked(MEMBERS.object(&self.node)),
             Field::new("TTL", &self.ttl),
             Field::new("behavior", &self.behavior),
             Field::new("lock delay", shared_go::duration::format(delay)),
-            Field::new(t!("checks"), self.node_checks.as_ref().unwrap_or(&self.checks).join(" ")),
         ];
+        let of_services = self.service_checks.iter().flatten().map(|check| &check.id);
+        let checks = self.node_checks.iter().flatten().chain(&self.checks).chain(of_services);
+        fields.extend(checks.map(|id| Field::new(t!("checks"), id).linked(CHECKS.object((&self.node, id)))));
         Detail::new(&self.name, fields)
     }
 

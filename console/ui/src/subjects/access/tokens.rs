@@ -1,5 +1,7 @@
 //! Tokens, without their secrets.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use shared_text::t;
 
@@ -9,6 +11,7 @@ use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::Column;
 use crate::kind::detail::{Detail, Field};
+use crate::kind::json::JsonRequest;
 use crate::kind::resource::Resource;
 use crate::kind::verb::ListVerb;
 
@@ -64,10 +67,15 @@ impl Resource for TokenRow {
         let mut fields = vec![
             Field::new("accessor", &self.accessor),
             Field::new(t!("login by"), &self.auth_method).linked(AUTH_METHODS.object(&self.auth_method)),
+            Field::new(t!("created"), &self.create_time),
             Field::new(t!("expires"), self.expiration_time.clone().unwrap_or_default()),
         ];
         fields.extend(self.grants.fields());
         Detail::new(&self.description, fields)
+    }
+
+    fn json(&self) -> JsonRequest {
+        JsonRequest::new(format!("/v1/acl/token/{}", self.accessor))
     }
 
     fn copied(&self) -> Vec<String> {
@@ -76,15 +84,29 @@ impl Resource for TokenRow {
 }
 
 /// It has no field for the secret, which the agent lists.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct TokenRow {
     #[serde(rename = "AccessorID")]
     pub(crate) accessor: String,
-    description: String,
+    pub(super) description: String,
     #[serde(flatten)]
-    grants: Grants,
+    pub(super) grants: Grants,
     /// Empty unless a login has created it.
-    auth_method: String,
+    pub(super) auth_method: String,
     expiration_time: Option<String>,
+    create_time: String,
+    pub(super) local: bool,
+    /// It has rules of its own, as before Consul 1.4.
+    pub(super) legacy: bool,
+    pub(super) modify_index: u64,
+}
+
+impl TokenRow {
+    /// The time from its creation to its expiry, in whole seconds.
+    pub(super) fn lifetime(&self) -> Option<Duration> {
+        let created_us = shared_go::time::parse(&self.create_time)?;
+        let expires_us = shared_go::time::parse(self.expiration_time.as_deref()?)?;
+        Some(Duration::from_secs(u64::try_from(expires_us - created_us).ok()?.div_ceil(1_000_000)))
+    }
 }

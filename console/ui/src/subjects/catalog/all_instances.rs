@@ -9,6 +9,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_text::t;
 
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, Field};
@@ -22,6 +23,7 @@ use crate::subjects::instances::kind::{instance_json, instance_ref, metadata};
 use crate::update::navigation;
 
 pub static ALL_INSTANCES: ObjectKind = ObjectKind {
+    actions: &[KeySet::Maintenance, KeySet::Instances, KeySet::CatalogNodes],
     node: |model| Some(resource::selected::<InstanceRow>(model)?.node.clone()),
     instance: |model| {
         let row = resource::selected::<InstanceRow>(model)?;
@@ -36,12 +38,12 @@ pub static ALL_INSTANCES: ObjectKind = ObjectKind {
 };
 
 #[derive(Debug, Serialize, Deserialize)]
-struct InstanceRow {
+pub(crate) struct InstanceRow {
     /// Node and ID.
     key: String,
-    service: String,
-    service_id: String,
-    node: String,
+    pub(crate) service: String,
+    pub(crate) service_id: String,
+    pub(crate) node: String,
     address: String,
     port: u64,
     health: Health,

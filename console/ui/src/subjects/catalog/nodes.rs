@@ -6,6 +6,7 @@ use shared_cluster::member::status_word;
 use shared_events::{MemberStatus, Pool};
 use shared_text::t;
 
+use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, Field};
@@ -19,6 +20,8 @@ use crate::subjects::members::detail::CATALOG_NODE;
 
 pub static CATALOG_NODES: ObjectKind = ObjectKind {
     detail_request: Some(CATALOG_NODE),
+    actions: &[KeySet::Maintenance, KeySet::CatalogNodes],
+    lists_nodes: true,
     node: |model| Some(resource::selected::<Node>(model)?.node.clone()),
     command: |_| Some(("catalog nodes", " -detailed".to_owned())),
     verb: Some(ListVerb::new("catalog-nodes", "list the nodes of the catalog, also those without an agent")),

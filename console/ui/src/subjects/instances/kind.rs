@@ -64,7 +64,7 @@ pub static INSTANCES: ObjectKind = ObjectKind {
         let checks = instance.checks.iter().map(|check| check.id.clone()).collect();
         Some(Lookup::CheckHistory { node: instance.node.clone(), checks })
     },
-    actions: &[KeySet::Maintenance, KeySet::Instances],
+    actions: &[KeySet::Maintenance, KeySet::Instances, KeySet::CatalogNodes],
     node: |model| Some(model.cluster.instances.selected()?.node.clone()),
     instance: |model| {
         Some(ServiceInstance {

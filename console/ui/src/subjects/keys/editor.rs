@@ -7,15 +7,27 @@ use shared_values::syntax;
 
 use super::actions::write::WriteKey;
 use super::state::Draft;
-use crate::actions::AnyAction;
+use crate::actions::document::Document;
 use crate::model::Model;
 use crate::model::place::StatusMessage;
 use crate::msg::Effect;
-use crate::update::dialog::show;
+use crate::update::dialog::{self, show};
+
+pub(super) fn document(draft: &Draft) -> Document {
+    Document { name: draft.key.rsplit('/').next().unwrap_or_default().to_owned(), text: draft.text.clone() }
+}
+
+pub(super) fn set_text(draft: &mut Draft, mut text: String) {
+    // Editors end the last line, which the value may not have.
+    if !draft.original.ends_with('\n') && text.ends_with('\n') {
+        text.pop();
+    }
+    draft.warning = syntax::regression(&draft.original, &text);
+    draft.text = text;
+}
 
 pub(crate) fn open(model: &mut Model, draft: Draft) -> Vec<Effect> {
-    let name = draft.key.rsplit('/').next().unwrap_or_default().to_owned();
-    let text = draft.text.clone();
+    let Document { name, text } = document(&draft);
     model.cluster.keys.draft = Some(draft);
     vec![Effect::Edit { name, text }]
 }
@@ -23,23 +35,26 @@ pub(crate) fn open(model: &mut Model, draft: Draft) -> Vec<Effect> {
 /// Asks for confirmation of the edited text.
 pub(crate) fn edited(model: &mut Model, at: WallTime, result: Result<Option<String>, String>) -> bool {
     model.now = model.now.max(at);
+    if model.form().is_some() {
+        match result {
+            Ok(text) => dialog::edited(model, text),
+            Err(why) => drop(dialog::reject(model, why)),
+        }
+        return true;
+    }
     let Some(draft) = &mut model.cluster.keys.draft else { return false };
     let is_unwritten = draft.text != draft.original;
     let (mark, text) = match result {
         // Text that could not be written before is offered again.
         Ok(None) if is_unwritten => {
-            let action = AnyAction::WriteKey(WriteKey { key: draft.key.clone() });
+            let action = WriteKey::of(draft).into();
             show(model, action);
             return true;
         }
-        Ok(Some(mut text)) => {
-            // Editors end the last line, which the value may not have.
-            if !draft.original.ends_with('\n') && text.ends_with('\n') {
-                text.pop();
-            }
-            if draft.index == 0 || text != draft.original {
-                (draft.warning, draft.text) = (syntax::regression(&draft.original, &text), text);
-                let action = AnyAction::WriteKey(WriteKey { key: draft.key.clone() });
+        Ok(Some(text)) => {
+            set_text(draft, text);
+            if draft.index == 0 || draft.text != draft.original {
+                let action = WriteKey::of(draft).into();
                 show(model, action);
                 return true;
             }

@@ -16,7 +16,7 @@ use super::diff::Diff;
 use super::restore::query::Query;
 use super::value_text;
 use super::versions::state::KeyHistory;
-use crate::job::KeyChange;
+use crate::job::{KeyChange, Undoable};
 use crate::model::table_state::TableState;
 use crate::msg::KeyWatch;
 
@@ -107,7 +107,7 @@ pub struct KeyValues {
     pub draft: Option<Draft>,
     /// The change that was sent last, until it succeeds; then it can be undone.
     pub attempted: Option<KeyChange>,
-    pub undo: Option<KeyChange>,
+    pub undo: Option<Undoable>,
     pub history: KeyHistory,
     pub browser: BackupBrowser,
     pub diff: Diff,

@@ -2,6 +2,7 @@
 //!
 //! The impact is above and the confirmation below, where it stays visible in small terminals.
 
+mod difference;
 mod progress;
 mod quorum;
 
@@ -14,7 +15,7 @@ use shared_text::t;
 
 use super::Scene;
 use super::popup::{Popup, WIDTH_MAX};
-use crate::actions::{self, DialogAction, Title};
+use crate::actions::{self, Title, forecast};
 use crate::model::Model;
 use crate::model::dialog::{Dialog, Field, Form};
 use crate::model::operation::Operation;
@@ -32,28 +33,26 @@ pub(crate) type Line = Vec<Piece<'static>>;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
-    let view = DialogView { scene, columns: usize::from(area.width.min(WIDTH_MAX)).saturating_sub(4) };
+    let view = DialogView::new(scene, area);
     let (title, lines, footer, hint) = match &model.place.dialog {
         None => return,
         Some(Dialog::Asking(form)) => {
             let action = form.action.get();
-            (
-                view.title(action.kind(), action.title(model)),
-                view.lines(action),
-                view.footer(form),
-                t!("tab next field"),
-            )
+            (view.title(action.kind(), action.title(model)), view.lines(form), view.footer(form), t!("tab next field"))
         }
         Some(Dialog::Sent(ids)) => {
             let operations: Vec<&Operation> = ids.clone().filter_map(|id| model.cluster.operations.find(id)).collect();
             let Some(first) = operations.first() else { return };
-            let title = view.title(first.kind(), first.action.get().sent_title(model));
-            (title, view.progress_of_all(&operations), vec![view.close()], t!("continues when closed"))
+            let is_batch = operations.iter().any(|it| it.action != first.action);
+            let title = if is_batch { Title::default() } else { first.action.get().sent_title(model) };
+            let has_queue = operations.iter().any(|it| it.queued.is_some());
+            let hint = if has_queue { t!("s stops   esc hides this") } else { t!("continues when closed") };
+            (view.title(first.kind(), title), view.progress_of_all(&operations), vec![view.close()], hint)
         }
-        Some(Dialog::Running { subject }) => {
+        Some(Dialog::Running(dialog)) => {
             let Some(run) = &model.cluster.task else { return };
-            let title = Title { target: subject.clone(), ..Title::default() };
-            let (lines, footer) = view.task_progress(run);
+            let title = dialog.action.as_ref().map(|action| action.get().sent_title(model)).unwrap_or_default();
+            let (lines, footer) = view.task_progress(run, dialog);
             (view.title(OperationKind::Task(run.task), title), lines, footer, "")
         }
     };
@@ -74,7 +73,11 @@ pub(crate) struct DialogView<'a> {
     pub(crate) columns: usize,
 }
 
-impl DialogView<'_> {
+impl<'a> DialogView<'a> {
+    pub(super) fn new(scene: Scene<'a>, area: Rect) -> Self {
+        Self { scene, columns: usize::from(area.width.min(WIDTH_MAX)).saturating_sub(4) }
+    }
+
     pub(crate) fn model(&self) -> &Model {
         self.scene.model
     }
@@ -136,6 +139,18 @@ impl DialogView<'_> {
         }
     }
 
+    pub(crate) fn checkbox(&self, is_set: bool, text: &str) -> Vec<Line> {
+        let part = if self.has_focus(Field::Checkbox) { Part::Selected } else { Part::Text };
+        let square = piece(if is_set { "[x]" } else { "[ ]" }, self.theme().part(part));
+        let line =
+            |(at, words)| vec![if at == 0 { square.clone() } else { self.text("   ") }, self.text(format!(" {words}"))];
+        text_width::wrap(text, self.columns.saturating_sub(4)).into_iter().enumerate().map(line).collect()
+    }
+
+    pub(super) fn forecast(&self, change: &forecast::Change) -> Vec<Line> {
+        forecast::lines(self.model(), change).iter().flat_map(|(mark, text)| self.marked(*mark, text)).collect()
+    }
+
     pub(crate) fn note_unless_blocked(&self, mark: Mark, text: &str) -> Vec<Line> {
         match self.blocked_reason() {
             Some(why) => self.marked(Mark::Failed, why),
@@ -175,8 +190,21 @@ impl DialogView<'_> {
         vec![piece(head, self.scene.theme.part(Part::Strong)), self.text(format!("   {target}{rest}"))]
     }
 
-    fn lines(&self, action: &dyn DialogAction) -> Vec<Line> {
-        let mut lines = action.lines(self);
+    fn lines(&self, form: &Form) -> Vec<Line> {
+        let action = form.action.get();
+        let mut lines = Vec::new();
+        if form.is_worse {
+            lines.extend(
+                self.marked(Mark::Failed, t!("The impact got worse while this dialog was open: confirm it again.")),
+            );
+        }
+        let mut sections = vec![action.lines(self)];
+        if let Some(change) = action.change(self.model()) {
+            // Only a lost quorum matters more.
+            let loses_quorum = action.impact(self.model()).is_some_and(|impact| impact.is_lost);
+            sections.insert(usize::from(loses_quorum), self.forecast(&change));
+        }
+        lines.extend(sections.join(&Line::new()));
         lines.push(Vec::new());
         lines.extend(action.command(self.model()).iter().flat_map(|command| self.labelled(t!("command"), command)));
         lines
@@ -201,23 +229,49 @@ impl DialogView<'_> {
         if let Confirmation::Words(words) = &form.confirmation {
             footer.extend(self.typed_words(form, words));
         }
-        let word = form.action.get().button();
-        let label = match (&form.confirmation, form.is_unlocked()) {
-            (_, false) => t!("{word} (locked)", word),
-            (Confirmation::Yes, true) => format!("{word}  y"),
-            (_, true) => format!("{word}  enter"),
-        };
         let button = |text: &str, field: Field| {
             let part = if form.focus == field { Part::Selected } else { Part::Text };
             piece(format!("[ {text} ]"), theme.part(part))
         };
-        let buttons = [button(t!("Cancel  esc"), Field::Cancel), self.text("    "), button(&label, Field::Do)];
+        let mut buttons = Vec::new();
+        if form.action.get().is_editable() {
+            buttons.extend([button(&edit_label(form), Field::Edit), self.text("    ")]);
+        }
+        buttons.extend([
+            button(t!("Cancel  esc"), Field::Cancel),
+            self.text("    "),
+            button(&send_label(form), Field::Do),
+        ]);
         let used: usize = buttons.iter().map(|(text, _)| text_width::of(text)).sum();
         let mut line = vec![self.text(" ".repeat(self.columns.saturating_sub(used)))];
         line.extend(buttons);
         footer.push(line);
         footer
     }
+}
+
+/// The button of the action, with the keys that lead to it from the focus.
+fn send_label(form: &Form) -> String {
+    let word = form.action.get().button();
+    let key = if form.confirmation == Confirmation::Yes { "y" } else { "enter" };
+    if !form.is_unlocked() {
+        t!("{word} (locked)", word)
+    } else if form.is_sent_from(form.focus) {
+        format!("{word}  {key}")
+    } else if form.is_sent_from(form.neighbour(1)) {
+        format!("{word}  tab, {key}")
+    } else {
+        format!("{word}  tab")
+    }
+}
+
+fn edit_label(form: &Form) -> String {
+    let key = match form.focus {
+        Field::Edit => "enter",
+        _ if form.is_edited_by_letter() => "e",
+        _ => "tab",
+    };
+    format!("{}  {key}", t!("Edit again"))
 }
 
 /// The text with blanks up to this width. Format strings count characters, not columns.

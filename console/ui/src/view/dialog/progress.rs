@@ -5,6 +5,7 @@ use shared_cluster::operation::Task;
 use shared_text::{format, t};
 
 use super::{DialogView, Line};
+use crate::model::dialog::{Disclosure, TaskDialog};
 use crate::model::operation::{Operation, Step};
 use crate::model::task::{TaskRun, TaskState};
 use crate::text_width;
@@ -12,12 +13,15 @@ use crate::theme::Part;
 use crate::widget::piece;
 
 impl DialogView<'_> {
-    /// Several joins get a line each, with their last step, so that no failure is scrolled out of sight.
+    /// Several operations get a line each, with their last step, so that no failure is scrolled out of sight.
     pub(super) fn progress_of_all(&self, operations: &[&Operation]) -> Vec<Line> {
         if let [operation] = operations {
             return self.progress(operation);
         }
         let last = |operation: &&Operation| {
+            if operation.queued.is_some() {
+                return Some(self.marked(Mark::Quiet, &t!("{node}: waits for its turn", node = operation.subject)));
+            }
             let step = operation.last()?;
             Some(self.marked(step.mark, &format!("{}: {}", operation.subject, step.translated())))
         };
@@ -40,7 +44,7 @@ impl DialogView<'_> {
     }
 
     /// The steps, and the keys that work now.
-    pub(super) fn task_progress(&self, run: &TaskRun) -> (Vec<Line>, Vec<Line>) {
+    pub(super) fn task_progress(&self, run: &TaskRun, dialog: &TaskDialog) -> (Vec<Line>, Vec<Line>) {
         let mut footer = vec![Vec::new()];
         let keys = match &run.state {
             TaskState::Running(_) if run.rollout.is_none() || run.is_stopping => t!("running   esc hides this"),
@@ -54,7 +58,7 @@ impl DialogView<'_> {
                 footer.extend(self.marked(Mark::Candidate, t!("Carry out this plan?")));
                 t!("y goes on   s stops   esc hides this")
             }
-            TaskState::Ended { .. } => return self.task_result(run),
+            TaskState::Ended { has_failed, .. } => return self.task_result(run, self.offers(dialog, *has_failed)),
         };
         footer.push(vec![self.faint(keys)]);
         // The newest steps matter while it runs.
@@ -64,12 +68,36 @@ impl DialogView<'_> {
     }
 
     /// The last step of a migration has its result, and stays in view while the others scroll.
-    fn task_result(&self, run: &TaskRun) -> (Vec<Line>, Vec<Line>) {
+    fn task_result(&self, run: &TaskRun, offers: Vec<Line>) -> (Vec<Line>, Vec<Line>) {
         let pinned = usize::from(matches!(run.task, Task::Migrate));
         let (earlier, last) = run.steps.split_at(run.steps.len().saturating_sub(pinned));
         let mut footer = self.steps(last);
+        footer.extend(offers);
         footer.push(self.close());
         (self.steps(earlier), footer)
+    }
+
+    /// The keys that work after the end of a task.
+    fn offers(&self, dialog: &TaskDialog, has_failed: bool) -> Vec<Line> {
+        if has_failed {
+            return dialog.retry().map(|_| vec![self.faint(t!("e returns to your input"))]).into_iter().collect();
+        }
+        let Some((secret, disclosure)) = &dialog.secret else { return Vec::new() };
+        let text = match disclosure {
+            Disclosure::Hidden => t!("u shows it, c copies it"),
+            Disclosure::Copied => t!("sent to the terminal's clipboard; u shows it"),
+            Disclosure::Shown => secret.reveal(),
+        };
+        let mut lines = vec![Vec::new()];
+        lines.extend(self.labelled(t!("secret"), text));
+        lines.extend(self.marked(Mark::Warning, t!("The console forgets the secret when this closes.")));
+        if dialog.sequel().is_some() {
+            let text = t!(
+                "The old token still works. Once its users have the new one, X deletes it: here, or later in the list."
+            );
+            lines.extend(self.marked(Mark::Candidate, text));
+        }
+        lines
     }
 
     fn steps(&self, steps: &[Step]) -> Vec<Line> {

@@ -21,8 +21,10 @@ impl DialogView<'_> {
     pub(crate) fn impact(&self, action: &dyn DialogAction) -> Vec<Line> {
         let model = self.scene.model;
         let theme = self.scene.theme;
-        let node = action.subject();
         let impact = action.impact(model);
+        // The sentences about several servers name only the leader.
+        let leader = model.cluster.raft.leader_name().filter(|_| impact.as_ref().is_some_and(|impact| impact.leads));
+        let node = leader.unwrap_or(action.subject());
         let cluster = model.cluster.datacenter.as_deref().unwrap_or(t!("the cluster"));
         let sentences = consequences::quorum(node, cluster, impact.as_ref());
         let Some(impact) = &impact else {
@@ -31,10 +33,6 @@ impl DialogView<'_> {
             return lines;
         };
         let mut lines = Vec::new();
-        if model.form().is_some_and(|form| form.is_worse) {
-            let text = t!("The impact got worse while this dialog was open: confirm it again.");
-            lines.extend(self.marked(Mark::Failed, text));
-        }
         for sentence in &sentences {
             if sentence.lead == Lead::Mark(Mark::Failed) {
                 let text = format!("{} {}", theme.glyph(Mark::Failed), sentence.text);

@@ -5,7 +5,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_text::t;
 
-use crate::actions::{Definition, DialogAction, Opening, Plan};
+use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal};
 use crate::job::Job;
 use crate::kind::resource;
 use crate::model::Model;
@@ -27,8 +27,8 @@ pub struct ExplainToken {
     permission: TextField,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
-    let token = resource::selected::<TokenRow>(model).ok_or(t!("no token is selected"))?;
+fn open(model: &Model) -> Result<Opening, Refusal> {
+    let token = resource::selected::<TokenRow>(model).ok_or(Refusal::NoToken)?;
     Ok(ExplainToken { accessor: token.accessor.clone(), permission: TextField::long("") }.into())
 }
 

@@ -1,59 +1,58 @@
 //! Deregisters service instances, each at its agent or else in the catalog.
 
+use std::collections::BTreeSet;
+
+use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::is_up;
 use shared_cluster::operation::{Confirmation, OperationKind, Task};
+use shared_cluster::service_impact::Disruption;
 use shared_events::Pool;
 use shared_text::t;
 
+use crate::actions::forecast::Change;
 use crate::actions::own_agent::node_agent_address;
-use crate::actions::{Definition, DialogAction, Opening, Plan};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, target};
 use crate::job::{InstanceAt, Job};
-use crate::kind::lists;
+use crate::kind::object::ServiceInstance;
 use crate::model::Model;
-use crate::subjects::instances::kind::{INSTANCES, InstanceRows};
-use crate::subjects::instances::state::Instance;
+use crate::subjects::instances::kind::INSTANCES;
 use crate::view::dialog::{DialogView, Line};
 
 pub(crate) const DEFINITION: Definition = Definition {
     needs_local_agent: true,
     usage: |program, _| Some(format!("{program} services deregister -id=ID")),
     logs_steps: true,
+    marks: Marks::Of(target::lists_instances),
     ..Definition::new(|| t!("Deregister"), open)
 };
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Deregister {
-    service: String,
+    services: String,
     /// The instances as they were chosen when the dialog opened.
     instances: Vec<InstanceAt>,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
-    let instances = instances(model);
-    if instances.is_empty() {
-        return Err(t!("no instance is selected: press tab for the instances").to_owned());
+fn open(model: &Model) -> Result<Opening, Refusal> {
+    let kind = if model.place.screen == INSTANCES.screen { &INSTANCES } else { model.focused() };
+    let chosen = target::instances(model, kind);
+    let services: BTreeSet<&str> = chosen.iter().map(|(_, instance)| instance.name.as_str()).collect();
+    if services.is_empty() {
+        return Err(Refusal::NoInstance);
     }
-    if model.cluster.instances.service == "consul" {
-        return Err(t!("the leader registers this service for each server: make the server leave instead").to_owned());
+    if services.contains("consul") {
+        return Err(Refusal::ServiceOfServers);
     }
-    Ok(Deregister { service: model.cluster.instances.service.clone(), instances }.into())
-}
-
-/// The marked instances, or else the selected one.
-fn instances(model: &Model) -> Vec<InstanceAt> {
-    let instances = &model.cluster.instances;
-    let marked = instances.rows().iter().filter(|row| lists::is_marked::<InstanceRows>(model, row));
-    let selected = instances.selected().filter(|_| instances.table.marked.is_empty() && model.focused() == &INSTANCES);
-    let at = |row: &Instance| {
-        let lives = model.cluster.members.find(Pool::Lan, &row.node).is_some_and(|member| is_up(member.state.status));
+    let at = |(node, instance): &(String, ServiceInstance)| {
+        let lives = model.cluster.members.find(Pool::Lan, node).is_some_and(|member| is_up(member.state.status));
         InstanceAt {
-            node: row.node.clone(),
-            id: row.id.clone(),
-            agent: lives.then(|| node_agent_address(model, &row.node).0),
+            node: node.clone(),
+            id: instance.id.clone(),
+            agent: lives.then(|| node_agent_address(model, node).0),
         }
     };
-    marked.chain(selected).map(at).collect()
+    Ok(Deregister { services: names(services), instances: chosen.iter().map(at).collect() }.into())
 }
 
 impl DialogAction for Deregister {
@@ -62,12 +61,17 @@ impl DialogAction for Deregister {
     }
 
     fn subject(&self) -> &str {
-        &self.service
+        &self.services
     }
 
     fn confirmation(&self, _model: &Model) -> Confirmation {
         let count = self.instances.len();
         if count > 1 { Confirmation::Words(count.to_string()) } else { Confirmation::Yes }
+    }
+
+    fn change(&self, _model: &Model) -> Option<Change> {
+        let disruption = |it: &InstanceAt| Disruption::Deregistration { node: it.node.clone(), id: it.id.clone() };
+        Some(Change::Disrupt(self.instances.iter().map(disruption).collect()))
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
@@ -80,10 +84,6 @@ impl DialogAction for Deregister {
 
     fn plan(&self, _model: &Model) -> Option<Plan> {
         Some(Plan::Run(Job::Deregister(self.instances.clone())))
-    }
-
-    fn begin(&mut self, model: &mut Model) {
-        model.cluster.instances.table.marked.clear();
     }
 }
 

@@ -6,7 +6,7 @@ use shared_text::t;
 use shared_values::key_value::name_error;
 
 use crate::actions::target::selected_key;
-use crate::actions::{Definition, DialogAction, Opening, Plan};
+use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal};
 use crate::job::Job;
 use crate::model::Model;
 use crate::model::dialog::Field;
@@ -26,7 +26,7 @@ pub struct CopyKeys {
     removes: bool,
 }
 
-fn open(model: &Model, removes: bool) -> Result<Opening, String> {
+fn open(model: &Model, removes: bool) -> Result<Opening, Refusal> {
     let from = selected_key(model)?;
     Ok(CopyKeys { to: TextField::long(&from), from, removes }.into())
 }

@@ -7,7 +7,7 @@ use shared_text::t;
 use shared_values::key_value::name_error;
 
 use crate::actions::own_agent::agent_address;
-use crate::actions::{Definition, DialogAction, Opening, Plan};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal};
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::subjects::keys::state::Draft;
@@ -16,15 +16,18 @@ use crate::view::dialog::{DialogView, Line};
 
 const NAME: Field = Field::Text("name");
 
-pub(crate) const DEFINITION: Definition =
-    Definition { usage: super::write::DEFINITION.usage, ..Definition::new(|| t!("New key"), open) };
+pub(crate) const DEFINITION: Definition = Definition {
+    usage: super::write::DEFINITION.usage,
+    marks: Marks::Ignored,
+    ..Definition::new(|| t!("New key"), open)
+};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateKey {
     name: TextField,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
+fn open(model: &Model) -> Result<Opening, Refusal> {
     Ok(CreateKey { name: TextField::short(&model.cluster.keys.folder) }.into())
 }
 
@@ -45,7 +48,7 @@ impl DialogAction for CreateKey {
         Some(&mut self.name)
     }
 
-    fn is_sent_from_fields(&self) -> bool {
+    fn is_sent_from(&self, _field: Field) -> bool {
         true
     }
 

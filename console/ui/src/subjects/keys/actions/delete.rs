@@ -5,16 +5,19 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_text::t;
 
+use super::delete_many::DeleteKeys;
 use super::{end_when_accepted, index_note, is_conflict};
-use crate::actions::{Definition, DialogAction, Opening, Plan};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, marks};
 use crate::change_request::Response;
 use crate::job::KeyChange;
 use crate::model::Model;
 use crate::model::operation::Operation;
+use crate::subjects::keys::kind::KEYS;
 use crate::view::dialog::{DialogView, Line};
 
 pub(crate) const DEFINITION: Definition = Definition {
     usage: |program, _| Some(format!("{program} kv delete KEY")),
+    marks: Marks::Of(|kind| kind == &KEYS),
     ..Definition::new(|| t!("Delete"), open)
 };
 
@@ -25,9 +28,15 @@ pub struct DeleteKey {
     index: u64,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
-    let value =
-        model.cluster.keys.value.as_ref().ok_or(t!("no key is selected; delete a folder with `kv delete -recurse`"))?;
+fn open(model: &Model) -> Result<Opening, Refusal> {
+    let marked: Vec<String> = marks::keys(model, &KEYS);
+    if !marked.is_empty() {
+        return Ok(DeleteKeys::new(marked).into());
+    }
+    if let Some(folder) = model.cluster.keys.selected_folder() {
+        return Ok(DeleteKeys::new(vec![folder.to_owned()]).into());
+    }
+    let value = model.cluster.keys.value.as_ref().ok_or(Refusal::NoValue)?;
     Ok(DeleteKey { key: value.key.clone(), index: value.modify_index }.into())
 }
 

@@ -6,7 +6,7 @@ use shared_cluster::operation::{OperationKind, Task};
 use shared_text::t;
 
 use crate::actions::target::selected_key;
-use crate::actions::{self, Definition, DialogAction, Opening, Plan};
+use crate::actions::{self, Definition, DialogAction, Opening, Plan, Refusal};
 use crate::job::Job;
 use crate::model::Model;
 use crate::model::dialog::Field;
@@ -24,7 +24,7 @@ pub struct ExportKeys {
     file: TextField,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
+fn open(model: &Model) -> Result<Opening, Refusal> {
     let file = TextField::long(format!("keys-{}Z.json", actions::file_time(model)));
     Ok(ExportKeys { from: selected_key(model)?, file }.into())
 }

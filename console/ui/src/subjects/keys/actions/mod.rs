@@ -3,6 +3,7 @@
 pub mod copy;
 pub mod create;
 pub mod delete;
+pub mod delete_many;
 pub mod export;
 pub mod restore;
 pub mod undo;
@@ -13,6 +14,7 @@ use shared_text::t;
 
 use crate::actions::progress::expire;
 use crate::change_request::Response;
+use crate::job::Undoable;
 use crate::model::Model;
 use crate::model::operation::Operation;
 use crate::view::dialog::{DialogView, Line};
@@ -32,6 +34,6 @@ fn end_when_accepted(model: &mut Model, operation: &mut Operation, result: &str)
         return expire(model, operation, false);
     }
     model.cluster.keys.draft = None;
-    model.cluster.keys.undo = model.cluster.keys.attempted.take();
+    model.cluster.keys.undo = model.cluster.keys.attempted.take().map(Undoable::Change);
     operation.end(model.now, Mark::Good, result.to_owned());
 }

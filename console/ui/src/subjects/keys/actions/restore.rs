@@ -5,7 +5,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::{Confirmation, OperationKind, Task};
 use shared_text::{format, t};
 
-use crate::actions::{Definition, DialogAction, Opening, Plan};
+use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal};
 use crate::job::Job;
 use crate::model::Model;
 use crate::msg::Screen;
@@ -36,24 +36,24 @@ enum State {
     Refused(String),
 }
 
-fn open(model: &Model, task: Task) -> Result<Opening, String> {
+fn open(model: &Model, task: Task) -> Result<Opening, Refusal> {
     Ok(Restore { task, path: String::new(), state: State::Previewing(origin(model, task)?) }.into())
 }
 
 /// The state that the selected row stands for, or why there is none.
-fn origin(model: &Model, task: Task) -> Result<Origin, &'static str> {
+fn origin(model: &Model, task: Task) -> Result<Origin, Refusal> {
     let origin = match model.place.screen {
         _ if model.cluster.agents.is_empty() => {
-            return Err(t!("no cluster: --addr compares with one, and restores into it"));
+            return Err(Refusal::NoCluster);
         }
         Screen::Backup if model.cluster.keys.browser.section != Section::Keys => {
-            return Err(t!("only keys can be restored"));
+            return Err(Refusal::NotKeys);
         }
         Screen::Backup => model.cluster.keys.browser.origin(),
         _ if task == Task::RestoreFolder => model.cluster.keys.history.folder_origin(),
         _ => model.cluster.keys.history.origin(task == Task::RestoreBefore),
     };
-    origin.ok_or(t!("no key or folder is selected"))
+    origin.ok_or(Refusal::NoKey)
 }
 
 impl DialogAction for Restore {

@@ -1,24 +1,27 @@
-//! Takes back the last change of a key that was made here.
+//! Takes back the last change of keys that was made here.
 
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_text::t;
 
-use crate::actions::{Definition, DialogAction, Opening, Plan};
-use crate::job::Job;
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal};
+use crate::job::{Job, Undoable};
 use crate::model::Model;
 use crate::view::dialog::{DialogView, Line};
 
-pub(crate) const DEFINITION: Definition = Definition::new(|| t!("Undo"), open);
+pub(crate) const DEFINITION: Definition = Definition { marks: Marks::Ignored, ..Definition::new(|| t!("Undo"), open) };
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Undo {
-    key: String,
+    subject: String,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
-    let change = model.cluster.keys.undo.as_ref().ok_or(t!("no key was changed here"))?;
-    Ok(Undo { key: change.key.clone() }.into())
+fn open(model: &Model) -> Result<Opening, Refusal> {
+    let subject = match model.cluster.keys.undo.as_ref().ok_or(Refusal::NothingToUndo)? {
+        Undoable::Change(change) => change.key.clone(),
+        Undoable::Deletion(deletion) => deletion.names.join(", "),
+    };
+    Ok(Undo { subject }.into())
 }
 
 impl DialogAction for Undo {
@@ -27,10 +30,17 @@ impl DialogAction for Undo {
     }
 
     fn subject(&self) -> &str {
-        &self.key
+        &self.subject
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        if let Some(Undoable::Deletion(deletion)) = &view.model().cluster.keys.undo {
+            let text = t!(
+                "Writes the deleted keys again, {count} in all, without their locks. A key that exists stays as it is.",
+                count = deletion.count
+            );
+            return view.marked(Mark::Good, &text);
+        }
         let text = t!("The key gets back what it had before your last change, unless somebody has changed it since.");
         view.marked(Mark::Good, text)
     }

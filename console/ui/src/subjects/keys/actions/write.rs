@@ -4,25 +4,19 @@ use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_text::{format, t};
-use shared_values::diff::hunks;
 
 use super::{end_when_accepted, index_note, is_conflict};
-use crate::actions::{Definition, DialogAction, Opening, Plan};
+use crate::actions::document::{self, Document};
+use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal};
 use crate::change_request::Response;
 use crate::job::KeyChange;
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
 use crate::model::place::StatusMessage;
+use crate::subjects::keys::editor;
 use crate::subjects::keys::state::{Draft, VALUE_MAX};
-use crate::theme::Part;
 use crate::view::dialog::{DialogView, Line};
-use crate::widget::piece;
-
-/// Lines around the two texts when somebody else changed a key that was being edited, as in Git.
-const MARKERS: [&str; 3] = ["<<<<<<< your text", "=======", ">>>>>>> text of the key now"];
-/// Changed lines shown; a larger change is summed up.
-const LINES_MAX: usize = 200;
 
 pub(crate) const DEFINITION: Definition = Definition {
     offered_if: Some(|model| model.cluster.keys.value.is_some()),
@@ -32,13 +26,20 @@ pub(crate) const DEFINITION: Definition = Definition {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct WriteKey {
-    pub(crate) key: String,
+    key: String,
+    has_invalid_syntax: bool,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
-    let value = model.cluster.keys.value.as_ref().ok_or(t!("no key is selected, or its value has not arrived"))?;
-    let text = String::from_utf8(value.value.clone())
-        .map_err(|_| t!("the value of {key} is not text: use `kv put {key} @FILE`", key = value.key))?;
+impl WriteKey {
+    pub(crate) fn of(draft: &Draft) -> Self {
+        let has_invalid_syntax = draft.warning.is_some() && text_error(&draft.text).is_none();
+        Self { key: draft.key.clone(), has_invalid_syntax }
+    }
+}
+
+fn open(model: &Model) -> Result<Opening, Refusal> {
+    let value = model.cluster.keys.value.as_ref().ok_or(Refusal::NoValue)?;
+    let text = String::from_utf8(value.value.clone()).map_err(|_| Refusal::BinaryValue(value.key.clone()))?;
     let mut draft = Draft {
         key: value.key.clone(),
         text: text.clone(),
@@ -52,11 +53,7 @@ fn open(model: &Model) -> Result<Opening, String> {
         draft.text = if unwritten.index == draft.index || unwritten.text == draft.original {
             unwritten.text.clone()
         } else {
-            let [mine, middle, theirs] = MARKERS;
-            let ended = |text: &str| {
-                if text.is_empty() { String::new() } else { format!("{}\n", text.trim_end_matches('\n')) }
-            };
-            format!("{mine}\n{}{middle}\n{}{theirs}\n", ended(&unwritten.text), ended(&draft.original))
+            document::conflict(&unwritten.text, &draft.original, "key")
         };
     }
     Ok(Opening::Editor(draft))
@@ -72,7 +69,22 @@ impl DialogAction for WriteKey {
     }
 
     fn first_focus(&self) -> Field {
-        Field::Do
+        if self.has_invalid_syntax { Field::Edit } else { Field::Do }
+    }
+
+    fn is_editable(&self) -> bool {
+        true
+    }
+
+    fn document(&self, model: &Model) -> Option<Document> {
+        model.cluster.keys.draft.as_ref().map(editor::document)
+    }
+
+    fn set_document(&mut self, model: &mut Model, text: String) {
+        if let Some(draft) = &mut model.cluster.keys.draft {
+            editor::set_text(draft, text);
+            *self = Self::of(draft);
+        }
     }
 
     fn blocked_reason(&self, model: &Model) -> Option<String> {
@@ -80,7 +92,9 @@ impl DialogAction for WriteKey {
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let mut lines = difference(view);
+        let Some(draft) = &view.model().cluster.keys.draft else { return Vec::new() };
+        let mut lines = draft.warning.as_ref().map_or(Vec::new(), |warning| view.marked(Mark::Warning, warning));
+        lines.extend(view.difference(&draft.original, &draft.text));
         lines.extend(index_note(view));
         lines
     }
@@ -122,40 +136,8 @@ impl DialogAction for WriteKey {
 }
 
 fn text_error(text: &str) -> Option<String> {
-    if text.lines().any(|line| line == MARKERS[0] || line == MARKERS[2]) {
-        return Some(t!("both texts are still in it: press esc and e, and keep one of them").to_owned());
-    }
     let is_too_long = text.len() > VALUE_MAX;
     let size = format::count(text.len() as u64);
     let limit = format::count(VALUE_MAX as u64);
-    is_too_long.then(|| t!("{size} bytes; Consul accepts {limit}", size, limit))
-}
-
-/// The lines that the draft removes and adds.
-fn difference(view: &DialogView<'_>) -> Vec<Line> {
-    let Some(draft) = &view.model().cluster.keys.draft else { return Vec::new() };
-    let hunks = hunks(&draft.original, &draft.text);
-    let theme = view.theme();
-    let mut lines = draft.warning.as_ref().map_or(Vec::new(), |warning| view.marked(Mark::Warning, warning));
-    let mut sides = [("-", Mark::Failed, 0), ("+", Mark::Good, 0)];
-    for hunk in &hunks {
-        let mut separator = hunk.separator();
-        for ((sign, mark, count), changed) in sides.iter_mut().zip([&hunk.removed, &hunk.added]) {
-            for text in changed.iter().take(LINES_MAX.saturating_sub(*count)) {
-                lines.extend(separator.take().map(|text| vec![view.faint(text)]));
-                let text = format::clean(text).into_owned();
-                lines.push(vec![piece(format!("{sign} "), theme.mark(*mark)), piece(text, theme.part(Part::Text))]);
-            }
-            *count += changed.len();
-        }
-    }
-    for (sign, _, count) in sides.into_iter().filter(|(.., count)| *count > LINES_MAX) {
-        let count = format::count((count - LINES_MAX) as u64);
-        lines.push(vec![view.faint(t!("{sign} and {count} more", sign, count))]);
-    }
-    if hunks.is_empty() {
-        lines.push(vec![view.faint(t!("only the end of the last line differs"))]);
-    }
-    lines.push(Vec::new());
-    lines
+    document::unresolved(text).or_else(|| is_too_long.then(|| t!("{size} bytes; Consul accepts {limit}", size, limit)))
 }

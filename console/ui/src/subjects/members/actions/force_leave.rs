@@ -8,19 +8,19 @@ use shared_cluster::wording::consequences;
 use shared_text::t;
 
 use super::departure::Departure;
-use crate::actions::target::{lan_member, member_status, unavailable_reason};
-use crate::actions::{Definition, DialogAction, Opening, Plan, Title};
+use crate::actions::batch::{self, BatchPart};
+use crate::actions::forecast::Change;
+use crate::actions::target::{lan_members, member_status, unavailable_reason};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Title};
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
-use crate::text_width;
-use crate::theme::Part;
 use crate::view::dialog::{DialogView, Line};
-use crate::widget::piece;
 
 pub(crate) const DEFINITION: Definition = Definition {
     needs_local_agent: true,
     usage: |program, node| Some(format!("{program} force-leave {}", node.unwrap_or("NODE"))),
+    marks: Marks::OF_NODES,
     ..Definition::new(|| t!("Force-leave"), open)
 };
 
@@ -32,9 +32,9 @@ pub struct ForceLeave {
     departure: Departure,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
-    let node = lan_member(model, OperationKind::ForceLeave)?;
-    Ok(ForceLeave { node, prune: false, departure: Departure::default() }.into())
+fn open(model: &Model) -> Result<Opening, Refusal> {
+    let part = |node| ForceLeave { node, prune: false, departure: Departure::default() };
+    batch::open(model, lan_members(model, OperationKind::ForceLeave)?.into_iter().map(part).collect())
 }
 
 impl DialogAction for ForceLeave {
@@ -66,25 +66,16 @@ impl DialogAction for ForceLeave {
         impact::leaving(&model.cluster.servers, &self.node, true)
     }
 
+    fn change(&self, _model: &Model) -> Option<Change> {
+        Some(Change::loss_of([self.subject()]))
+    }
+
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let model = view.model();
-        let theme = view.theme();
-        let node = &self.node;
         let mut lines = view.impact(self);
-        if let Some(why) = view.blocked_reason() {
-            lines.extend(view.marked(Mark::Failed, why));
-            return lines;
-        }
-        let mark = if self.prune { "x" } else { " " };
-        let part = if view.has_focus(Field::Checkbox) { Part::Selected } else { Part::Text };
-        let text = t!("also prune: forget {node} now instead of listing it as left", node);
-        for (at, words) in text_width::wrap(&text, view.columns.saturating_sub(4)).into_iter().enumerate() {
-            let mark = if at == 0 { piece(format!("[{mark}]"), theme.part(part)) } else { view.text("   ") };
-            lines.push(vec![mark, view.text(format!(" {words}"))]);
-        }
-        lines.push(Vec::new());
-        let has_leader = model.cluster.raft.leader_info().is_some();
-        lines.extend(view.sentences(&consequences::force_leave(has_leader)));
+        lines.extend(match view.blocked_reason() {
+            Some(why) => view.marked(Mark::Failed, why),
+            None => self.option_and_notes(view, &self.node),
+        });
         lines
     }
 
@@ -102,5 +93,26 @@ impl DialogAction for ForceLeave {
 
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
         self.departure.follow(model, operation);
+    }
+}
+
+impl BatchPart for ForceLeave {
+    fn common_lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        self.option_and_notes(view, t!("each"))
+    }
+
+    fn adopt(&mut self, first: &Self) {
+        self.prune = first.prune;
+    }
+}
+
+impl ForceLeave {
+    fn option_and_notes(&self, view: &DialogView<'_>, node: &str) -> Vec<Line> {
+        let mut lines =
+            view.checkbox(self.prune, &t!("also prune: forget {node} now instead of listing it as left", node));
+        lines.push(Vec::new());
+        let has_leader = view.model().cluster.raft.leader_info().is_some();
+        lines.extend(view.sentences(&consequences::force_leave(has_leader)));
+        lines
     }
 }

@@ -9,7 +9,7 @@ use shared_text::{format, t};
 
 use crate::actions::own_agent::{agent_address, command_at};
 use crate::actions::progress::expire;
-use crate::actions::{Definition, Delivery, DialogAction, Opening, Plan, Title};
+use crate::actions::{Definition, Delivery, DialogAction, Marks, Opening, Plan, Refusal, Title};
 use crate::change_request::{AddressProbe, OpenPort, ProbeResult};
 use crate::connection::{AgentKind, Destination, Route};
 use crate::model::Model;
@@ -31,6 +31,7 @@ pub(crate) const DEFINITION: Definition = Definition {
     offered_if: Some(|_| true),
     needs_local_agent: true,
     usage: |program, address| Some(format!("{program} join {}", address.unwrap_or("ADDRESS"))),
+    marks: Marks::Ignored,
     ..Definition::new(|| t!("Join"), open)
 };
 
@@ -42,13 +43,13 @@ pub struct Join {
     members_before: usize,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
+fn open(model: &Model) -> Result<Opening, Refusal> {
     let is_uncertain = model
         .cluster
         .agent()
         .is_some_and(|agent| agent.route != Route::Direct && agent.kind == Some(AgentKind::HashiCorp));
     if is_uncertain {
-        return Err(t!("a proxy may lead a join to any agent: use a node's own address or ssh://").to_owned());
+        return Err(Refusal::JoinThroughProxy);
     }
     Ok(Join { addresses: TextField::long(""), pool: model.cluster.members.pool, probe_result: None, members_before: 0 }
         .into())
@@ -76,7 +77,7 @@ impl DialogAction for Join {
         self.pool = if self.pool == Pool::Lan { Pool::Wan } else { Pool::Lan };
     }
 
-    fn is_sent_from_fields(&self) -> bool {
+    fn is_sent_from(&self, _field: Field) -> bool {
         true
     }
 
@@ -236,9 +237,11 @@ fn gossip_address(address: &str, pool: Pool) -> String {
     let port = if pool == Pool::Wan { 8302 } else { 8301 };
     let is_bare_v6 = address.matches(':').count() > 1 && !address.starts_with('[');
     let is_portless = if address.starts_with('[') { address.ends_with(']') } else { !address.contains(':') };
-    match () {
-        () if is_bare_v6 => format!("[{address}]:{port}"),
-        () if is_portless => format!("{address}:{port}"),
-        () => address.to_owned(),
+    if is_bare_v6 {
+        format!("[{address}]:{port}")
+    } else if is_portless {
+        format!("{address}:{port}")
+    } else {
+        address.to_owned()
     }
 }

@@ -8,9 +8,11 @@ use shared_cluster::wording::consequences;
 use shared_text::t;
 
 use super::departure::Departure;
+use crate::actions::batch::{self, BatchPart};
+use crate::actions::forecast::Change;
 use crate::actions::own_agent::{ADDRESS, OwnAgent};
-use crate::actions::target::{lan_member, unavailable_reason};
-use crate::actions::{Definition, DialogAction, Opening, Plan, Title};
+use crate::actions::target::{lan_members, unavailable_reason};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Title};
 use crate::change_request::{AddressProbe, ProbeResult};
 use crate::model::Model;
 use crate::model::dialog::Field;
@@ -21,6 +23,7 @@ use crate::view::dialog::{DialogView, Line};
 pub(crate) const DEFINITION: Definition = Definition {
     needs_local_agent: true,
     usage: |program, _| Some(format!("{program} leave")),
+    marks: Marks::OF_NODES,
     ..Definition::new(|| t!("Leave"), open)
 };
 
@@ -30,9 +33,9 @@ pub struct Leave {
     departure: Departure,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
-    let node = lan_member(model, OperationKind::Leave)?;
-    Ok(Leave { agent: OwnAgent::of(model, node), departure: Departure::default() }.into())
+fn open(model: &Model) -> Result<Opening, Refusal> {
+    let part = |node| Leave { agent: OwnAgent::of(model, node), departure: Departure::default() };
+    batch::open(model, lan_members(model, OperationKind::Leave)?.into_iter().map(part).collect())
 }
 
 impl DialogAction for Leave {
@@ -84,6 +87,10 @@ impl DialogAction for Leave {
         impact::leaving(&model.cluster.servers, &self.agent.node, false)
     }
 
+    fn change(&self, _model: &Model) -> Option<Change> {
+        Some(Change::loss_of([self.subject()]))
+    }
+
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
         let model = view.model();
         let mut lines = view.impact(self);
@@ -120,6 +127,16 @@ impl DialogAction for Leave {
 
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
         self.departure.follow(model, operation);
+    }
+}
+
+impl BatchPart for Leave {
+    fn own_agent(&self) -> Option<&OwnAgent> {
+        Some(&self.agent)
+    }
+
+    fn common_lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        view.marked(Mark::Warning, t!("Their agent processes STOP, and their services leave the catalog."))
     }
 }
 

@@ -2,15 +2,16 @@
 
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
-use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
+use shared_cluster::service_impact::Disruption;
 use shared_cluster::wording::consequences;
-use shared_events::Pool;
 use shared_text::{format, t};
 
+use crate::actions::batch::{self, BatchPart};
+use crate::actions::forecast::Change;
 use crate::actions::own_agent::{ADDRESS, OwnAgent};
 use crate::actions::progress::{FOLLOW_US, asked};
-use crate::actions::{Definition, DialogAction, Opening, Plan, Title};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Title, target};
 use crate::change_request::{AddressProbe, ProbeResult};
 use crate::kind::object::ServiceInstance;
 use crate::model::Model;
@@ -25,9 +26,10 @@ use crate::widget::piece;
 const REASON: Field = Field::Text("reason");
 
 pub(crate) const DEFINITION: Definition = Definition {
-    offered_if: Some(|model| target(model).is_some_and(|(node, _)| unavailable_reason(model, &node).is_none())),
+    offered_if: Some(|model| targets(model).is_ok()),
     needs_local_agent: true,
     usage: |program, _| Some(format!("{program} maint -enable")),
+    marks: Marks::Of(|kind| kind.lists_nodes || target::lists_instances(kind)),
     ..Definition::new(|| t!("Maintenance"), open)
 };
 
@@ -42,42 +44,34 @@ pub struct Maintain {
     reason: TextField,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
-    let Some((node, service)) = target(model) else {
-        let text = if model.focused() == &SERVICES {
-            t!("no node or service instance is selected: press tab for the instances")
-        } else {
-            t!("no node or service instance is selected")
-        };
-        return Err(text.to_owned());
+fn open(model: &Model) -> Result<Opening, Refusal> {
+    let part = |(node, service)| {
+        let agent = OwnAgent::of(model, node);
+        let mut action = Maintain { agent, service, is_whole_node: false, enables: true, reason: TextField::short("") };
+        action.enables = !action.is_on(model);
+        action
     };
-    if let Some(why) = unavailable_reason(model, &node) {
-        return Err(why);
-    }
-    let agent = OwnAgent::of(model, node);
-    let mut action = Maintain { agent, service, is_whole_node: false, enables: true, reason: TextField::short("") };
-    action.enables = !action.is_on(model);
-    Ok(action.into())
+    let mut parts: Vec<Maintain> = targets(model)?.into_iter().map(part).collect();
+    // Maintenance ends only if all are in it. Otherwise those that are stay so.
+    let enables = parts.iter().any(|part| part.enables);
+    parts.retain(|part| part.enables == enables);
+    batch::open(model, parts)
 }
 
-/// Node of the selected row, and the service instance if the row shows one.
-fn target(model: &Model) -> Option<(String, Option<ServiceInstance>)> {
+/// The node of each chosen row, and the service instance if the row shows one.
+fn targets(model: &Model) -> Result<Vec<(String, Option<ServiceInstance>)>, Refusal> {
     let kind = model.focused();
-    let instance = (kind.instance)(model);
-    let node = if instance.is_some() { (kind.node)(model) } else { model.selected_node() };
-    Some((node?, instance))
-}
-
-/// Why maintenance mode is unavailable for this node, if it is.
-fn unavailable_reason(model: &Model, node: &str) -> Option<String> {
-    match model.cluster.members.find(Pool::Lan, node).map(|member| member.state.status) {
-        Some(status) if OperationKind::Maintain.applies_to(status) => None,
-        Some(status) => {
-            let word = status_word(status);
-            Some(t!("{node} is {word}: maintenance mode needs its running agent", node, word))
-        }
-        None => Some(t!("{node} is not a member: it has no agent that can set maintenance mode", node)),
+    let instances = target::instances(model, kind);
+    let targets: Vec<_> = if instances.is_empty() {
+        target::nodes(model).into_iter().map(|node| (node, None)).collect()
+    } else {
+        instances.into_iter().map(|(node, instance)| (node, Some(instance))).collect()
+    };
+    if targets.is_empty() {
+        return Err(if kind == &SERVICES { Refusal::WholeService } else { Refusal::NoNode });
     }
+    targets.iter().try_for_each(|(node, _)| target::check_member(model, OperationKind::Maintain, node))?;
+    Ok(targets)
 }
 
 impl DialogAction for Maintain {
@@ -121,6 +115,10 @@ impl DialogAction for Maintain {
         self.enables = !self.is_on(model);
     }
 
+    fn is_sent_from(&self, field: Field) -> bool {
+        field == REASON
+    }
+
     fn probe(&self, focus: Field) -> Option<AddressProbe> {
         self.agent.probe(focus)
     }
@@ -140,6 +138,15 @@ impl DialogAction for Maintain {
             (false, false) => Some(t!("{what} is no longer in maintenance", what)),
             _ => None,
         }
+    }
+
+    fn change(&self, _model: &Model) -> Option<Change> {
+        let node = self.agent.node.clone();
+        let disruption = match self.scope() {
+            Some(service) => Disruption::InstanceMaintenance { node, id: service.id.clone() },
+            None => Disruption::NodeMaintenance(node),
+        };
+        self.enables.then(|| Change::Disrupt(vec![disruption]))
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
@@ -212,6 +219,30 @@ impl DialogAction for Maintain {
             };
             operation.end(now, Mark::Warning, text);
         }
+    }
+}
+
+impl BatchPart for Maintain {
+    fn own_agent(&self) -> Option<&OwnAgent> {
+        Some(&self.agent)
+    }
+
+    fn label(&self) -> String {
+        self.describe(|service| &service.id)
+    }
+
+    fn common_lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        if !self.enables {
+            return view
+                .marked(Mark::Good, t!("Maintenance ends: queries return them again if their other checks pass."));
+        }
+        let mut lines = vec![view.field(t!("reason"), &self.reason, REASON)];
+        lines.extend(view.marked(Mark::Warning, t!("They keep running, but DNS and health queries exclude them.")));
+        lines
+    }
+
+    fn adopt(&mut self, first: &Self) {
+        self.reason.clone_from(&first.reason);
     }
 }
 

@@ -6,3 +6,4 @@ pub mod join;
 pub mod leave;
 pub mod maintain;
 pub mod prune;
+pub mod remove_node;

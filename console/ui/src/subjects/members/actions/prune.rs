@@ -8,8 +8,10 @@ use shared_cluster::wording::consequences;
 use shared_text::t;
 
 use super::departure::Departure;
-use crate::actions::target::{lan_member, member_status, unavailable_reason};
-use crate::actions::{Definition, DialogAction, Opening, Plan, Title};
+use crate::actions::batch::{self, BatchPart};
+use crate::actions::forecast::Change;
+use crate::actions::target::{lan_members, member_status, unavailable_reason};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Title};
 use crate::model::Model;
 use crate::model::operation::Operation;
 use crate::view::dialog::{DialogView, Line};
@@ -17,6 +19,7 @@ use crate::view::dialog::{DialogView, Line};
 pub(crate) const DEFINITION: Definition = Definition {
     needs_local_agent: true,
     usage: |program, node| Some(format!("{program} force-leave -prune {}", node.unwrap_or("NODE"))),
+    marks: Marks::OF_NODES,
     ..Definition::new(|| t!("Prune"), open)
 };
 
@@ -26,8 +29,12 @@ pub struct Prune {
     departure: Departure,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
-    Ok(Prune { node: lan_member(model, OperationKind::Prune)?, departure: Departure::default() }.into())
+fn open(model: &Model) -> Result<Opening, Refusal> {
+    open_for(model, lan_members(model, OperationKind::Prune)?)
+}
+
+pub(super) fn open_for(model: &Model, nodes: Vec<String>) -> Result<Opening, Refusal> {
+    batch::open(model, nodes.into_iter().map(|node| Prune { node, departure: Departure::default() }).collect())
 }
 
 impl DialogAction for Prune {
@@ -49,6 +56,10 @@ impl DialogAction for Prune {
 
     fn impact(&self, model: &Model) -> Option<QuorumImpact> {
         impact::leaving(&model.cluster.servers, &self.node, true)
+    }
+
+    fn change(&self, _model: &Model) -> Option<Change> {
+        Some(Change::loss_of([self.subject()]))
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
@@ -75,5 +86,11 @@ impl DialogAction for Prune {
 
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
         self.departure.follow(model, operation);
+    }
+}
+
+impl BatchPart for Prune {
+    fn common_lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        view.sentences(&consequences::prune(t!("each"), view.model().cluster.raft.leader_info().is_some()))
     }
 }

@@ -12,7 +12,7 @@ use shared_time::WallTime;
 
 use crate::actions::progress::{FOLLOW_US, asked};
 use crate::actions::target::{find_server, member_status, selected_server};
-use crate::actions::{Definition, DialogAction, Opening, Plan, Title};
+use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal, Title};
 use crate::model::Model;
 use crate::model::operation::Operation;
 use crate::msg::Screen;
@@ -35,16 +35,12 @@ pub struct RemovePeer {
     removed_at: Option<WallTime>,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
+fn open(model: &Model) -> Result<Opening, Refusal> {
     match selected_server(model) {
-        None => Err(t!("no server is selected").to_owned()),
-        Some(row) if !row.in_raft => {
-            Err(t!("{name} is not in the Raft configuration: nothing to remove", name = row.name()))
-        }
+        None => Err(Refusal::NoServer),
+        Some(row) if !row.in_raft => Err(Refusal::NotInRaft(row.name().to_owned())),
         // Without access to the configuration, the address replaces the ID.
-        Some(row) if row.id == row.address => {
-            Err(t!("the Raft ID of {name} is unknown: the token needs operator:read", name = row.name()))
-        }
+        Some(row) if row.id == row.address => Err(Refusal::RaftIdUnknown(row.name().to_owned())),
         Some(row) => Ok(RemovePeer { name: row.name().to_owned(), raft_id: row.id.clone(), removed_at: None }.into()),
     }
 }

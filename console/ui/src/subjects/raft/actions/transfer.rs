@@ -12,7 +12,7 @@ use shared_text::{format, t};
 
 use crate::actions::progress::FOLLOW_US;
 use crate::actions::target::{find_server, selected_server};
-use crate::actions::{Definition, DialogAction, Opening, Plan, Title};
+use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal, Title};
 use crate::connection::AgentKind;
 use crate::model::Model;
 use crate::model::dialog::Field;
@@ -48,12 +48,12 @@ pub struct Transfer {
     term_before: Option<u64>,
 }
 
-fn open(model: &Model) -> Result<Opening, String> {
+fn open(model: &Model) -> Result<Opening, Refusal> {
     if model.cluster.raft.leader_info().is_none() {
-        return Err(t!("there is no leader: nothing to transfer").to_owned());
+        return Err(Refusal::NoLeader);
     }
     if transfer_targets(model).next().is_none() {
-        return Err(t!("there is no other voter to transfer to").to_owned());
+        return Err(Refusal::NoOtherVoter);
     }
     let from = model.cluster.raft.leader_name().unwrap_or_default().to_owned();
     let target = selected_server(model).filter(|row| row.in_raft).map(|row| row.id.clone());

@@ -1,0 +1,29 @@
+//! Reads what a change will affect, before it is confirmed.
+
+use std::sync::Arc;
+
+use console_ui::actions::forecast::{Change, Forecast};
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
+use shared_client::{Client, Settings};
+use shared_cluster::dependents::AclObject;
+
+use super::{JobError, access, key_deletion};
+use crate::inquiry::{dependents, service_impact};
+
+pub fn read<'a>(settings: &'a Settings, change: &'a Change) -> BoxFuture<'a, Forecast> {
+    try_read(settings, change).unwrap_or_else(|error| Forecast::Failed(error.to_string())).boxed()
+}
+
+async fn try_read(settings: &Settings, change: &Change) -> Result<Forecast, JobError> {
+    let client = Client::new(settings)?;
+    Ok(match change {
+        Change::Disrupt(disruptions) => Forecast::Services(service_impact::read(&client, disruptions).await),
+        Change::Access(objects) => Forecast::Dependents(dependents::read(&client, objects).await),
+        Change::Policy(id) => Forecast::Policy {
+            current: Box::new(access::read_policy(&client, id).await?),
+            dependents: dependents::read(&client, &[AclObject::Policy(id.clone())]).await,
+        },
+        Change::DeleteKeys(names) => Forecast::Keys(Arc::new(key_deletion::find(&client, names).await?)),
+    })
+}

@@ -1,0 +1,186 @@
+//! One action on several nodes or instances: their joint effect, one confirmation, and one request after the other.
+
+use shared_cluster::diagnosis::names;
+use shared_cluster::impact::{self, QuorumImpact};
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind};
+use shared_text::t;
+
+use super::forecast::Change;
+use super::own_agent::{ADDRESS, OwnAgent};
+use super::{AnyAction, DialogAction, Opening, Plan, Refusal, Title};
+use crate::change_request::{AddressProbe, ProbeResult};
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::text_field::TextField;
+use crate::view::dialog::{DialogView, Line};
+
+/// Each part may need a login to its host.
+pub(crate) const PARTS_MAX: usize = 32;
+
+/// An action whose subject is a node, and of which several can be confirmed together.
+pub(crate) trait BatchPart: DialogAction + Clone + Into<AnyAction> {
+    /// The agent that must receive its request, unless any will do.
+    fn own_agent(&self) -> Option<&OwnAgent> {
+        None
+    }
+
+    /// Its name in the list of the parts.
+    fn label(&self) -> String {
+        self.subject().to_owned()
+    }
+
+    /// The fields and the notes that all parts have in common.
+    fn common_lines(&self, view: &DialogView<'_>) -> Vec<Line>;
+
+    /// Takes over the input of those fields.
+    fn adopt(&mut self, _first: &Self) {}
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Batch<A> {
+    /// At least two, in the order of their requests. The first one holds the common input.
+    parts: Vec<A>,
+    nodes: String,
+}
+
+/// The dialog of the only part, or of all together.
+pub(crate) fn open<A: BatchPart>(model: &Model, mut parts: Vec<A>) -> Result<Opening, Refusal>
+where
+    Batch<A>: Into<AnyAction>,
+{
+    if parts.len() > PARTS_MAX {
+        return Err(Refusal::TooManyMarks);
+    }
+    if parts.len() < 2 {
+        return Ok(Opening::Dialog(Box::new(parts.pop().ok_or(Refusal::NoMember)?.into())));
+    }
+    // The leader commits the other changes, and the agent in use reports them.
+    let rank = |node: &str| (model.cluster.agent_node() == node, model.cluster.raft.leader_name() == Some(node));
+    parts.sort_by_key(|part| rank(part.subject()));
+    let nodes = names(parts.iter().map(DialogAction::subject));
+    Ok(Opening::Dialog(Box::new(Batch { parts, nodes }.into())))
+}
+
+impl<A: BatchPart> DialogAction for Batch<A> {
+    fn kind(&self) -> OperationKind {
+        self.parts[0].kind()
+    }
+
+    fn subject(&self) -> &str {
+        &self.nodes
+    }
+
+    fn title(&self, _model: &Model) -> Title {
+        Title { target: self.nodes.clone(), rest: t!(": {count} marked", count = self.parts.len()) }
+    }
+
+    fn button(&self) -> &'static str {
+        self.parts[0].button()
+    }
+
+    /// An address and a scope belong to one part.
+    fn fields(&self) -> Vec<Field> {
+        self.parts[0].fields().into_iter().filter(|field| ![ADDRESS, Field::Choice].contains(field)).collect()
+    }
+
+    fn text_field(&mut self, field: Field) -> Option<&mut TextField> {
+        self.parts[0].text_field(field)
+    }
+
+    fn next_choice(&mut self, model: &Model) {
+        self.parts[0].next_choice(model);
+    }
+
+    fn probe(&self, focus: Field) -> Option<AddressProbe> {
+        self.parts.iter().map(|part| part.probe(focus)).collect::<Option<_>>().map(AddressProbe::Each)
+    }
+
+    fn set_probe_result(&mut self, result: Option<ProbeResult>) {
+        let Some(ProbeResult::Each(results)) = result else { return };
+        for (part, result) in self.parts.iter_mut().zip(results) {
+            part.set_probe_result(Some(result));
+        }
+    }
+
+    fn has_target(&self) -> bool {
+        self.parts.iter().all(DialogAction::has_target)
+    }
+
+    fn blocked_reason(&self, model: &Model) -> Option<String> {
+        self.parts.iter().find_map(|part| part.blocked_reason(model))
+    }
+
+    fn impact(&self, model: &Model) -> Option<QuorumImpact> {
+        let servers = self.parts.iter().filter(|part| part.impact(model).is_some());
+        let servers: Vec<String> = servers.map(|part| part.subject().to_owned()).collect();
+        impact::leaving_all(&model.cluster.servers, &servers, self.kind() != OperationKind::Leave)
+    }
+
+    fn change(&self, model: &Model) -> Option<Change> {
+        let mut all = Vec::new();
+        for part in &self.parts {
+            let Change::Disrupt(disruptions) = part.change(model)? else { return None };
+            all.extend(disruptions);
+        }
+        Some(Change::Disrupt(all))
+    }
+
+    fn words(&self) -> String {
+        format!("all {}", self.parts.len())
+    }
+
+    fn confirmation(&self, model: &Model) -> Confirmation {
+        let is_fatal = self.impact(model).is_some_and(|impact| impact.is_lost || !model.cluster.raft.has_leader());
+        let has_server = self.parts.iter().any(|part| matches!(part.confirmation(model), Confirmation::Words(_)));
+        if is_fatal {
+            Confirmation::Words(LOSE_QUORUM.to_owned())
+        } else if has_server {
+            Confirmation::Words(self.words())
+        } else {
+            Confirmation::Yes
+        }
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let model = view.model();
+        let mut lines = if self.impact(model).is_some() { view.impact(self) } else { Vec::new() };
+        lines.extend(self.parts[0].common_lines(view));
+        lines.push(Vec::new());
+        lines.push(vec![view.faint(t!("One after the other, until one fails:"))]);
+        lines.extend(self.parts.iter().flat_map(|part| part_lines(view, part)));
+        if self.parts.iter().filter_map(BatchPart::own_agent).any(OwnAgent::is_refuted) {
+            let text = t!("Each node's own agent must answer: start with --addr ssh://HOST, or run these commands.");
+            lines.extend(view.marked(Mark::Quiet, text));
+        }
+        lines
+    }
+
+    fn command(&self, model: &Model) -> Option<String> {
+        let commands: Option<Vec<String>> = completed(&self.parts).map(|part| part.command(model)).collect();
+        Some(commands?.join(" && "))
+    }
+
+    fn plan(&self, _model: &Model) -> Option<Plan> {
+        Some(Plan::Sequence(completed(&self.parts).map(Into::into).collect()))
+    }
+}
+
+/// The parts, each with the common input.
+fn completed<A: BatchPart>(parts: &[A]) -> impl Iterator<Item = A> {
+    parts.iter().cloned().map(|mut part| {
+        part.adopt(&parts[0]);
+        part
+    })
+}
+
+fn part_lines(view: &DialogView<'_>, part: &impl BatchPart) -> Vec<Line> {
+    if let Some(why) = part.blocked_reason(view.model()) {
+        return view.marked(Mark::Failed, &why);
+    }
+    let label = part.label();
+    match part.own_agent().map(OwnAgent::summary) {
+        Some((mark, text)) => view.marked(mark, &format!("{label}: {text}")),
+        None => view.marked(Mark::Quiet, &format!("{label}{}", part.title(view.model()).rest)),
+    }
+}

@@ -1,0 +1,89 @@
+//! Removes ghost nodes: those of the catalog without a living member.
+
+use shared_cluster::diagnosis::names;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{OperationKind, Task};
+use shared_events::{MemberStatus, Pool};
+use shared_text::t;
+
+use super::prune;
+use crate::actions::forecast::Change;
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, target};
+use crate::job::Job;
+use crate::model::Model;
+use crate::view::dialog::{DialogView, Line};
+
+pub(crate) const DEFINITION: Definition = Definition {
+    marks: Marks::OF_NODES,
+    needs_local_agent: true,
+    logs_steps: true,
+    ..Definition::new(|| t!("Remove from the catalog"), open)
+};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct RemoveNode {
+    nodes: Vec<String>,
+    subject: String,
+}
+
+fn open(model: &Model) -> Result<Opening, Refusal> {
+    let nodes = target::nodes(model);
+    if nodes.is_empty() {
+        return Err(Refusal::NoNode);
+    }
+    // The leader removes a pruned member from the catalog.
+    if nodes.iter().all(|node| matches!(check_ghost(model, node), Err(Refusal::FailedMember(_)))) {
+        return prune::open_for(model, nodes);
+    }
+    nodes.iter().try_for_each(|node| check_ghost(model, node))?;
+    Ok(RemoveNode { subject: names(nodes.iter().map(String::as_str)), nodes }.into())
+}
+
+fn check_ghost(model: &Model, node: &str) -> Result<(), Refusal> {
+    if !model.cluster.members.known || !model.cluster.is_live() {
+        return Err(Refusal::MembersUnknown);
+    }
+    match model.cluster.members.find(Pool::Lan, node).map(|member| member.state.status) {
+        None | Some(MemberStatus::Left) => Ok(()),
+        Some(MemberStatus::Failed) => Err(Refusal::FailedMember(node.to_owned())),
+        Some(_) => Err(Refusal::AgentLives(node.to_owned())),
+    }
+}
+
+impl DialogAction for RemoveNode {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Task(Task::RemoveNode)
+    }
+
+    fn subject(&self) -> &str {
+        &self.subject
+    }
+
+    fn button(&self) -> &'static str {
+        t!("Remove")
+    }
+
+    fn blocked_reason(&self, model: &Model) -> Option<String> {
+        self.nodes.iter().find_map(|node| check_ghost(model, node).err()).map(|refusal| refusal.to_string())
+    }
+
+    fn change(&self, _model: &Model) -> Option<Change> {
+        Some(Change::loss_of(&self.nodes))
+    }
+
+    fn words(&self) -> String {
+        if let [node] = &self.nodes[..] { node.clone() } else { format!("all {}", self.nodes.len()) }
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let text = t!(
+            "Removes {nodes} with all services and checks, for good. A node without an agent may also be an external service that is in use.",
+            nodes = self.nodes.join(", ")
+        );
+        view.note_unless_blocked(Mark::Warning, &text)
+    }
+
+    fn plan(&self, _model: &Model) -> Option<Plan> {
+        Some(Plan::Run(Job::RemoveNodes(self.nodes.clone())))
+    }
+}

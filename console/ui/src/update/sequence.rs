@@ -1,0 +1,105 @@
+//! Sends the operations of a batch one after the other: Raft changes by one server at a time, and a failure must not
+//! be repeated on all nodes.
+
+use std::ops::Range;
+
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{Confirmation, LOSE_QUORUM};
+use shared_events::Level;
+use shared_text::t;
+
+use super::operation;
+use crate::actions::progress::FOLLOW_US;
+use crate::actions::{AnyAction, Plan};
+use crate::model::Model;
+use crate::model::operation::{Consent, Operation};
+use crate::msg::Effect;
+use crate::subjects::events::state::{Kind, NewEntry};
+
+/// Queues all, and sends the first.
+pub(super) fn begin(model: &mut Model, actions: &[AnyAction], given: &Confirmation) -> Option<Effect> {
+    let first = model.cluster.operations.next_id();
+    let consent = Consent { datacenter: model.cluster.datacenter.clone(), may_lose_quorum: loses_quorum(given) };
+    for action in actions {
+        let Plan::Send(delivery) = action.get().plan(model)? else { return None };
+        let operation = operation::unsent(model, action, delivery.requests.first()?);
+        model.cluster.operations.begin(Operation { queued: Some(consent.clone()), ..operation });
+    }
+    send(model, first)
+}
+
+/// Sends or gives up the operations whose turn has come.
+pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
+    let queued: Vec<u64> = model.cluster.operations.iter().filter(|it| it.queued.is_some()).map(|it| it.id).collect();
+    queued.into_iter().filter_map(|id| take_turn(model, id)).collect()
+}
+
+pub(super) fn stop(model: &mut Model, ids: Range<u64>) {
+    ids.for_each(|id| give_up(model, id, t!("stopped by you")));
+}
+
+fn loses_quorum(confirmation: &Confirmation) -> bool {
+    matches!(confirmation, Confirmation::Words(words) if words == LOSE_QUORUM)
+}
+
+fn take_turn(model: &mut Model, id: u64) -> Option<Effect> {
+    let before = model.cluster.operations.find(id.checked_sub(1)?);
+    if before.is_some_and(|before| before.finished.is_none()) {
+        return None;
+    }
+    let has_succeeded = before.and_then(Operation::last).is_some_and(|step| step.mark == Mark::Good);
+    // The console may have been suspended, or in another datacenter.
+    let is_recent = before.is_some_and(|before| model.now.micros_since(before.started) <= FOLLOW_US);
+    if !has_succeeded {
+        give_up(model, id, t!("the change before it has not succeeded"));
+    } else if !is_recent {
+        give_up(model, id, t!("the change before it was more than a minute ago"));
+    } else {
+        return send(model, id);
+    }
+    None
+}
+
+fn send(model: &mut Model, id: u64) -> Option<Effect> {
+    let mut operation = model.cluster.operations.find(id)?.clone();
+    let consent = operation.queued.take()?;
+    if let Some(why) = objection(model, &operation.action, &consent) {
+        give_up(model, id, &why);
+        return None;
+    }
+    let Plan::Send(mut delivery) = operation.action.get().plan(model)? else { return None };
+    operation.request = delivery.requests.pop()?;
+    operation.action.get_mut().begin(model);
+    let effect = operation::send(model, &mut operation, &delivery);
+    *model.cluster.operations.find_mut(id)? = operation;
+    Some(effect)
+}
+
+/// Why the confirmation no longer covers the action, if it does not.
+fn objection(model: &Model, action: &AnyAction, consent: &Consent) -> Option<String> {
+    if model.cluster.datacenter != consent.datacenter || !model.cluster.is_live() {
+        return Some(t!("the console is no longer connected to this datacenter").to_owned());
+    }
+    if loses_quorum(&action.get().confirmation(model)) && !consent.may_lose_quorum {
+        return Some(t!("the quorum would be at risk now").to_owned());
+    }
+    action.get().blocked_reason(model)
+}
+
+fn give_up(model: &mut Model, id: u64, why: &str) {
+    let at = model.now;
+    let Some(operation) = model.cluster.operations.find_mut(id).filter(|it| it.queued.is_some()) else { return };
+    let mark = Mark::Warning;
+    let result = t!("not sent: {why}", why);
+    let text = format!("{}: {result}", operation.title());
+    operation.queued = None;
+    operation.end(at, mark, result);
+    model.cluster.event_log.push(NewEntry {
+        at,
+        node: "you".into(),
+        kind: Kind::Action,
+        level: Level::Warn,
+        mark,
+        text,
+    });
+}
