@@ -1,8 +1,8 @@
 //! Finds the HTTP addresses of servers that only the member list names.
 //!
 //! The list has no HTTP port, so the port of the agent in use is tried. An address of the list may be anybody's: it
-//! gets the token only if the operator agreed to that. A server that does not answer there is asked through the agent
-//! in use: Quorate's agents relay reads, and a balancer leads to each server in turn.
+//! gets the token only if the operator agreed to that, or if TLS proves a server. A server that does not answer there is
+//! asked through the agent in use: Quorate's agents relay reads, and a balancer leads to each server in turn.
 
 use std::io::ErrorKind;
 use std::net::IpAddr;
@@ -24,9 +24,10 @@ use tokio::time::timeout;
 use crate::agent_session::REQUEST_TIMEOUT;
 use crate::request_error::classify;
 use crate::route::{self, Sample};
+use crate::server_proof;
 
 /// Servers asked at once.
-const SERVERS_MAX: usize = 32;
+pub(crate) const SERVERS_MAX: usize = 32;
 /// A host that is in reach accepts or refuses within this time.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -59,10 +60,13 @@ async fn find_one(agent: &Settings, server: &ListedServer, with_token: bool) -> 
             (direct, is_relayed)
         }
     };
+    let node = node.clone();
     if is_relayed {
-        return DiscoveredServer { node: node.clone(), address: address::with_node(&agent.address, node), error: None };
+        let address = address::with_node(&agent.address, &node);
+        return DiscoveredServer { node, address, error: None, proven_name: None };
     }
-    DiscoveredServer { node: node.clone(), address: at_host(&agent.address, host), error: direct.err() }
+    let address = at_host(&agent.address, host);
+    DiscoveredServer { node, address, error: direct.clone().err(), proven_name: direct.ok().flatten() }
 }
 
 /// Connects to each Raft port and closes the connection without a byte, which no server logs.
@@ -106,8 +110,27 @@ pub fn settings_at_host(agent: &Settings, host: &str, with_token: bool) -> Resul
     Ok(settings_for(agent, &at_host(&agent.address, host), with_token))
 }
 
-async fn ask_directly(agent: &Settings, server: &ListedServer, with_token: bool) -> Result<(), ConnectionError> {
-    let client = Client::new(&settings_at_host(agent, &server.host, with_token)?).map_err(|error| classify(&error))?;
+/// Returns the name that the server has proven, if it got the token for that.
+async fn ask_directly(
+    agent: &Settings,
+    server: &ListedServer,
+    with_token: bool,
+) -> Result<Option<String>, ConnectionError> {
+    let settings = settings_at_host(agent, &server.host, with_token)?;
+    if !with_token
+        && let Some(name) = server_proof::server_name(agent).await
+        && let Some(proving) = server_proof::settings(agent, &settings.address, &name)
+    {
+        match identify(&proving, server).await {
+            Err(ConnectionError::TlsFailed(_)) => {}
+            result => return result.map(|()| Some(name)),
+        }
+    }
+    identify(&settings, server).await.map(|()| None)
+}
+
+async fn identify(settings: &Settings, server: &ListedServer) -> Result<(), ConnectionError> {
+    let client = Client::new(settings).map_err(|error| classify(&error))?;
     let found = route::sample(&client, REQUEST_TIMEOUT).await?.identity.node;
     if found == server.node { Ok(()) } else { Err(ConnectionError::Other(format!("is the agent of {found}"))) }
 }

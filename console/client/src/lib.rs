@@ -41,6 +41,7 @@ mod permissions;
 mod poll;
 mod poll_timer;
 mod process;
+mod public_status;
 pub mod request_error;
 mod requests;
 mod resources;
@@ -49,6 +50,7 @@ pub mod roll_call;
 pub mod route;
 pub mod secret;
 mod selection;
+mod server_proof;
 mod services;
 pub mod vantage;
 
@@ -91,11 +93,12 @@ pub struct Client {
     refresh: Vec<watch::Sender<u64>>,
     /// One sender per agent. A new client has another token.
     http: Vec<watch::Sender<shared_client::Client>>,
-    /// Number of agents that were given at the start. Only these get a token that the operator types.
+    /// Number of agents that were given at the start. These and proven servers get a token that is typed.
     configured: usize,
     log_level: watch::Sender<Level>,
     interest: watch::Sender<CatalogWatch>,
     periods: Arc<Periods>,
+    contexts: Contexts,
     agents: JoinSet<()>,
     messages: mpsc::Sender<Msg>,
     requests: RequestTasks,
@@ -130,6 +133,7 @@ impl Client {
             log_level,
             interest,
             periods: Arc::new(periods),
+            contexts: Contexts::new(),
             agents: JoinSet::new(),
             messages: messages.clone(),
             requests: RequestTasks::new(agents, messages),
@@ -139,6 +143,12 @@ impl Client {
             client.start_connector(settings)?;
         }
         Ok(client)
+    }
+
+    /// Lets lookups read these other clusters.
+    #[must_use]
+    pub fn with_contexts(self, contexts: Contexts) -> Self {
+        Self { contexts, ..self }
     }
 
     fn start_connector(&mut self, settings: &Settings) -> Result<(), shared_client::Error> {
@@ -191,7 +201,10 @@ impl Client {
             Effect::Compare(agents) => self.requests.compare(&agents),
             Effect::Discover { agent, servers, with_token } => self.requests.discover(agent, servers, with_token),
             Effect::ProbeRaftPorts(ports) => self.requests.probe_raft_ports(ports),
-            Effect::Connect { agent, like, address, with_token } => self.connect(agent, like, &address, with_token),
+            Effect::AskPublicStatus { like, servers } => self.requests.ask_public_status(like, servers),
+            Effect::Connect { agent, like, address, with_token, proven_name } => {
+                self.connect(agent, like, &address, with_token, proven_name.as_deref());
+            }
             Effect::LogLevel(level) => drop(self.log_level.send_replace(level)),
             Effect::Send { id, to, node, request } => self.requests.send(id, &to, node, request),
             Effect::Authorize { agent, node } => self.requests.authorize(agent, node),
@@ -199,7 +212,7 @@ impl Client {
             Effect::Run { agent, job } => self.requests.run(agent, job),
             // Only a recording has the answer.
             Effect::Lookup { lookup: Lookup::CheckHistory { .. }, .. } => return Some(effect),
-            Effect::Lookup { agent, lookup } => self.requests.look_up(agent, lookup),
+            Effect::Lookup { agent, lookup } => self.requests.look_up(agent, self.contexts.clone(), lookup),
             Effect::Query { agent, query } => self.requests.query(agent, query),
             Effect::Forecast { agent, change } => self.requests.forecast(agent, change),
             Effect::Probe { agent, probe } => self.requests.probe(agent, probe),
@@ -217,12 +230,12 @@ impl Client {
     }
 
     /// Connects to one more agent, with the settings of `like`. It must have the next ID.
-    fn connect(&mut self, agent: AgentId, like: AgentId, address: &str, with_token: bool) {
+    fn connect(&mut self, agent: AgentId, like: AgentId, address: &str, with_token: bool, proven_name: Option<&str>) {
         if usize::from(agent.0) != self.refresh.len() {
             return;
         }
         // The address was built from valid settings.
-        if let Some(settings) = self.requests.add_agent(like, address, with_token) {
+        if let Some(settings) = self.requests.add_agent(like, address, with_token, proven_name) {
             let _ = self.start_connector(&settings);
         }
     }

@@ -8,10 +8,10 @@ use shared_cluster::diagnosis::Datacenter;
 use shared_text::format;
 
 use crate::request_error::{classify, decode_error};
-use crate::{REQUEST_TIMEOUT, datacenters};
+use crate::{Contexts, REQUEST_TIMEOUT, datacenters};
 
 /// An error becomes a line. A replay has no agent.
-pub(crate) async fn find(settings: Option<&Settings>, lookup: Lookup) -> Vec<Field> {
+pub(crate) async fn find(settings: Option<&Settings>, _contexts: &Contexts, lookup: Lookup) -> Vec<Field> {
     let Some(settings) = settings else { return Vec::new() };
     match ask(settings, &lookup).await {
         Ok(details) => details,

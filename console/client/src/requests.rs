@@ -27,7 +27,10 @@ use crate::agent_session::REQUEST_TIMEOUT;
 use crate::own_agent::{self, Uncertain};
 use crate::request_error::classify;
 use crate::secret::Secret;
-use crate::{check_policies, compare, discovery, jobs, lookups, permissions, process, restore};
+use crate::{
+    Contexts, check_policies, compare, discovery, jobs, lookups, permissions, process, public_status, restore,
+    server_proof,
+};
 
 /// Timeout of a change request. A join tries several addresses, and a leave is gossiped before the agent responds.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,6 +48,8 @@ const TEXT_MAX: usize = 1_000;
 #[derive(Debug)]
 pub(crate) struct RequestTasks {
     agents: Vec<Settings>,
+    /// The addresses of the agents that TLS proves to be servers of this cluster.
+    proven: Vec<String>,
     messages: mpsc::Sender<Msg>,
     tasks: JoinSet<()>,
     /// Searches for servers, and probes of their ports. The model starts one of each at a time.
@@ -66,6 +71,7 @@ impl RequestTasks {
     pub(crate) fn new(agents: &[Settings], messages: &mpsc::Sender<Msg>) -> Self {
         Self {
             agents: agents.to_vec(),
+            proven: Vec::new(),
             messages: messages.clone(),
             tasks: JoinSet::new(),
             searches: JoinSet::new(),
@@ -89,11 +95,11 @@ impl RequestTasks {
         })
     }
 
-    /// Gives another token to the first `count` agents and to those that are reached through them. Returns their
-    /// positions and settings.
+    /// Gives another token to the first `count` agents, to proven servers, and to those that are reached through
+    /// them. Returns their positions and settings.
     pub(crate) fn authenticate(&mut self, count: usize, token: &Secret) -> Vec<(usize, Settings)> {
         let gateway = |agent: &Settings| address::gateway(&agent.address).to_owned();
-        let given: Vec<String> = self.agents.iter().take(count).map(gateway).collect();
+        let given: Vec<String> = self.agents.iter().take(count).map(gateway).chain(self.proven.clone()).collect();
         let mut changed = Vec::new();
         for (at, agent) in self.agents.iter_mut().enumerate().filter(|(_, agent)| given.contains(&gateway(agent))) {
             agent.token = Some(token.reveal().to_owned());
@@ -104,8 +110,17 @@ impl RequestTasks {
     }
 
     /// Adds an agent with the settings of another one, and returns its settings.
-    pub(crate) fn add_agent(&mut self, like: AgentId, address: &str, with_token: bool) -> Option<Settings> {
-        let settings = discovery::settings_for(self.agents.get(usize::from(like.0))?, address, with_token);
+    pub(crate) fn add_agent(
+        &mut self,
+        like: AgentId,
+        address: &str,
+        with_token: bool,
+        proven_name: Option<&str>,
+    ) -> Option<Settings> {
+        let like = self.agents.get(usize::from(like.0))?;
+        let proving = proven_name.and_then(|name| server_proof::settings(like, address, name));
+        self.proven.extend(proving.as_ref().map(|settings| settings.address.clone()));
+        let settings = proving.unwrap_or_else(|| discovery::settings_for(like, address, with_token));
         self.agents.push(settings.clone());
         Some(settings)
     }
@@ -154,6 +169,11 @@ impl RequestTasks {
         self.search(discovery::probe(ports));
     }
 
+    pub(crate) fn ask_public_status(&mut self, like: AgentId, servers: Vec<String>) {
+        let Some(settings) = self.settings(like, None) else { return };
+        self.search(public_status::read(settings, servers));
+    }
+
     fn search(&mut self, result: impl Future<Output = Msg> + Send + 'static) {
         while self.searches.try_join_next().is_some() {}
         let messages = self.messages.clone();
@@ -199,13 +219,13 @@ impl RequestTasks {
         order.filter_map(|at| self.agents.get(at).cloned()).collect()
     }
 
-    pub(crate) fn look_up(&mut self, agent: AgentId, lookup: Lookup) {
+    pub(crate) fn look_up(&mut self, agent: AgentId, contexts: Contexts, lookup: Lookup) {
         self.lookup.take().inspect(AbortHandle::abort);
         self.reap();
         let settings = self.settings(agent, None);
         let messages = self.messages.clone();
         self.lookup = Some(self.tasks.spawn(async move {
-            let details = lookups::find(settings.as_ref(), lookup.clone()).await;
+            let details = lookups::find(settings.as_ref(), &contexts, lookup.clone()).await;
             let _ = messages.send(Msg::LookedUp { lookup, details }).await;
         }));
     }

@@ -1,4 +1,4 @@
-//! `console.toml`: keys, colours, polling periods and contexts. A bad file is reported with its line.
+//! `console.toml`: keys, commands, alerts, colours, polling periods and contexts. A bad file is reported with its line.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -9,6 +9,7 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
 use console_client::Contexts;
 use console_client::secret::Secret;
+use console_ui::alerts::AlertSettings;
 use console_ui::keymap::{commands, key_name};
 use console_ui::kind::{ObjectKind, lists};
 use console_ui::model::mark_colors::MarkColors;
@@ -23,6 +24,7 @@ use shared_text::encoding;
 use toml::Spanned;
 
 use crate::options::with_port;
+use crate::user_commands::CommandEntry;
 
 /// Printed by `console config`.
 pub const DEFAULTS: &str = include_str!("defaults.toml");
@@ -69,6 +71,8 @@ struct File {
     mouse: bool,
     context: Option<Spanned<String>>,
     keys: BTreeMap<String, Spanned<String>>,
+    commands: BTreeMap<Spanned<String>, CommandEntry>,
+    alerts: AlertSettings,
     colors: BTreeMap<String, Spanned<u8>>,
     periods: BTreeMap<String, Spanned<f64>>,
     columns: BTreeMap<String, Spanned<Vec<String>>>,
@@ -140,6 +144,12 @@ pub enum Fault {
     InvalidKey(String),
     #[error("{0:?} is no command of the palette; `none` turns a key off")]
     UnknownCommand(String),
+    #[error("command {0:?} needs a name of one word that the console does not have")]
+    CommandName(String),
+    #[error("command {0:?} needs at least one of `kinds`, and a text in `run`")]
+    EmptyCommand(String),
+    #[error("key {key:?} already runs {by} on these rows")]
+    TakenKey { key: String, by: String },
     #[error("unknown name {name:?}; there are {}", .known.join(", "))]
     UnknownName { name: String, known: Vec<&'static str> },
     #[error("a period has {} to {} seconds", PERIODS.start, PERIODS.end)]
@@ -187,12 +197,7 @@ impl Configuration {
         })?;
         let mut keys = Vec::new();
         for (key, command) in &file.keys {
-            if key == "C-c" {
-                return Err(at(command.span(), Fault::ReservedKey));
-            }
-            if !key_name::is_name(key) {
-                return Err(at(command.span(), Fault::InvalidKey(key.clone())));
-            }
+            check_key(key).map_err(|why| at(command.span(), why))?;
             let action = match command.get_ref().as_str() {
                 "none" => None,
                 name => Some(
@@ -201,6 +206,10 @@ impl Configuration {
                 ),
             };
             keys.push((key.clone(), action));
+        }
+        let mut commands = Vec::new();
+        for (name, entry) in file.commands {
+            commands.push(entry.check(name.get_ref().clone(), &commands).map_err(|why| at(name.span(), why))?);
         }
         let mut periods = BTreeMap::new();
         for (name, seconds) in &file.periods {
@@ -234,7 +243,16 @@ impl Configuration {
         }
         let contexts = file.contexts.keys().cloned().collect();
         let context = file.context.map(Spanned::into_inner);
-        let preferences = Preferences { mouse: file.mouse, keys, columns, contexts, context, ..Preferences::default() };
+        let preferences = Preferences {
+            mouse: file.mouse,
+            keys,
+            commands,
+            alerts: file.alerts,
+            columns,
+            contexts,
+            context,
+            ..Preferences::default()
+        };
         let read_only = file.read_only;
         let contexts = file.contexts;
         Ok(Self { read_only, preferences, colors, periods, contexts, fault: None })
@@ -266,7 +284,14 @@ fn line(text: &str, at: usize) -> usize {
     text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1
 }
 
-fn find<T: Copy>(table: &[(&'static str, T)], name: &str) -> Result<T, Fault> {
+pub(crate) fn check_key(key: &str) -> Result<(), Fault> {
+    if key == "C-c" {
+        return Err(Fault::ReservedKey);
+    }
+    if key_name::is_name(key) { Ok(()) } else { Err(Fault::InvalidKey(key.to_owned())) }
+}
+
+pub(crate) fn find<T: Copy>(table: &[(&'static str, T)], name: &str) -> Result<T, Fault> {
     let found = table.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
     found.ok_or_else(|| Fault::UnknownName {
         name: name.to_owned(),
@@ -294,6 +319,13 @@ mod tests {
         check_fault("[periods]\nmembers = 0.0", "line 2: a period has 0.5 to 3600 seconds");
         check_fault("[periods]\nweather = 3", "line 2: unknown name \"weather\"; there are leader, members");
         check_fault("[columns]\nmembers = [\"node\", \"age\"]", "line 2: members has no column \"age\"");
+        check_fault("[alerts]\nby = ['siren']", "line 2: unknown variant `siren`");
+        let command =
+            |name: &str, kinds: &str| format!("[commands.{name}]\nkinds = [{kinds}]\nrun = 'true'\nkey = 'F2'\n");
+        check_fault(&command("a", "'pods'"), "line 1: unknown name \"pods\"; there are ");
+        check_fault(&command("a", ""), "line 1: command \"a\" needs at least one");
+        check_fault(&command("leave", "'members'"), "line 1: command \"leave\" needs a name");
+        check_fault(&(command("a", "'members'") + &command("b", "'members'")), "line 5: key \"F2\" already runs a");
         check_fault("[colors]\ngood = 300", "line 2: ");
         check_fault("[contexts.prod]\nread_only = true", "line 1: context \"prod\" needs addresses");
         check_fault("context = \"x\"", "line 1: there is no context \"x\"");

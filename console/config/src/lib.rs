@@ -2,3 +2,4 @@
 
 pub mod configuration;
 pub mod options;
+mod user_commands;

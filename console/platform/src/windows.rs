@@ -94,7 +94,17 @@ pub fn discard_input() {
 
 /// Runs the editor with `cmd`, so that the variable may contain arguments. Returns its exit code.
 pub fn run_editor(editor: &str, file: &Path) -> io::Result<i32> {
-    Ok(shell(&format!(r#"{editor} "{}""#, file.display()), true).status()?.code().unwrap_or(1))
+    run_in_foreground(&mut shell(&format!(r#"{editor} "{}""#, file.display()), true))
+}
+
+/// `cmd` has no such mode, so the caller must leave out values with its special characters.
+pub fn shell_with_literal_variables(script: &str) -> Command {
+    shell(script, true)
+}
+
+/// Returns the exit code.
+pub fn run_in_foreground(command: &mut Command) -> io::Result<i32> {
+    Ok(command.status()?.code().unwrap_or(1))
 }
 
 /// `cmd` with this script.

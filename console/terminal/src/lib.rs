@@ -3,6 +3,8 @@
 mod editor;
 pub mod main_loop;
 mod migration;
+mod notification;
 pub mod terminal;
 mod token_prompt;
+mod user_command;
 pub mod visited;

@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr};
 use console_client::headless::Target;
-use console_client::{Client, Periods, QUEUE_CAPACITY};
+use console_client::{Client, Contexts, Periods, QUEUE_CAPACITY};
 use console_config::configuration::Configuration;
 use console_config::options::Options;
 use console_doctor::{Examination, examine};
 use console_platform::{SignalAction, Signals, StarReport, clock};
+use console_ui::alerts::Alerts;
 use console_ui::connection::{AgentId, ConnectionState};
 use console_ui::lookup::Lookup;
 use console_ui::model::cluster::Cluster;
@@ -25,6 +26,7 @@ use console_ui::model::{Model, Preferences, Recording, Setup, TerminalCapabiliti
 use console_ui::msg::{Action, DemoAction, DemoFault, Effect, Motion, Msg, Seek};
 use console_ui::subjects::doctor::state::Diagnosis;
 use console_ui::subjects::keys::backup::contents::Backup;
+use console_ui::update::user_command::Invocation;
 use console_ui::{keymap, update, view, visit};
 use crossterm::event::{Event as Input, EventStream, KeyEvent, KeyEventKind, MouseButton, MouseEventKind};
 use futures_util::StreamExt;
@@ -36,7 +38,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::migration::{self, Migrator};
 use crate::terminal::{self, Guard};
-use crate::{editor, token_prompt};
+use crate::{editor, notification, token_prompt, user_command};
 
 /// Shortest time between two frames while the operator presses keys, and otherwise.
 const FRAME_TIME_TYPING: Duration = Duration::from_millis(16);
@@ -62,6 +64,7 @@ pub struct Launch {
     pub discover: Discover,
     pub preferences: Preferences,
     pub periods: Periods,
+    pub contexts: Contexts,
     /// Why the configuration file was not used, or a datacenter was not opened.
     pub fault: Option<String>,
     pub recording: RecordingSource,
@@ -88,6 +91,7 @@ impl Launch {
             discover: options.discover(),
             preferences,
             periods: configuration.periods.clone(),
+            contexts: configuration.contexts(),
             fault: configuration.fault.clone(),
             recording: RecordingSource::None,
             backup: None,
@@ -100,6 +104,7 @@ impl Launch {
     pub fn without_contexts(mut self) -> Self {
         self.preferences.contexts = Vec::new();
         self.preferences.context = None;
+        self.contexts.clear();
         self
     }
 }
@@ -187,6 +192,7 @@ struct Console<'s> {
     guard: Guard,
     model: Model,
     client: Client,
+    alerts: Alerts,
     /// Where to look for recordings.
     recordings: Vec<PathBuf>,
     seeks: JoinSet<(Seek, std::result::Result<Box<Chapter>, console_recording::ReadError>)>,
@@ -219,7 +225,7 @@ async fn run_screen(
     kept: Option<Cluster>,
 ) -> Result<(Closed, Cluster)> {
     let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
-    let client = Client::start_with_periods(&launch.agents, launch.periods, &sender)?;
+    let client = Client::start_with_periods(&launch.agents, launch.periods, &sender)?.with_contexts(launch.contexts);
     let signals = Signals::new().wrap_err("listen for signals")?;
     let guard = Guard::take(launch.preferences.mouse)?;
     let look = launch.look;
@@ -258,6 +264,7 @@ async fn run_screen(
         guard,
         model,
         client,
+        alerts: Alerts::default(),
         recordings,
         seeks: JoinSet::new(),
         blocking_tasks: JoinSet::new(),
@@ -373,6 +380,9 @@ impl Console<'_> {
         let mut effects = update::refresh_derived(&mut self.model);
         effects.extend(update::permissions::request(&mut self.model));
         self.perform(effects)?;
+        for text in self.alerts.due(&mut self.model) {
+            notification::send(&self.model.setup.preferences.alerts.by, &text).wrap_err("notify the terminal")?;
+        }
         let model = &self.model;
         let mut hidden_lines = 0;
         self.guard.draw(|frame| hidden_lines = view::draw(model, frame)).wrap_err("draw the screen")?;
@@ -491,6 +501,7 @@ impl Console<'_> {
                 Some(Effect::Demo { node, action }) => self.apply_to_demo(node, action)?,
                 Some(Effect::Copy(text)) => terminal::copy(&text).wrap_err("copy a text to the clipboard")?,
                 Some(Effect::Edit { name, text }) => self.edit(&name, &text)?,
+                Some(Effect::RunCommand(invocation)) => self.run_command(&invocation)?,
                 Some(Effect::Seek(seek)) => self.seek(seek),
                 Some(Effect::Examine { agent, discover }) => self.examine(agent, discover),
                 Some(Effect::PlanMigration { discover }) => {
@@ -557,6 +568,13 @@ impl Console<'_> {
         self.signals = Signals::new().wrap_err("listen for signals")?;
         self.handle(Msg::Tick { now: clock::now() })?;
         Ok(result)
+    }
+
+    fn run_command(&mut self, invocation: &Invocation) -> Result<()> {
+        let agents = self.client.agents_starting_with(invocation.agent);
+        let result = self.lend_terminal(|| user_command::run(invocation, agents.first()))?;
+        update::user_command::ended(&mut self.model, &invocation.command.name, result);
+        self.resize()
     }
 
     fn edit(&mut self, name: &str, text: &str) -> Result<()> {

@@ -90,7 +90,13 @@ async fn behind_a_balancer_a_raft_state_is_attributed_to_its_node_and_no_log_is_
     let mut client = TestClient::new(&[&fake.address]);
     client.wait_for_denied(Source::Monitor).await;
     let address = format!("{}#srv-3", fake.address);
-    client.client.perform(Effect::Connect { agent: AgentId(1), like: AgentId(0), address, with_token: false });
+    client.client.perform(Effect::Connect {
+        agent: AgentId(1),
+        like: AgentId(0),
+        address,
+        with_token: false,
+        proven_name: None,
+    });
     for _ in 0..3 {
         let stats = |msg: &Msg| match msg {
             Msg::Polled { agent, polled: Polled::Stats(stats), .. } => Some((*agent, stats["term"].clone())),

@@ -358,7 +358,13 @@ async fn agent_that_is_added_later_is_observed() {
     let second = FakeAgent::new(hashicorp);
     let mut client = TestClient::new(&[&first.address]);
     let address = second.address.clone();
-    client.client.perform(Effect::Connect { agent: AgentId(1), like: AGENT, address, with_token: false });
+    client.client.perform(Effect::Connect {
+        agent: AgentId(1),
+        like: AGENT,
+        address,
+        with_token: false,
+        proven_name: None,
+    });
     let is_observed = |link: &ConnectionState| matches!(link, ConnectionState::Observed { .. });
     assert_eq!(client.wait_for_link("the added agent", is_observed).await, AgentId(1));
 }

@@ -80,7 +80,8 @@ fn agent_without_a_connection_is_found_first() {
     scenario.model.cluster.members.table.list.selected = Some("srv-2".into());
     let servers = vec![ListedServer { node: "srv-2".into(), host: "172.20.20.11".into() }];
     assert_eq!(scenario.press("v"), [Effect::Discover { agent: AgentId(0), servers, with_token: false }]);
-    let found = DiscoveredServer { node: "srv-2".into(), address: "172.20.20.11:8500".into(), error: None };
+    let found =
+        DiscoveredServer { node: "srv-2".into(), address: "172.20.20.11:8500".into(), error: None, proven_name: None };
     scenario.send(Msg::Discovered { at: t(41_000), with_token: false, servers: vec![found] });
     let identity = Identity { node: "srv-2".into(), datacenter: "dc1".into(), ..Identity::default() };
     scenario.send(Msg::Polled { agent: AgentId(1), at: t(41_100), polled: Polled::Identity(identity) });

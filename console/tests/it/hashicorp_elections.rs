@@ -275,7 +275,7 @@ fn transfer_is_the_cause_even_without_the_leaders_log() {
 }
 
 fn discovered(node: &str, address: &str, error: Option<ConnectionError>) -> DiscoveredServer {
-    DiscoveredServer { node: node.into(), address: address.into(), error }
+    DiscoveredServer { node: node.into(), address: address.into(), error, proven_name: None }
 }
 
 #[test]
@@ -303,7 +303,10 @@ fn discovery_connects_to_the_servers_that_answer() {
     let agent = AgentId(1);
     let like = AgentId(0);
     let address = "172.20.20.11:8500".to_owned();
-    assert_eq!(connects(&mut scenario), [Effect::Connect { agent, like, address, with_token: false }]);
+    assert_eq!(
+        connects(&mut scenario),
+        [Effect::Connect { agent, like, address, with_token: false, proven_name: None }]
+    );
     assert_eq!(connects(&mut scenario), []);
 }
 

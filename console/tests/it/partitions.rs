@@ -272,7 +272,7 @@ fn servers_are_searched_for_without_a_key_and_without_the_token() {
         let node = name(server);
         let address = (*address).to_owned();
         let error = Some(ConnectionError::Forbidden);
-        let servers = vec![DiscoveredServer { node, address, error }];
+        let servers = vec![DiscoveredServer { node, address, error, proven_name: None }];
         scenario.send(Msg::Discovered { at: t(1_100), with_token: false, servers });
     }
     assert_eq!(searches(&mut scenario), []);

@@ -222,7 +222,8 @@ fn unchanged_responses_about_raft_are_all_recorded() {
 fn later_segments_know_the_discovered_agents() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut live = fixture::three();
-    let server = DiscoveredServer { node: "srv-2".into(), address: "172.20.20.11:8500".into(), error: None };
+    let server =
+        DiscoveredServer { node: "srv-2".into(), address: "172.20.20.11:8500".into(), error: None, proven_name: None };
     live.send(Msg::Discovered { at: t(61_000), with_token: false, servers: vec![server] });
     let state = ConnectionState::Observed { kind: AgentKind::Quorate };
     live.send(Msg::Connection { agent: AgentId(1), at: t(61_100), state: state.clone() });

@@ -5,6 +5,7 @@
 //! messages or change the model. [`actions`] has all about each change to a cluster.
 
 pub mod actions;
+pub mod alerts;
 pub mod change_request;
 pub mod connection;
 pub mod job;

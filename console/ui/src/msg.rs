@@ -24,7 +24,9 @@ use crate::subjects::changes::kind::CHANGES;
 use crate::subjects::doctor::state::Diagnosis;
 use crate::subjects::events::node_log::{LogReport, LogWatch};
 use crate::subjects::keys::restore::query::{Query, Reply};
+use crate::subjects::raft::public_status::ServerStatus;
 use crate::text_field::Edit;
+use crate::update::user_command::Invocation;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Msg {
@@ -79,6 +81,8 @@ pub enum Msg {
     Probed { at: WallTime, probe: AddressProbe, result: ProbeResult },
     /// Result of [`Effect::Discover`].
     Discovered { at: WallTime, with_token: bool, servers: Vec<DiscoveredServer> },
+    /// Result of [`Effect::AskPublicStatus`].
+    PublicStatus { at: WallTime, statuses: Vec<ServerStatus> },
     /// Result of [`Effect::ProbeRaftPorts`]: the IDs of the servers that accepted, and of those that refused.
     RaftPorts { at: WallTime, open: Vec<String>, closed: Vec<String> },
     /// Result of [`Effect::Edit`]: the new text, `None` if it is unchanged, or why nothing was edited.
@@ -119,6 +123,7 @@ impl Msg {
             | Self::Frame { at, .. }
             | Self::Polled { at, .. }
             | Self::PollFailed { at, .. }
+            | Self::PublicStatus { at, .. }
             | Self::RaftPorts { at, .. }
             | Self::Discovered { at, .. } => Some(*at),
             _ => None,
@@ -319,6 +324,8 @@ pub enum Action {
     /// Shows a shorter or a longer part of the timeline.
     ZoomTimeline(Zoom),
     Help,
+    /// Runs the command of `console.toml` at this position.
+    UserCommand(usize),
     /// Opens the command palette.
     Palette,
     /// A key press in the open palette.
@@ -378,6 +385,7 @@ impl Action {
             self,
             Self::OpenDialog(_)
                 | Self::Demo(_)
+                | Self::UserCommand(_)
                 | Self::Dialog(DialogKey::Confirm)
                 | Self::Command(PaletteKey::Run)
                 | Self::Save
@@ -506,7 +514,12 @@ pub enum Effect {
     /// Find out whether these ports accept connections. The result is a [`Msg::RaftPorts`].
     ProbeRaftPorts(Vec<RaftPort>),
     /// Connect to another agent, with the settings of the one in use.
-    Connect { agent: AgentId, like: AgentId, address: String, with_token: bool },
+    Connect { agent: AgentId, like: AgentId, address: String, with_token: bool, proven_name: Option<String> },
+    /// Ask the servers with these Raft addresses what they tell without a token, at the port of this agent.
+    AskPublicStatus { like: AgentId, servers: Vec<String> },
+    /// Give the terminal to a user's command. The result goes to [`crate::update::user_command::ended`].
+    #[serde(skip)]
+    RunCommand(Invocation),
     /// Ask for another token for the agents given at the start. It is in no message: only the client gets it.
     AskToken,
     /// Set the minimum level of log events in the stream. Only Quorate agents support it; the monitor stream of
@@ -596,6 +609,9 @@ pub struct DiscoveredServer {
     pub address: String,
     /// Why it cannot be used; none if the agent of this server answered.
     pub error: Option<ConnectionError>,
+    /// The name that its certificate has proven. It gets the token over connections that prove this name again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proven_name: Option<String>,
 }
 
 /// Catalog data that the current screen needs beyond the regular polling.

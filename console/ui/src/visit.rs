@@ -41,6 +41,7 @@ pub fn resume(model: &mut Model, kept: Cluster) -> Vec<Effect> {
         discovery: new.discovery,
         compare: new.compare,
         lookup: new.lookup,
+        forecast: new.forecast,
         catalog_watch: new.catalog_watch,
         process_watch: new.process_watch,
         poll_errors: new.poll_errors,

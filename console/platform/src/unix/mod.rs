@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 
 use crossterm::style::Print;
 use nix::unistd::{Pid, getpgid, getpgrp, getppid, getsid};
@@ -182,13 +182,19 @@ pub fn secret_file() -> OpenOptions {
 /// Runs the editor as Git does: the variable may contain arguments. Returns its exit code.
 pub fn run_editor(editor: &str, file: &Path) -> io::Result<i32> {
     let script = format!("{editor} \"$@\"");
-    let child = Command::new("/bin/sh").args(["-c", &script, editor]).arg(file).spawn()?;
-    wait_for_editor(&child)
+    run_in_foreground(Command::new("/bin/sh").args(["-c", &script, editor]).arg(file))
 }
 
-/// Waits for the editor. If it is suspended, this process is suspended too, so that the shell takes over.
-fn wait_for_editor(child: &Child) -> io::Result<i32> {
-    let pid = process::Pid::from_child(child);
+/// The shell with this script. It neither splits a variable into words nor takes it for a pattern of files.
+pub fn shell_with_literal_variables(script: &str) -> Command {
+    let mut command = Command::new("/bin/sh");
+    command.args(["-f", "-c", &format!("IFS=; {script}")]);
+    command
+}
+
+/// Returns the exit code. If the program is suspended, this process is suspended too, so that the shell takes over.
+pub fn run_in_foreground(command: &mut Command) -> io::Result<i32> {
+    let pid = process::Pid::from_child(&command.spawn()?);
     loop {
         let status = match waitpid(Some(pid), WaitOptions::UNTRACED) {
             Ok(Some((_, status))) => status,

@@ -243,6 +243,7 @@ pub fn all(model: &Model) -> Vec<Command> {
             }
         }
     }
+    commands.extend(super::user_commands::in_palette(model));
     commands
 }
 

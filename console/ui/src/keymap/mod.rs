@@ -8,16 +8,17 @@ mod key_set;
 mod operations;
 mod table;
 pub mod unbound;
+pub mod user_commands;
 
 use std::borrow::Cow;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use crate::actions;
-use crate::model::Model;
 use crate::model::panes::Layout;
 use crate::model::place::Overlay;
 use crate::model::screens::{self, ScreenRow};
+use crate::model::{Model, Preferences};
 use crate::msg::{Action, DialogKey, Motion, PaletteKey, Screen};
 use crate::subjects::raft::recovery;
 use crate::text_field::Edit;
@@ -43,10 +44,12 @@ impl Binding {
 
     /// The keys as printed, without those that the configuration gives another meaning.
     pub fn printed_keys(&self, model: &Model) -> Cow<'static, str> {
-        let keys = &model.setup.preferences.keys;
+        let Preferences { keys, commands, .. } = &model.setup.preferences;
         let names = || self.presses.iter().map(|(code, modifiers, _)| key_name::name(*code, *modifiers));
-        let is_replaced = |name: &String| keys.iter().any(|(key, _)| key == name);
-        if !keys.is_empty() && names().any(|name| is_replaced(&name)) {
+        let is_replaced =
+            |name: &String| keys.iter().any(|(key, _)| key == name) || user_commands::with_key(model, name).is_some();
+        let has_own_keys = !keys.is_empty() || !commands.is_empty();
+        if has_own_keys && names().any(|name| is_replaced(&name)) {
             return names().filter(|name| !is_replaced(name)).collect::<Vec<_>>().join(" ").into();
         }
         self.keys.into()
@@ -111,6 +114,9 @@ pub fn action(model: &Model, key: KeyEvent) -> Option<Action> {
         _ => {}
     }
     let name = key_name::name(key.code, modifiers);
+    if let Some(action) = user_commands::with_key(model, &name) {
+        return user_commands::is_row_visible(model).then_some(action);
+    }
     if let Some((_, action)) = model.setup.preferences.keys.iter().find(|(key, _)| *key == name) {
         return action.filter(|action| works(model, *action));
     }

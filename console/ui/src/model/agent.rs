@@ -37,6 +37,8 @@ pub struct Agent {
     pub filtered: BTreeSet<Listing>,
     /// Found in the member list. Connected with the settings of another agent.
     pub discovered: Option<Discovered>,
+    /// See [`crate::msg::DiscoveredServer::proven_name`].
+    pub proven_name: Option<String>,
     pub route: Route,
     /// Whether the token may change anything, and when that was last asked.
     pub can_write: Option<bool>,

@@ -11,12 +11,14 @@ use super::Model;
 use super::agent::Agent;
 use crate::connection::{AgentId, ConnectionError, ConnectionState, Route};
 use crate::msg::ListedServer;
+use crate::subjects::raft::public_status::{self, PublicStatus};
 
 /// Whether the console connects to the other servers by itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Discover {
     #[default]
     Off,
+    /// Only a server that TLS proves gets the token.
     WithoutToken,
     /// The operator agreed to send the token to addresses that the member list names.
     WithToken,
@@ -27,7 +29,7 @@ pub enum Discover {
 pub struct Discovered {
     /// The agent whose settings are used.
     pub like: AgentId,
-    /// The operator agreed to send the token there.
+    /// It gets the token: the operator agreed to that, or TLS has proven a server.
     pub with_token: bool,
     /// The client has been asked to connect.
     pub is_requested: bool,
@@ -43,6 +45,14 @@ pub struct Discovery {
     pub raft_ports: BTreeMap<String, Option<WallTime>>,
     pub probed_at: Option<WallTime>,
     pub is_probing: bool,
+    pub public_status: PublicStatus,
+}
+
+impl Model {
+    /// Whether the verdict is current, if only from what the servers tell without a token.
+    pub fn has_live_verdict(&self) -> bool {
+        self.cluster.is_live() || public_status::is_only_source(self)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -129,6 +129,7 @@ impl History {
                     | Msg::Frame { .. }
                     | Msg::PollFailed { .. }
                     | Msg::Discovered { .. }
+                    | Msg::PublicStatus { .. }
                     | Msg::RaftPorts { .. }
             ),
         }

@@ -31,6 +31,8 @@ use place::{Overlay, Place};
 use shared_cluster::quorum::Verdict;
 use shared_time::WallTime;
 
+use crate::alerts::AlertSettings;
+use crate::keymap::user_commands::UserCommand;
 use crate::kind::{ObjectKind, lists};
 use crate::msg::{Action, DemoFault, Seek};
 
@@ -69,6 +71,8 @@ pub struct Preferences {
     pub mouse: bool,
     /// Names of keys with their actions; `None` turns a key off.
     pub keys: Vec<(String, Option<Action>)>,
+    pub commands: Vec<UserCommand>,
+    pub alerts: AlertSettings,
     /// The columns to show in each list.
     pub columns: Vec<(&'static ObjectKind, Vec<String>)>,
     /// Names of the configured clusters, and the one in use.

@@ -3,7 +3,7 @@
 use shared_cluster::mark::Mark;
 use shared_text::t;
 
-use super::{clipboard, detail, dialog, discovery, navigation, palette, selection};
+use super::{clipboard, detail, dialog, discovery, navigation, palette, selection, user_command};
 use crate::connection::AgentId;
 use crate::kind::ObjectKind;
 use crate::kind::lists::List;
@@ -95,6 +95,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
             model.place.span.zoom(zoom == Zoom::In, all);
         }
         Action::Demo(action) => return dialog::demo(model, action),
+        Action::UserCommand(at) => return user_command::start(model, at),
         Action::Palette => palette::open(model, ""),
         Action::Command(key) => palette::key(model, key),
         Action::Help => toggle(model, Overlay::Help),

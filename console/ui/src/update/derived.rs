@@ -4,7 +4,7 @@
 use shared_cluster::impact;
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::Leader;
-use shared_cluster::server::{self, LanMember, ServerRole, ServerRow};
+use shared_cluster::server::{ServerRole, ServerRow};
 use shared_cluster::timeline::Phase;
 use shared_events::MemberStatus;
 use shared_text::t;
@@ -19,6 +19,7 @@ use crate::msg::Effect;
 use crate::subjects::events::log_entries;
 use crate::subjects::keys::restore;
 use crate::subjects::overview::attention;
+use crate::subjects::raft::public_status;
 use crate::subjects::services::catalog;
 use crate::subjects::{compare, doctor};
 
@@ -27,8 +28,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     if let Some(past) = &mut model.past {
         refresh_derived(past);
     }
-    let members = model.cluster.members.lan().map(|member| LanMember { state: &member.state, since: member.since });
-    let rows = server::rows(&model.cluster.raft, &model.cluster.raft.elections, members);
+    let rows = public_status::server_rows(model);
     let roles = |rows: &[ServerRow]| rows.iter().map(|row| (row.id.clone(), row.role)).collect::<Vec<_>>();
     if roles(&rows) != roles(&model.cluster.servers) {
         // Members can be sorted and filtered by role.

@@ -12,8 +12,9 @@ use crate::model::Model;
 use crate::model::agent::Agent;
 use crate::model::discovery::{self, Attempt, Discover, Discovered};
 use crate::model::place::StatusMessage;
-use crate::msg::{DiscoveredServer, Effect, RaftPort};
+use crate::msg::{DiscoveredServer, Effect, ListedServer, RaftPort};
 use crate::subjects::events::log_entries;
+use crate::subjects::raft::public_status;
 
 /// Pauses between two attempts to reach a server, with and without a leader. Many servers serve HTTP on loopback only.
 const SEARCH_PAUSE_US: (u64, u64) = (30_000_000, 3_000_000);
@@ -38,24 +39,42 @@ pub(super) fn begin(model: &mut Model, with_token: bool) -> Vec<Effect> {
     vec![Effect::Discover { agent: given_agent(model), servers, with_token }]
 }
 
-/// The agent that was given at the start and whose port, certificates and token the others share.
+/// The agent whose port, certificates and token the others share: the one in use, unless it lacks the token.
 pub(super) fn given_agent(model: &Model) -> AgentId {
-    model.cluster.agent().and_then(|agent| agent.discovered).map_or(model.cluster.active, |discovered| discovered.like)
+    let discovered = model.cluster.agent().and_then(|agent| agent.discovered);
+    let anonymous = discovered.filter(|it| !it.with_token);
+    anonymous.map_or(model.cluster.active, |it| it.like)
 }
 
 /// The requests that are due without a key.
 pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
     let mut effects = connect(model);
-    let is_ready =
-        model.setup.discover != Discover::Off && model.cluster.is_live() && !model.cluster.is_loading_snapshot;
+    let is_ready = model.setup.discover != Discover::Off && !model.cluster.is_loading_snapshot;
     let Some(agent) = model.cluster.agent().filter(|agent| is_ready && !agent.is_remote()) else { return effects };
     // Behind ssh, the addresses of the servers mean other hosts here, or none.
     let is_same_network = !address::is_ssh(&agent.address);
-    effects.extend(search(model));
-    if is_same_network {
+    if model.cluster.is_live() {
+        effects.extend(search(model));
+    }
+    if is_same_network && model.has_live_verdict() {
         effects.extend(probe(model));
     }
+    effects.extend(public_status::ask(model));
     effects
+}
+
+/// The servers without an agent here, and those that were slower at their own port than through the relay.
+fn sought(model: &Model) -> Vec<ListedServer> {
+    let mut servers = discovery::undiscovered(model);
+    let is_tls = model.cluster.agent().is_some_and(|agent| agent.address.starts_with("https://"));
+    let may_be_admitted = is_tls || model.setup.discover == Discover::WithToken || !model.cluster.has_access_control();
+    let answering = model.cluster.discovery.public_status.answering.as_deref().unwrap_or_default();
+    if !answering.is_empty() && may_be_admitted && public_status::lacks_standby(model) {
+        let mut relayed = discovery::without_own_connection(model);
+        relayed.retain(|server| answering.contains(&server.node) && !servers.contains(server));
+        servers.extend(relayed);
+    }
+    servers
 }
 
 fn is_due(model: &Model, last: WallTime, (with_leader, without): (u64, u64)) -> bool {
@@ -64,7 +83,7 @@ fn is_due(model: &Model, last: WallTime, (with_leader, without): (u64, u64)) -> 
 
 /// One request for each server, so that one that hangs does not delay the others.
 fn search(model: &mut Model) -> Vec<Effect> {
-    let servers = discovery::undiscovered(model);
+    let servers = sought(model);
     model.cluster.discovery.attempts.retain(|node, _| servers.iter().any(|server| server.node == *node));
     let agent = given_agent(model);
     let with_token = model.setup.discover == Discover::WithToken;
@@ -128,14 +147,15 @@ pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: 
     let mut connected = Vec::new();
     let mut refused = Vec::new();
     let mut failed = Vec::new();
-    for DiscoveredServer { node, address, error } in servers {
+    for DiscoveredServer { node, address, error, proven_name } in servers {
         let before = model
             .cluster
             .discovery
             .attempts
             .insert(node.clone(), Attempt { at, is_running: false, error: error.clone() });
         if error.is_none() {
-            add(model, &address, Discovered { like, with_token, is_requested: false });
+            let with_token = with_token || proven_name.is_some();
+            add(model, &address, Discovered { like, with_token, is_requested: false }, proven_name);
         }
         match error {
             _ if !is_asked && before.is_some_and(|before| before.error == error) => {}
@@ -165,12 +185,13 @@ pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: 
     true
 }
 
-fn add(model: &mut Model, address: &str, discovered: Discovered) {
+fn add(model: &mut Model, address: &str, discovered: Discovered, proven_name: Option<String>) {
     let is_full = model.cluster.agents.len() >= usize::from(u8::MAX);
     if !is_full && !model.cluster.agents.iter().any(|agent| agent.address == address) {
         model.cluster.agents.push(Agent {
             address: address.to_owned(),
             discovered: Some(discovered),
+            proven_name,
             ..Agent::default()
         });
     }
@@ -184,9 +205,11 @@ fn connect(model: &mut Model) -> Vec<Effect> {
             && !std::mem::replace(is_requested, true)
         {
             let like = *like;
-            let with_token = *with_token;
+            let proven_name = agent.proven_name.clone();
+            // A proof is no consent to send the token without it.
+            let with_token = *with_token && proven_name.is_none();
             let address = agent.address.clone();
-            effects.push(Effect::Connect { agent: AgentId(id), like, address, with_token });
+            effects.push(Effect::Connect { agent: AgentId(id), like, address, with_token, proven_name });
         }
     }
     effects

@@ -25,6 +25,7 @@ pub(crate) mod selection;
 mod sequence;
 pub mod task;
 mod tour;
+pub mod user_command;
 
 pub use crate::subjects::keys::restore::update::open_backup;
 pub use derived::refresh_derived;
@@ -42,7 +43,7 @@ use crate::subjects::doctor;
 use crate::subjects::elections::election_cause;
 use crate::subjects::events::{log_entries, past_events};
 use crate::subjects::keys::{editor, restore};
-use crate::subjects::raft::{leadership, recovery};
+use crate::subjects::raft::{leadership, public_status, recovery};
 
 /// The only way to change the model. Never fails.
 pub fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
@@ -167,6 +168,7 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::Answered { id, at, took_us, response } => operation::answered(model, id, at, took_us, &response),
         Msg::DemoDone { at, node, result, faults } => dialog::demo_done(model, at, &node, result, faults),
         Msg::Discovered { at, with_token, servers } => discovery::found(model, at, with_token, servers),
+        Msg::PublicStatus { at, statuses } => public_status::answered(model, at, &statuses),
         Msg::RaftPorts { at, open, closed } => discovery::probed(model, at, open, closed),
         Msg::Examined { at, diagnosis } => doctor::update::examined(model, at, diagnosis),
         Msg::Migration { at, event } => task::migration_event(model, at, event),

@@ -2,6 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use shared_api::address;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_text::{format, t, translate};
@@ -9,12 +10,14 @@ use shared_time::WallTime;
 
 use super::{Scene, filter_line};
 use crate::connection::AgentKind;
-use crate::keymap::{Binding, Group, TABLE, commands};
+use crate::keymap::{Binding, Group, TABLE, commands, user_commands};
+use crate::model::discovery::Discover;
 use crate::model::place::Overlay;
 use crate::model::{Model, Recording, discovery};
 use crate::msg::{Action, DemoFault, FaultKind, Screen};
 use crate::subjects::keys::restore;
 use crate::subjects::members::state::Member;
+use crate::subjects::raft::public_status;
 use crate::theme::Part;
 use crate::widget::{Piece, line, piece};
 use crate::{actions, text_width};
@@ -130,6 +133,9 @@ fn reach(model: &Model) -> Option<String> {
     if model.moment.is_some() && !model.cluster.raft.is_view_partial() {
         return None;
     }
+    if let Some(note) = standby(model) {
+        return Some(note.to_owned());
+    }
     match discovery::needing_token(model) {
         Some(names) if is_on_servers || is_blind => {
             Some(t!("Without a token, the state and the votes of {names} are unknown: D sends this console's.", names))
@@ -149,6 +155,25 @@ fn reach(model: &Model) -> Option<String> {
     }
 }
 
+/// Says what is missing without the agent in use: on the Overview before it fails, and everywhere afterwards.
+fn standby(model: &Model) -> Option<&'static str> {
+    let needs_token = model.cluster.has_access_control() && model.setup.discover != Discover::WithToken;
+    if public_status::is_only_source(model) {
+        return Some(t!("Agent lost: only quorum and leader are live. D sends the others the token."));
+    }
+    let is_calm = model.cluster.is_live() && !model.cluster.raft.is_view_partial();
+    if model.place.screen != Screen::Overview || !is_calm || !public_status::lacks_standby(model) {
+        return None;
+    }
+    if !model.cluster.discovery.public_status.answering.as_ref()?.is_empty() {
+        needs_token.then(|| t!("If this agent fails, only the quorum stays live: D sends the others the token."))
+    } else if address::is_ssh(&model.cluster.agent()?.address) {
+        Some(t!("If this agent fails, no other server is in reach: D logs in to them."))
+    } else {
+        Some(t!("If this agent fails, no other server is in reach: give more with --addr."))
+    }
+}
+
 /// Reports a member that is alive, but answers probes too late again and again.
 fn slow_member(scene: Scene<'_>) -> Option<String> {
     let model = scene.model;
@@ -165,48 +190,80 @@ fn slow_member(scene: Scene<'_>) -> Option<String> {
     ))
 }
 
-pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+/// A key and its word.
+type Hint<'a> = (&'a str, &'a str);
+
+/// The order in which keys give way in a narrow terminal, the last first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Always,
+    Essential,
+    Other,
+    /// It works alike on every screen.
+    Common,
+}
+
+fn rank(model: &Model, binding: &Binding) -> Rank {
+    match binding.footer {
+        Some("help" | "quit") => Rank::Always,
+        Some("detail" | "leave" | "recovery") => Rank::Essential,
+        _ if binding.group == Group::Demo => Rank::Essential,
+        Some("sort" | "zoom") => Rank::Common,
+        Some("step") if model.moment.is_none() => Rank::Common,
+        _ => Rank::Other,
+    }
+}
+
+/// The keys of the open dialog, overlay or filter.
+fn modal_keys(scene: Scene<'_>) -> Option<Vec<Hint<'static>>> {
     let model = scene.model;
-    let theme = scene.theme;
-    let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
-    let mut keys: Vec<(&str, &str)> = match () {
-        () if model.place.dialog.is_some() => vec![("tab", t!("next")), ("enter", t!("select")), ("esc", t!("cancel"))],
-        () if model.place.overlay == Overlay::Palette => {
-            let up = if theme.is_ascii() { "up" } else { "↑" };
+    let up = if scene.theme.is_ascii() { "up" } else { "↑" };
+    Some(match model.place.overlay {
+        _ if model.place.dialog.is_some() => vec![("tab", t!("next")), ("enter", t!("select")), ("esc", t!("cancel"))],
+        Overlay::Palette => {
             vec![("enter", t!("run")), ("tab", t!("complete")), (up, t!("history")), ("esc", t!("close"))]
         }
-        () if matches!(model.place.overlay, Overlay::Columns | Overlay::Export) => {
-            vec![("j k", t!("move")), ("enter", t!("select")), ("esc", t!("close"))]
-        }
-        () if model.place.overlay != Overlay::None => vec![("j k", t!("scroll")), ("esc", t!("close"))],
-        () if model.filter().is_some_and(|filter| filter.open) => {
-            vec![("enter", t!("apply")), ("esc", t!("clear")), ("C-u", t!("erase"))]
-        }
-        () => {
-            let is_printed = |binding: &&Binding| binding.printed_keys(model) == binding.keys;
-            let mut offered: Vec<_> =
-                TABLE.iter().filter(|binding| binding.is_offered(model)).filter(is_printed).collect();
-            // The demo's own keys are the last to be dropped.
-            offered.sort_by_key(|binding| match binding.group {
-                Group::Move | Group::Look => 0,
-                Group::Demo => 1,
-                Group::Change | Group::Anywhere => 2,
-            });
-            let word = |word| match word {
-                "detail" => (model.focused().open_word)(),
-                "live" if model.setup.recording == Recording::Replay => t!("end"),
-                word => translate(word),
-            };
-            offered.iter().filter_map(|it| it.footer.map(|footer| (first_key(it.keys), word(footer)))).collect()
-        }
+        Overlay::Columns | Overlay::Export => vec![("j k", t!("move")), ("enter", t!("select")), ("esc", t!("close"))],
+        Overlay::None if model.is_typing() => vec![("enter", t!("apply")), ("esc", t!("clear")), ("C-u", t!("erase"))],
+        Overlay::None => return None,
+        _ => vec![("j k", t!("scroll")), ("esc", t!("close"))],
+    })
+}
+
+/// The keys of the screen that fit into this width.
+fn screen_keys(model: &Model, width: u16) -> Vec<Hint<'_>> {
+    let is_printed = |binding: &&Binding| binding.printed_keys(model) == binding.keys;
+    let mut offered: Vec<_> = TABLE.iter().filter(|binding| binding.is_offered(model)).filter(is_printed).collect();
+    offered.sort_by_key(|binding| match binding.group {
+        Group::Move | Group::Look => 0,
+        Group::Demo => 1,
+        Group::Change | Group::Anywhere => 2,
+    });
+    let word = |word| match word {
+        "detail" => (model.focused().open_word)(),
+        "live" if model.setup.recording == Recording::Replay => t!("end"),
+        word => translate(word),
     };
-    // Drops keys that do not fit from the middle: the first belong to this screen, the last are help and quit.
-    let width = |keys: &[(&str, &str)]| {
-        keys.iter().map(|(key, word)| text_width::of(key) + text_width::of(word) + 3).sum::<usize>()
-    };
-    while keys.len() > 2 && width(&keys) > usize::from(area.width) + 2 {
-        keys.remove(keys.len() - 3);
+    let mut keys: Vec<(Rank, Hint<'_>)> = Vec::new();
+    for (_, command) in user_commands::offered(model) {
+        keys.extend(command.key.as_deref().map(|key| (Rank::Other, (key, command.name.as_str()))));
     }
+    for binding in offered {
+        keys.extend(binding.footer.map(|footer| (rank(model, binding), (first_key(binding.keys), word(footer)))));
+    }
+    let columns = |(_, (key, word)): &(Rank, Hint<'_>)| text_width::of(key) + text_width::of(word) + 3;
+    while keys.iter().map(columns).sum::<usize>() > usize::from(width) + 2
+        && let Some(least) = (0..keys.len()).max_by_key(|at| keys[*at].0)
+    {
+        keys.remove(least);
+    }
+    keys.into_iter().map(|(_, hint)| hint).collect()
+}
+
+pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let theme = scene.theme;
+    let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
+    let keys: Vec<Hint<'_>> = modal_keys(scene).unwrap_or_else(|| screen_keys(scene.model, area.width));
     let mut pieces: Vec<Piece<'_>> = Vec::new();
     for (at, (key, word)) in keys.into_iter().enumerate() {
         let gap = if at == 0 { "" } else { "  " };

@@ -7,7 +7,7 @@ use shared_text::{t, translate};
 
 use super::Scene;
 use super::popup::{Popup, WIDTH_MAX};
-use crate::keymap::{Group, TABLE, commands};
+use crate::keymap::{Group, TABLE, commands, user_commands};
 use crate::model::screens;
 use crate::text_width;
 use crate::theme::Part;
@@ -47,7 +47,9 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let column_width = usize::from(width.saturating_sub(4)) / columns;
     let mut lines = side_by_side(&blocks(scene, column_width.saturating_sub(2)), columns, column_width);
     let has_change = TABLE.iter().any(|binding| binding.group == Group::Change && binding.is_valid(scene.model));
-    let words = if has_change {
+    let words = if user_commands::offered(scene.model).next().is_some() {
+        t!("The CHANGE keys ask for confirmation. Your own commands run at once.")
+    } else if has_change {
         t!("Only the CHANGE keys affect the cluster, and each asks for confirmation.")
     } else {
         t!("No key on this screen changes the cluster. Closing the console does not either.")
@@ -71,12 +73,7 @@ fn blocks(scene: Scene<'_>, width: usize) -> Vec<Vec<Line>> {
                 continue;
             }
             let keys = if theme.is_ascii() { arrows_as_words(&keys) } else { keys.into_owned() };
-            // Longer names push their text to the right.
-            let mut keys = format!("{keys}{} ", " ".repeat((KEY_WIDTH - 1).saturating_sub(text_width::of(&keys))));
-            for part in text_width::wrap(translate(binding.help), width.saturating_sub(text_width::of(&keys)).max(1)) {
-                let blanks = " ".repeat(text_width::of(&keys));
-                block.push(vec![piece(std::mem::replace(&mut keys, blanks), theme.part(Part::Key)), piece(part, text)]);
-            }
+            block.extend(entry(scene, &keys, translate(binding.help), width));
         }
         if block.len() > 1 {
             blocks.push(block);
@@ -90,11 +87,30 @@ fn blocks(scene: Scene<'_>, width: usize) -> Vec<Vec<Line>> {
     if own_keys.len() > 1 {
         blocks.push(own_keys);
     }
+    let mut own_commands = vec![vec![piece(t!("YOUR COMMANDS"), faint)]];
+    for (_, command) in user_commands::offered(scene.model) {
+        let key = command.key.clone().unwrap_or_else(|| format!(":{}", command.name));
+        own_commands.extend(entry(scene, &key, &command.help, width));
+    }
+    if own_commands.len() > 1 {
+        blocks.push(own_commands);
+    }
     let glyph = |(mark, meaning): (Mark, &'static str)| {
         vec![piece(format!("{:KEY_WIDTH$}", theme.glyph(mark)), theme.mark(mark)), piece(translate(meaning), text)]
     };
     blocks.push(std::iter::once(vec![piece(t!("GLYPHS"), faint)]).chain(GLYPHS.map(glyph)).collect());
     blocks
+}
+
+/// Keys and their wrapped text. Longer names push the text to the right.
+fn entry(scene: Scene<'_>, keys: &str, help: &str, width: usize) -> Vec<Line> {
+    let mut keys = format!("{keys}{} ", " ".repeat((KEY_WIDTH - 1).saturating_sub(text_width::of(keys))));
+    let indent = text_width::of(&keys);
+    let line = |part: String| {
+        let start = std::mem::replace(&mut keys, " ".repeat(indent));
+        vec![piece(start, scene.theme.part(Part::Key)), piece(part, scene.theme.part(Part::Text))]
+    };
+    text_width::wrap(help, width.saturating_sub(indent).max(1)).into_iter().map(line).collect()
 }
 
 /// Distributes the blocks over columns of about equal height, in order. No block is divided.

@@ -15,6 +15,7 @@ use crate::kind::ObjectKind;
 use crate::kind::column::{Emphasis, Heading, Value};
 use crate::kind::lists::List;
 use crate::msg::Action;
+use crate::subjects::raft::short_names;
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::table::{Cell, Column, Lead, Table};
@@ -133,6 +134,7 @@ fn columns<'a>(
             return None;
         }
         let (least, most) = heading.width;
+        let shorten = |text: Cow<'a, str>| short_names::fit(model, text, most, scene.ellipsis());
         let texts: Vec<_> = visible
             .clone()
             .map(|at| match list.value(model, at, index) {
@@ -141,12 +143,15 @@ fn columns<'a>(
                     let text = value.text(model);
                     (text_width::head(&text, usize::from(most)).0.to_owned().into(), Vec::new())
                 }
+                Value::Text(text) if !heading.grows => (shorten(text), Vec::new()),
                 value => text(scene, value),
             })
             .collect();
         let title = match heading.glyph {
             Some(mark) => scene.theme.glyph(mark).into(),
-            None => text_width::fit(&list.title(model, index)?, usize::from(most), scene.ellipsis()).into_owned(),
+            None => {
+                text_width::fit(&shorten(list.title(model, index)?), usize::from(most), scene.ellipsis()).into_owned()
+            }
         };
         let title = if has_header { title } else { String::new() };
         let longest = texts.iter().map(|(text, _)| text.as_ref()).chain([title.as_str()]);

@@ -24,7 +24,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let faint = theme.part(Part::Faint);
     let ellipsis = scene.ellipsis();
     let pieces =
-        if model.cluster.is_live() { verdict::verdict(scene, area.width) } else { verdict::banner(scene, area.width) };
+        if model.has_live_verdict() { verdict::verdict(scene, area.width) } else { verdict::banner(scene, area.width) };
     // Moves the leader to a second line if the verdict fills the first.
     let verdict_width: usize = pieces.iter().map(|(text, _)| text_width::of(text)).sum();
     let leader_at = pieces.iter().position(|(text, _)| text == theme.glyph(Mark::Leader));

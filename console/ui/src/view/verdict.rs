@@ -1,4 +1,4 @@
-//! The third line: quorum and leader. While no agent is connected, a banner replaces it.
+//! The third line: quorum and leader. While no server tells them, a banner replaces it.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -10,21 +10,31 @@ use shared_text::{fill, format, t};
 use super::Scene;
 use crate::connection::{ConnectionError, ConnectionState};
 use crate::model::discovery::{self, Discover};
+use crate::subjects::raft::short_names;
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, line, line_right, piece};
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
-    if !scene.model.cluster.is_live() {
+    if !scene.model.has_live_verdict() {
         line(buf, area, &banner(scene, area.width), scene.ellipsis());
         return;
     }
-    let problems = problems(scene, area.width < 98);
+    let is_short = area.width < 98;
+    let problems = if scene.model.cluster.is_live() { problems(scene, is_short) } else { data_time(scene, is_short) };
     let pieces = verdict(scene, area.width.saturating_sub(columns(&problems)));
     let taken = line(buf, area, &pieces, scene.ellipsis());
     let rest = Rect { x: area.x + taken, width: area.width - taken, ..area };
     line_right(buf, rest, &problems);
+}
+
+/// The time of all but the verdict, while the agent in use is lost.
+fn data_time<'a>(scene: Scene<'a>, is_short: bool) -> Vec<Piece<'a>> {
+    let Some(at) = scene.model.cluster.agent().and_then(|agent| agent.last_contact) else { return Vec::new() };
+    let heard = format::clock(at, scene.model.setup.utc_offset_s);
+    let text = if is_short { t!("  data {heard}", heard) } else { t!("  other data from {heard}", heard) };
+    vec![piece(text, scene.theme.mark(Mark::Warning))]
 }
 
 fn columns(pieces: &[Piece<'_>]) -> u16 {
@@ -36,6 +46,11 @@ fn columns(pieces: &[Piece<'_>]) -> u16 {
 pub(super) fn verdict<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     let long = verdict_pieces(scene, Form::Long);
     let mut pieces = if columns(&long) <= width { long } else { verdict_pieces(scene, Form::Short) };
+    if columns(&pieces) > width {
+        for (text, _) in &mut pieces {
+            *text = short_names::in_text(scene.model, text, scene.ellipsis()).into();
+        }
+    }
     if scene.model.cluster.has_one_witness() && scene.model.cluster.verdict().has_writes().is_some() {
         let label = [piece(format!("  {}", point_of_view(&scene.model.cluster.raft)), scene.theme.part(Part::Faint))];
         if columns(&pieces) + columns(&label) <= width {
@@ -48,11 +63,14 @@ pub(super) fn verdict<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
 fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
     let model = scene.model;
     let theme = scene.theme;
-    let advice = match () {
-        () if discovery::needing_token(model).is_some() => t!("D asks them with the token"),
-        () if model.setup.discover == Discover::Off && model.cluster.agents.len() == 1 => t!("d asks them"),
-        () if model.cluster.has_other_agent() && model.cluster.is_outside_raft() => t!("a: other agent"),
-        () => t!("connect to another server (--addr)"),
+    let advice = if discovery::needing_token(model).is_some() {
+        t!("D asks them with the token")
+    } else if model.setup.discover == Discover::Off && model.cluster.agents.len() == 1 {
+        t!("d asks them")
+    } else if model.cluster.has_other_agent() && model.cluster.is_outside_raft() {
+        t!("a: other agent")
+    } else {
+        t!("connect to another server (--addr)")
     };
     let facts = Facts {
         verdict: model.cluster.verdict(),

@@ -60,7 +60,7 @@ impl Rows for ElectionRows {
     const COLUMNS: &'static [Column<Election>] = &[
         Column::<Election>::new("TERM", &["term"], (4, 9), |_, row| Value::Count(row.term)).strong().right().searched(),
         Column::<Election>::new("AT", &["at"], (8, 12), |_, row| Value::Moment(row.at)),
-        Column::<Election>::new("CAND.", &["candidate"], (6, 24), |_, row| row.candidate.as_str().into()).searched(),
+        Column::<Election>::new("CAND.", &["candidate"], (6, 12), |_, row| row.candidate.as_str().into()).searched(),
         Column::<Election>::new("CAUSE", &["cause"], (12, 12), |_, row| match row.cause.as_str() {
             "" => Value::Unknown,
             cause => shared_cluster::wording::election_text::cause(cause).into(),

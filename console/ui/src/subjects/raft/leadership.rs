@@ -13,8 +13,8 @@ use shared_cluster::timeline::Phase;
 use shared_events::{EventId, MemberStatus, Pool, RaftState, VoteAnswer};
 use shared_time::WallTime;
 
-use super::raft_configuration;
 use super::state::Gap;
+use super::{public_status, raft_configuration};
 use crate::connection::AgentId;
 use crate::model::Model;
 use crate::model::agent::Agent;
@@ -74,6 +74,7 @@ pub(crate) fn gone_by_gossip(model: &mut Model, at: WallTime, node: &str, status
 pub(crate) fn settle(model: &mut Model) {
     let now = model.now;
     doubt_relays(model);
+    public_status::expire(model);
     let reports = current_reports(model);
     if model.cluster.is_loading_snapshot || reports.is_empty() {
         return;
@@ -84,10 +85,14 @@ pub(crate) fn settle(model: &mut Model) {
     if configure_from_leader(model, &leadership) {
         leadership = decide(model);
     }
+    let leader_before = model.cluster.raft.leader_name().map(str::to_owned);
     match leadership {
         Leadership::Leader(leader) => acknowledged(model, now, leader),
         Leadership::None { claimant } => lost(model, now, true, claimant),
         Leadership::Unseen => lost(model, now, false, None),
+    }
+    if public_status::is_only_source(model) {
+        public_status::log_change(model, leader_before.as_deref());
     }
     model.cluster.raft.unobserved_since = None;
 }
@@ -129,7 +134,7 @@ fn current_reports(model: &Model) -> Vec<Report> {
     };
     // A node may answer at several addresses, such as a balancer's and its own. The agent in use speaks for it.
     let mut reports: Vec<Report> = Vec::new();
-    for report in model.cluster.agents.iter().enumerate().filter_map(of) {
+    for report in model.cluster.agents.iter().enumerate().filter_map(of).chain(public_status::reports(model)) {
         match reports.iter_mut().find(|known| !known.id.is_empty() && known.id == report.id) {
             Some(known) if report.is_active => *known = report,
             Some(_) => {}

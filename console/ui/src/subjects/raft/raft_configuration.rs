@@ -8,6 +8,7 @@ use shared_cluster::raft::Peer;
 use shared_cluster::server::ServerRole;
 use shared_time::WallTime;
 
+use super::public_status;
 use crate::model::Model;
 
 pub(crate) fn configure(model: &mut Model, at: WallTime, peers: Vec<Peer>) {
@@ -34,7 +35,9 @@ fn observe_voters(model: &mut Model, at: WallTime, peers: &[Peer]) {
     let was_dead = |old: &Peer| {
         let has_failed = model.cluster.members.by_id(&old.id).is_some_and(|member| member.has_failed);
         let is_cut_off = model.cluster.servers.iter().any(|row| row.id == old.id && row.role == ServerRole::CutOff);
-        (has_failed || is_cut_off) && !is_removed_here(model, old)
+        // No gossip arrives that could report its failure.
+        let is_missing = public_status::is_only_source(model) && model.cluster.raft.report_of(old).is_none();
+        (has_failed || is_cut_off || is_missing) && !is_removed_here(model, old)
     };
     let lost =
         LostVoters::observe(model.cluster.raft.lost_voters.as_ref(), (&model.cluster.raft.peers, peers), at, was_dead);

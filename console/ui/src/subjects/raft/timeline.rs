@@ -106,7 +106,10 @@ impl TimelineView<'_> {
         };
         let mut at = 0;
         for (node, stretches) in self.timeline.nodes().take(usize::from(rows)) {
-            label(buf, at, node, Part::Text);
+            let all = self.timeline.nodes().map(|(node, _)| node);
+            let is_cut = text_width::of(node) > usize::from(name);
+            let short = is_cut.then(|| super::short_names::shorten(node, all, self.theme.lines().ellipsis));
+            label(buf, at, short.as_deref().unwrap_or(node), Part::Text);
             self.draw_phases(line(at), buf, stretches);
             self.draw_wins(line(at), buf, node);
             at += 1;

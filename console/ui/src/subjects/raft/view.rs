@@ -8,6 +8,7 @@ use shared_cluster::wording;
 use shared_text::{format, t};
 
 use super::kind::REPLICATION;
+use super::short_names;
 use super::state::Raft;
 use super::timeline::{TimelineView, Window};
 use crate::model::panes;
@@ -247,7 +248,8 @@ fn election(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         let place = row(inner, line_at);
         let at = format::clock_millis(step.at, model.setup.utc_offset_s);
         put(buf, (place.x + 1, place.y), 12, &at, theme.part(Part::Faint), "");
-        put(buf, (place.x + 14, place.y), node, &step.node, theme.part(Part::Strong), scene.ellipsis());
+        let name = short_names::fit(model, step.node.as_str().into(), node, scene.ellipsis());
+        put(buf, (place.x + 14, place.y), node, &name, theme.part(Part::Strong), scene.ellipsis());
         let x = place.x + 15 + node;
         let columns = place.right().saturating_sub(x + 1);
         put(buf, (x, place.y), columns, &step.text, theme.part(Part::Text), scene.ellipsis());

@@ -173,6 +173,7 @@ pub(crate) fn watch(model: &mut Model) -> Vec<Effect> {
             watch.lists.push(kind);
         }
     }
+    crate::alerts::watch(model, &mut watch);
     if watch == model.cluster.catalog_watch {
         return Vec::new();
     }

@@ -21,7 +21,7 @@ pub fn is_due(model: &Model) -> bool {
         Verdict::NoLeader { .. } | Verdict::Unseen { .. } => {
             model.cluster.raft.leaderless_ms(model.now).is_none_or(|ms| ms > LEADERLESS_MS)
         }
-        _ => !model.cluster.is_live(),
+        _ => !model.has_live_verdict(),
     };
     // A removed agent does not need a new cluster.
     has_peers && is_stuck && !model.cluster.is_outside_raft()

@@ -1,0 +1,85 @@
+//! Runs a user's command in the shell, while the console's screen is put away.
+
+use std::ffi::OsString;
+use std::io::{self, BufRead, Write};
+use std::process::Command;
+
+use console_ui::update::user_command::{Invocation, PREFIX};
+use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
+use shared_client::Settings;
+use shared_text::t;
+
+/// Blocks until the command ends, and returns its exit code.
+pub(crate) fn run(invocation: &Invocation, agent: Option<&Settings>) -> io::Result<i32> {
+    // Keys that were meant for the screen must not reach the shell of another host.
+    console_platform::discard_input();
+    let code = console_platform::run_in_foreground(&mut shell(invocation, agent))?;
+    if code != 0 || invocation.command.waits {
+        wait_for_key()?;
+    }
+    Ok(code)
+}
+
+fn shell(invocation: &Invocation, agent: Option<&Settings>) -> Command {
+    let mut shell = console_platform::shell_with_literal_variables(&invocation.command.script);
+    // An inherited variable would pass for a value of the row.
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with(PREFIX)) {
+        shell.env_remove(name);
+    }
+    shell.envs(invocation.variables.iter().map(|(name, value)| (format!("{PREFIX}{name}"), value)));
+    for (name, value) in connection(agent.cloned().unwrap_or_default(), invocation.command.gets_token) {
+        match value {
+            Some(value) => shell.env(name, value),
+            None => shell.env_remove(name),
+        };
+    }
+    shell
+}
+
+/// Consul's variables for this agent. The inherited ones may belong to another cluster.
+fn connection(agent: Settings, gets_token: bool) -> [(&'static str, Option<OsString>); 11] {
+    let secret = |value: Option<OsString>| value.filter(|_| gets_token);
+    [
+        ("CONSUL_HTTP_ADDR", Some(agent.address.into())),
+        ("CONSUL_HTTP_SSL", Some(agent.is_tls.to_string().into())),
+        ("CONSUL_HTTP_SSL_VERIFY", Some(agent.is_verified.to_string().into())),
+        ("CONSUL_CACERT", agent.ca_file.map(Into::into)),
+        ("CONSUL_CAPATH", agent.ca_path.map(Into::into)),
+        ("CONSUL_CLIENT_CERT", agent.client_cert.map(Into::into)),
+        ("CONSUL_CLIENT_KEY", agent.client_key.map(Into::into)),
+        ("CONSUL_TLS_SERVER_NAME", agent.tls_server_name.map(Into::into)),
+        ("CONSUL_HTTP_TOKEN", secret(agent.token.map(Into::into))),
+        ("CONSUL_HTTP_TOKEN_FILE", secret(agent.token_file.map(Into::into))),
+        ("CONSUL_HTTP_AUTH", secret(agent.basic_auth.map(|(user, password)| format!("{user}:{password}").into()))),
+    ]
+}
+
+fn wait_for_key() -> io::Result<()> {
+    let mut out = io::stdout();
+    let mut stdin = io::stdin().lock();
+    console_platform::discard_input();
+    enable_raw_mode()?;
+    let asked = write!(out, "\r\n{}\r\n", t!("Press a key to return to the console.")).and_then(|()| out.flush());
+    let read = asked.and_then(|()| stdin.fill_buf().map(<[u8]>::len));
+    disable_raw_mode()?;
+    stdin.consume(read?);
+    Ok(())
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use console_ui::connection::AgentId;
+    use console_ui::keymap::user_commands::UserCommand;
+
+    use super::*;
+
+    #[test]
+    fn a_value_is_one_word_even_without_quotes() {
+        for value in ["a -b", "*", "$(echo x); `echo y` 'z' \"w\""] {
+            let command = UserCommand { script: "printf '<%s>' $QUORATE_ID".into(), ..UserCommand::default() };
+            let invocation = Invocation { command, variables: [("ID".into(), value.into())].into(), agent: AgentId(0) };
+            let output = shell(&invocation, None).output().expect("the shell runs");
+            assert_eq!(String::from_utf8_lossy(&output.stdout), format!("<{value}>"));
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Decides when the terminal rings or notifies: once for each change for the worse that lasts.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use shared_cluster::diagnosis::names;
+use shared_cluster::mark::Mark;
+use shared_cluster::quorum::Verdict;
+use shared_text::t;
+use shared_time::WallTime;
+
+use crate::model::Model;
+use crate::model::place::StatusMessage;
+use crate::msg::CatalogWatch;
+use crate::subjects::services::catalog;
+
+/// A transfer of the leadership, or a switch to another agent, is over sooner.
+const LASTING_US: u64 = 3_000_000;
+
+/// `[alerts]` of `console.toml`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct AlertSettings {
+    pub by: Vec<Channel>,
+    pub on: Vec<Topic>,
+}
+
+impl Default for AlertSettings {
+    fn default() -> Self {
+        Self { by: Vec::new(), on: vec![Topic::Quorum, Topic::Services] }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Channel {
+    Bell,
+    Osc9,
+    Osc777,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Topic {
+    Quorum,
+    Services,
+}
+
+fn is_on(model: &Model, topic: Topic) -> bool {
+    let settings = &model.setup.preferences.alerts;
+    !settings.by.is_empty() && settings.on.contains(&topic)
+}
+
+/// Asks on every screen for the instances without checks, which decide whether a service is down.
+pub(crate) fn watch(model: &Model, watch: &mut CatalogWatch) {
+    if is_on(model, Topic::Services) && watch.counted.is_empty() && catalog::offers_instances(model) {
+        watch.counted = model.cluster.services.troubled_to_count(&model.cluster.checks);
+    }
+}
+
+/// The best first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum QuorumState {
+    Well,
+    AtRisk,
+    OutOfSight,
+    NoWrites,
+}
+
+/// A value that takes a change only after [`LASTING_US`].
+#[derive(Debug)]
+struct Debounced<T> {
+    value: Option<T>,
+    differs_since: Option<WallTime>,
+}
+
+impl<T> Default for Debounced<T> {
+    fn default() -> Self {
+        Self { value: None, differs_since: None }
+    }
+}
+
+impl<T: Copy + Ord> Debounced<T> {
+    /// Returns whether the value has risen. Its first one is no change.
+    fn rises(&mut self, current: T, now: WallTime) -> bool {
+        if self.value == Some(current) {
+            self.differs_since = None;
+            return false;
+        }
+        if now.micros_since(*self.differs_since.get_or_insert(now)) < LASTING_US {
+            return false;
+        }
+        self.differs_since = None;
+        self.value.replace(current).is_some_and(|before| current > before)
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Alerts {
+    quorum: Debounced<QuorumState>,
+    /// Whether each service is down.
+    services: BTreeMap<String, Debounced<bool>>,
+    checked_in_second: i64,
+}
+
+impl Alerts {
+    /// The texts to send now, which the status line shows too. Reads the present, also while the past is shown.
+    pub fn due(&mut self, model: &mut Model) -> Vec<String> {
+        if std::mem::replace(&mut self.checked_in_second, model.second()) == model.second() {
+            return Vec::new();
+        }
+        let news = [self.of_quorum(model), self.of_services(model)];
+        let place = [&model.setup.preferences.context, &model.cluster.datacenter];
+        let place = place.into_iter().flatten().map(String::as_str).collect::<Vec<_>>().join(" ");
+        let texts: Vec<String> = news.into_iter().flatten().map(|text| format!("{place}: {text}")).collect();
+        if !texts.is_empty() {
+            model.place.status_message =
+                Some(StatusMessage { at: model.now, mark: Mark::Warning, text: texts.join("; ") });
+        }
+        texts
+    }
+
+    fn of_quorum(&mut self, model: &Model) -> Option<String> {
+        if !is_on(model, Topic::Quorum) || !model.cluster.has_data() {
+            return None;
+        }
+        let (state, text) = match model.cluster.verdict() {
+            _ if !model.has_live_verdict() => (QuorumState::OutOfSight, t!("no agent answers")),
+            Verdict::Waiting => return None,
+            Verdict::Ok(_) | Verdict::Unclear(_) => (QuorumState::Well, ""),
+            Verdict::NoSpare(_) => (QuorumState::AtRisk, t!("the quorum is at risk: no further server may fail")),
+            Verdict::Unseen { .. } | Verdict::NotInRaft => (QuorumState::OutOfSight, t!("no leader is in sight")),
+            Verdict::NoQuorum { .. } | Verdict::NoLeader { .. } | Verdict::Unconfirmed(_) | Verdict::Forming { .. } => {
+                (QuorumState::NoWrites, t!("no leader, writes fail"))
+            }
+        };
+        self.quorum.rises(state, model.now).then(|| text.to_owned())
+    }
+
+    fn of_services(&mut self, model: &mut Model) -> Option<String> {
+        if !is_on(model, Topic::Services) || !model.cluster.is_live() || !model.cluster.checks.known {
+            return None;
+        }
+        model.cluster.services.count_instances(&model.cluster.checks);
+        let services = &model.cluster.services;
+        self.services.retain(|name, _| services.find(name).is_some());
+        let mut down = Vec::new();
+        for service in services.rows() {
+            if self.services.entry(service.name.clone()).or_default().rises(service.is_down(), model.now) {
+                down.push(service.name.as_str());
+            }
+        }
+        (!down.is_empty()).then(|| t!("no healthy instance of {services}", services = names(down.into_iter())))
+    }
+}

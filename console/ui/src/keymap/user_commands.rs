@@ -1,0 +1,78 @@
+//! The commands for a row that users add in `console.toml`, and where each is offered.
+
+use shared_text::t;
+
+use super::commands::{Argument, Command, Run};
+use crate::kind::ObjectKind;
+use crate::model::Model;
+use crate::model::panes::Layout;
+use crate::model::place::Overlay;
+use crate::msg::Action;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UserCommand {
+    pub name: String,
+    pub help: String,
+    pub kinds: Vec<&'static ObjectKind>,
+    /// On the rows of these kinds, it replaces the console's own meaning of the key.
+    pub key: Option<String>,
+    /// The text for the shell. No value is ever put into it.
+    pub script: String,
+    pub gets_token: bool,
+    /// Its author says that it changes nothing, so a read-only console runs it.
+    pub is_read_only: bool,
+    /// Its output stays until a key is pressed. That of a failure always does.
+    pub waits: bool,
+}
+
+impl UserCommand {
+    fn is_for_focus(&self, model: &Model) -> bool {
+        self.kinds.contains(&model.focused().original())
+    }
+
+    /// Why it does not run now, as the rest of a sentence that begins with its name.
+    pub(crate) fn refusal(&self, model: &Model) -> Option<String> {
+        if !self.is_for_focus(model) {
+            let kinds: Vec<&str> = self.kinds.iter().map(|kind| kind.name).collect();
+            Some(t!("works on {last}", last = kinds.join(", ")))
+        } else if model.moment.is_some() {
+            Some(t!("does not work in the past: \\ returns to the present").to_owned())
+        } else if model.setup.read_only && !self.is_read_only {
+            Some(t!("is off: this console is read-only").to_owned())
+        } else {
+            None
+        }
+    }
+}
+
+fn all(model: &Model) -> impl Iterator<Item = (Action, &UserCommand)> {
+    model.setup.preferences.commands.iter().enumerate().map(|(at, command)| (Action::UserCommand(at), command))
+}
+
+/// The commands that run on the focused list.
+pub(crate) fn offered(model: &Model) -> impl Iterator<Item = (Action, &UserCommand)> {
+    all(model).filter(|(_, command)| command.refusal(model).is_none())
+}
+
+/// The command that has this key on the focused list, even if it is refused now.
+pub(super) fn with_key(model: &Model, key: &str) -> Option<Action> {
+    let found = all(model).find(|(_, command)| command.key.as_deref() == Some(key) && command.is_for_focus(model));
+    found.map(|(action, _)| action)
+}
+
+/// A key runs a command only while the operator sees the row.
+pub(super) fn is_row_visible(model: &Model) -> bool {
+    model.layout() != Layout::Tiny && matches!(model.place.overlay, Overlay::None | Overlay::Detail)
+}
+
+/// Lists all of them, so that the name of one that is refused does not select another command.
+pub(super) fn in_palette(model: &Model) -> impl Iterator<Item = Command> {
+    all(model).map(|(action, command)| Command {
+        name: command.name.clone(),
+        run: Run::Action(action),
+        takes: Argument::None,
+        argument: None,
+        help: command.refusal(model).unwrap_or_else(|| command.help.clone()),
+        key: command.key.clone().unwrap_or_default(),
+    })
+}

@@ -1,0 +1,197 @@
+//! The leader and the peers, which a server tells without a token. They keep the verdict live while the agent in use
+//! is lost, and no other server may get the token.
+//!
+//! The servers are also asked before that, so that the operator learns early what a failure would hide.
+
+use serde::{Deserialize, Serialize};
+use shared_api::address;
+use shared_cluster::mark::Mark;
+use shared_cluster::raft::{ObservedRaft, Peer, Report};
+use shared_cluster::server::{self, LanMember, ServerRow};
+use shared_text::t;
+use shared_time::WallTime;
+
+use super::server_names::{leader_at, member_at};
+use crate::connection::{ConnectionError, ConnectionState};
+use crate::model::Model;
+use crate::msg::Effect;
+use crate::subjects::events::log_entries;
+
+/// Pause between two rounds while the verdict depends on them.
+const PAUSE_US: u64 = 250_000;
+/// Pause between two rounds that only find out who would answer.
+const STANDBY_PAUSE_US: u64 = 60_000_000;
+
+/// One server's responses of `/v1/status`. All three are Raft addresses.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerStatus {
+    pub server: String,
+    /// Empty if it knows none.
+    pub leader: String,
+    pub peers: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct PublicStatus {
+    /// The names of the servers that answered in the last round; `None` before the first.
+    pub answering: Option<Vec<String>>,
+    /// Empty unless the verdict depends on them.
+    reports: Vec<Report>,
+    answered_at: Option<WallTime>,
+    is_asking: bool,
+}
+
+/// Whether the verdict rests on these responses alone. Gossip and log positions are then old.
+pub(crate) fn is_only_source(model: &Model) -> bool {
+    is_agent_lost(model) && !model.cluster.discovery.public_status.reports.is_empty()
+}
+
+/// A refused token is no loss: the banner asks for another one.
+fn is_agent_lost(model: &Model) -> bool {
+    let is_loss = |error: &ConnectionError| !error.needs_token();
+    match model.cluster.agent().map(|agent| &agent.connection) {
+        Some(ConnectionState::Lost { error, .. }) => is_loss(error),
+        Some(ConnectionState::Connecting { after, .. }) => after.as_ref().is_some_and(is_loss),
+        _ => false,
+    }
+}
+
+/// From the loss of the agent until it has found the leader again.
+fn is_needed(model: &Model) -> bool {
+    let witness = model.cluster.agent().and_then(|agent| agent.witness.as_ref());
+    let has_leader = witness.is_some_and(|it| it.is_current(model.now) && it.report.leader.is_some());
+    let was_needed = !model.cluster.discovery.public_status.reports.is_empty();
+    is_agent_lost(model) || was_needed && model.cluster.is_live() && !has_leader
+}
+
+/// Whether the console depends on one server of several, although it has tried to connect to the others.
+pub(crate) fn lacks_standby(model: &Model) -> bool {
+    let cluster = &model.cluster;
+    let is_at_one_server = cluster.identity().is_some_and(|identity| identity.server)
+        && cluster.agent().is_some_and(|agent| !agent.is_balancer());
+    is_at_one_server && cluster.raft.peers.len() > 1 && !cluster.has_other_agent()
+}
+
+/// The next round, if it is due.
+pub(crate) fn ask(model: &mut Model) -> Option<Effect> {
+    let discovery = &model.cluster.discovery;
+    let is_searching = discovery.attempts.values().any(|attempt| attempt.is_running);
+    let pause_us = if is_needed(model) {
+        PAUSE_US
+    } else if model.cluster.is_live() && lacks_standby(model) && !is_searching {
+        STANDBY_PAUSE_US
+    } else {
+        return None;
+    };
+    let status = &discovery.public_status;
+    let is_due = !status.is_asking && status.answered_at.is_none_or(|at| model.now.micros_since(at) >= pause_us);
+    if !is_due {
+        return None;
+    }
+    let servers = others(model);
+    if servers.is_empty() {
+        return None;
+    }
+    model.cluster.discovery.public_status.is_asking = true;
+    Some(Effect::AskPublicStatus { like: model.cluster.active, servers })
+}
+
+/// The Raft addresses to ask. A response does not name its server, so that must be the only one on its host.
+fn others(model: &Model) -> Vec<String> {
+    let peers = &model.cluster.raft.peers;
+    let is_alone_on_host = |peer: &&Peer| {
+        peers.iter().filter(|it| address::host(&it.address) == address::host(&peer.address)).count() == 1
+    };
+    let is_other = |peer: &&Peer| peer.node.is_empty() || peer.node != model.cluster.agent_node();
+    peers.iter().filter(is_alone_on_host).filter(is_other).map(|peer| peer.address.clone()).collect()
+}
+
+/// Applies a round. Servers that did not answer are not in it.
+pub(crate) fn answered(model: &mut Model, at: WallTime, statuses: &[ServerStatus]) -> bool {
+    model.now = model.now.max(at);
+    let mut reports: Vec<Report> = statuses.iter().filter_map(|status| report(model, at, status)).collect();
+    let answering: Vec<String> = reports.iter().map(|report| report.node.clone()).collect();
+    let is_first = model.cluster.discovery.public_status.answering.is_none();
+    if is_first && !answering.is_empty() && model.cluster.has_access_control() && lacks_standby(model) {
+        let text = t!(
+            "{names} tell only their leader. They get the token with D or --send-token, or over https:// if --ca-file proves them servers of this datacenter",
+            names = answering.join(", ")
+        );
+        log_entries::console(model, at, Mark::Quiet, text);
+    }
+    if !is_needed(model) {
+        reports.clear();
+    }
+    if reports.is_empty() && is_only_source(model) {
+        model.cluster.raft.connection_lost(at);
+    }
+    model.cluster.discovery.public_status =
+        PublicStatus { answering: Some(answering), reports, answered_at: Some(at), is_asking: false };
+    if is_only_source(model) {
+        // An election may have ended the last known term.
+        model.cluster.raft.term = None;
+    }
+    true
+}
+
+/// `None` if an agent of another cluster has answered.
+fn report(model: &Model, at: WallTime, status: &ServerStatus) -> Option<Report> {
+    let Peer { id, node, .. } = model.cluster.raft.peer_at(&status.server)?.clone();
+    if !status.peers.contains(&status.server) {
+        return None;
+    }
+    let before = model.cluster.discovery.public_status.reports.iter().find(|report| report.id == id);
+    let mut report = before.cloned().unwrap_or(Report { id, node, changed_at: at, ..Report::default() });
+    let leader = (!status.leader.is_empty()).then(|| leader_at(model, status.leader.clone()));
+    report.set_leader(leader.map(|leader| model.cluster.raft.completed(leader)), at);
+    report.peers = status.peers.iter().map(|address| peer_at(model, address)).collect();
+    report.at = at;
+    Some(report)
+}
+
+/// The list does not say whether a new server has a vote.
+fn peer_at(model: &Model, address: &str) -> Peer {
+    let member = || member_at(model, address).map(|member| LanMember { state: &member.state, since: None }.to_peer());
+    let unnamed = || Peer { id: address.to_owned(), address: address.to_owned(), ..Peer::default() };
+    model.cluster.raft.peer_at(address).cloned().or_else(member).unwrap_or_else(unnamed)
+}
+
+/// Drops the reports once the agent in use can do without them.
+pub(super) fn expire(model: &mut Model) {
+    if !is_needed(model) {
+        model.cluster.discovery.public_status.reports.clear();
+    }
+}
+
+/// HashiCorp's followers name a dead leader for seconds, so one with a closed Raft port does not count.
+pub(super) fn reports(model: &Model) -> impl Iterator<Item = Report> {
+    let discovery = &model.cluster.discovery;
+    let is_closed = move |id: &String| discovery.raft_ports.get(id).is_some_and(Option::is_some);
+    discovery.public_status.reports.iter().cloned().map(move |mut report| {
+        report.leader.take_if(|leader| leader.id.as_ref().is_some_and(is_closed));
+        report
+    })
+}
+
+/// Logs a change of the leader, which no agent's events report now. `before` is the name of the last one.
+pub(super) fn log_change(model: &mut Model, before: Option<&str>) {
+    let leader = model.cluster.raft.leader_name().map(str::to_owned);
+    match (leader.as_deref(), before) {
+        (Some(name), _) if before != Some(name) => {
+            log_entries::raft(model, model.now, "console", Mark::Leader, t!("{name} leads now", name));
+        }
+        (None, Some(name)) => log_entries::leader_lost(model, model.now, "console", name, ""),
+        _ => {}
+    }
+}
+
+/// The rows of the servers. The last data of a lost agent would count a dead server as up.
+pub(crate) fn server_rows(model: &Model) -> Vec<ServerRow> {
+    let raft = &model.cluster.raft;
+    if is_only_source(model) {
+        let current = ObservedRaft { progress: Default::default(), ..raft.observed.clone() };
+        return server::rows(&current, &raft.elections, std::iter::empty());
+    }
+    let members = model.cluster.members.lan().map(|member| LanMember { state: &member.state, since: member.since });
+    server::rows(raft, &raft.elections, members)
+}

@@ -1,0 +1,128 @@
+//! Starts a user's command for the selected row, whose values become environment variables.
+//!
+//! Anybody who can register a service chooses such values. One that a program could take for more than a value is left
+//! out, and a command that names its variable does not run.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+
+use shared_cluster::mark::Mark;
+use shared_events::Pool;
+use shared_text::{format, t};
+
+use super::{dialog, task};
+use crate::connection::AgentId;
+use crate::keymap::user_commands::UserCommand;
+use crate::kind::column::Value;
+use crate::model::Model;
+use crate::model::place::StatusMessage;
+use crate::msg::Effect;
+use crate::subjects::events::log_entries;
+
+/// The beginning of each variable's name.
+pub const PREFIX: &str = "QUORATE_";
+/// Systems limit the size of the environment.
+const VALUE_BYTES_MAX: usize = 4_096;
+/// `cmd` of Windows puts a variable into its line before it parses that.
+const SPECIAL_IN_CMD: [char; 10] = ['&', '|', '<', '>', '^', '"', '%', '!', '(', ')'];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Invocation {
+    pub command: UserCommand,
+    /// By their names without [`PREFIX`].
+    pub variables: BTreeMap<String, String>,
+    /// The command gets the address of this agent, and on request its token.
+    pub agent: AgentId,
+}
+
+pub(super) fn start(model: &mut Model, at: usize) -> Vec<Effect> {
+    let Some(command) = model.setup.preferences.commands.get(at).cloned() else { return Vec::new() };
+    let name = &command.name;
+    if let Some(refusal) = command.refusal(model) {
+        return dialog::reject(model, format!("{name} {refusal}"));
+    }
+    let Some(mut variables) = variables(model) else {
+        return dialog::reject(model, t!("{name} needs a selected row", name));
+    };
+    for variable in named_in(&command.script) {
+        let fault = variables.get(variable).map_or(Some(t!("has no value on this row")), |value| fault(value));
+        if let Some(fault) = fault {
+            let variable = format!("{PREFIX}{variable}");
+            return dialog::reject(model, t!("{name} was not run: {variable} {fault}", name, variable, fault));
+        }
+    }
+    variables.retain(|_, value| fault(value).is_none());
+    vec![Effect::RunCommand(Invocation { command, variables, agent: task::agent_with_token(model) })]
+}
+
+/// Reports the exit code of a command, or why it did not start.
+pub fn ended(model: &mut Model, name: &str, result: Result<i32, impl Error>) {
+    let (mark, text) = match result {
+        Ok(0) => (Mark::Good, t!("{name} has ended", name)),
+        Ok(code) => (Mark::Warning, t!("{name} has ended with status {code}", name, code)),
+        Err(error) => (Mark::Failed, format!("{name}: {error}")),
+    };
+    log_entries::console(model, model.now, mark, text.clone());
+    model.place.status_message = Some(StatusMessage { at: model.now, mark, text });
+}
+
+/// Every column of the selected row, hidden ones too, and the place of the row.
+fn variables(model: &Model) -> Option<BTreeMap<String, String>> {
+    let kind = model.focused();
+    let list = kind.list?;
+    let row = list.position(model).1.filter(|row| *row < list.len(model))?;
+    let mut variables = BTreeMap::new();
+    // The first value of a name counts.
+    let mut set = |name: &str, value: &str| {
+        let name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_").to_ascii_uppercase();
+        variables.entry(name).or_insert_with(|| value.to_owned());
+    };
+    for (column, heading) in list.headings().into_iter().enumerate() {
+        let Some(name) = heading.names.first() else { continue };
+        match list.value(model, row, column) {
+            Value::Unknown | Value::Inapplicable => {}
+            Value::Address(host, 0) => set(name, host),
+            Value::Address(host, port) => {
+                set(name, host);
+                set("port", &port.to_string());
+            }
+            Value::Count(count) => set(name, &count.to_string()),
+            Value::Age(at) | Value::Clock(at) | Value::Moment(at) => set(name, &at.to_string()),
+            value => set(name, &value.text(model)),
+        }
+    }
+    if let Some(node) = (kind.node)(model) {
+        set("node", &node);
+        if let Some(member) = model.cluster.members.find(Pool::Lan, &node) {
+            set("node_address", &member.state.address);
+            set("address", &member.state.address);
+        }
+    }
+    if let Some(instance) = (kind.instance)(model) {
+        set("service", &instance.name);
+    }
+    if let Some(datacenter) = &model.cluster.datacenter {
+        set("datacenter", datacenter);
+    }
+    set("scope", (kind.scope)(model));
+    Some(variables)
+}
+
+/// The variables that a script mentions, without [`PREFIX`].
+fn named_in(script: &str) -> impl Iterator<Item = &str> {
+    let words = script.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    words.filter_map(|word| word.strip_prefix(PREFIX)).filter(|name| !name.is_empty())
+}
+
+fn fault(value: &str) -> Option<&'static str> {
+    let is_special = |c: char| format::is_unsafe(c) || cfg!(windows) && SPECIAL_IN_CMD.contains(&c);
+    if value.trim_start().starts_with('-') {
+        Some(t!("begins with -, like an option"))
+    } else if value.contains(is_special) {
+        Some(t!("has a special character"))
+    } else if value.len() > VALUE_BYTES_MAX {
+        Some(t!("is too long for a variable"))
+    } else {
+        None
+    }
+}
