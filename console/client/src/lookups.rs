@@ -1,19 +1,36 @@
-//! Reads what only an open overlay shows.
+//! Reads what only an open overlay or answer shows.
 
+use console_platform::clock;
 use console_ui::kind::detail::Field;
 use console_ui::lookup::Lookup;
+use console_ui::msg::Msg;
 use console_ui::subjects::keys::state::NAMES_MAX;
 use shared_client::{Client, Error, Settings};
 use shared_cluster::diagnosis::Datacenter;
+use shared_cluster::inquiry::Answer;
+use shared_cluster::mark::Mark;
 use shared_text::format;
 
 use crate::request_error::{classify, decode_error};
-use crate::{Contexts, REQUEST_TIMEOUT, datacenters};
+use crate::{Contexts, REQUEST_TIMEOUT, datacenters, inquiry};
 
 /// An error becomes a line. A replay has no agent.
-pub(crate) async fn find(settings: Option<&Settings>, _contexts: &Contexts, lookup: Lookup) -> Vec<Field> {
+pub(crate) async fn find(settings: Option<&Settings>, contexts: &Contexts, lookup: Lookup) -> Msg {
+    if let Some(settings) = settings
+        && let Lookup::Question { question, argument } = &lookup
+    {
+        let answer = async { inquiry::ask(&Client::new(settings)?, *question, argument, contexts).await };
+        let answer = answer
+            .await
+            .unwrap_or_else(|error| Answer { summary: vec![(Mark::Failed, error.to_string())], ..Answer::default() });
+        return Msg::Inquired { at: clock::now(), lookup, answer };
+    }
+    Msg::LookedUp { details: fields(settings, &lookup).await, lookup }
+}
+
+async fn fields(settings: Option<&Settings>, lookup: &Lookup) -> Vec<Field> {
     let Some(settings) = settings else { return Vec::new() };
-    match ask(settings, &lookup).await {
+    match ask(settings, lookup).await {
         Ok(details) => details,
         // The palette does without them.
         Err(_) if matches!(lookup, Lookup::Keys | Lookup::Datacenters) => Vec::new(),
@@ -48,6 +65,6 @@ async fn ask(settings: &Settings, lookup: &Lookup) -> Result<Vec<Field>, Error> 
             let row = |it: &Datacenter| Field::new(&format::clean(&it.name), format::clean(&it.summary().1));
             all.iter().map(row).collect()
         }
-        Lookup::CheckHistory { .. } => Vec::new(),
+        Lookup::CheckHistory { .. } | Lookup::Question { .. } => Vec::new(),
     })
 }

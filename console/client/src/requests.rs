@@ -225,8 +225,7 @@ impl RequestTasks {
         let settings = self.settings(agent, None);
         let messages = self.messages.clone();
         self.lookup = Some(self.tasks.spawn(async move {
-            let details = lookups::find(settings.as_ref(), &contexts, lookup.clone()).await;
-            let _ = messages.send(Msg::LookedUp { lookup, details }).await;
+            let _ = messages.send(lookups::find(settings.as_ref(), &contexts, lookup).await).await;
         }));
     }
 

@@ -61,7 +61,7 @@ fn links(scenario: &Scenario) -> Vec<ObjectRef> {
 
 #[test]
 fn links_lead_to_their_objects_and_escape_returns() {
-    for keys in ["1 tab", "3 tab", "0", "0 tab", "4 tab tab", "4 tab"] {
+    for keys in ["1", "1 tab", "3 tab", "0", "0 tab", "4 tab tab", "4 tab"] {
         let mut scenario = secured();
         scenario.press(keys);
         let origin = selected(&mut scenario);

@@ -1,4 +1,4 @@
-//! From object to object with `enter` and `esc`, marks, and raw JSON.
+//! From object to object with `enter` and `esc`, marks, raw JSON, hidden values and answers.
 
 use console_ui::lookup::Lookup;
 use console_ui::model::place::Overlay;
@@ -9,6 +9,9 @@ use console_ui::subjects::access::tokens::TOKENS;
 use console_ui::subjects::members::kind::MEMBERS;
 use serde_json::json;
 use shared_api::health::HealthCheck;
+use shared_api::kv::KvPair;
+use shared_cluster::inquiry::{Answer, AnswerRow, Subject};
+use shared_cluster::mark::Mark;
 
 use crate::fixture::{self, Scenario};
 
@@ -120,4 +123,53 @@ fn a_row_without_an_endpoint_shows_its_columns_as_json() {
     let mut scenario = fixture::three();
     scenario.press("3 tab I");
     shows(&mut scenario, &["The row as JSON", "\"term\""]);
+}
+
+#[test]
+fn a_secret_value_waits_for_a_key_and_hides_again() {
+    let mut scenario = fixture::three();
+    scenario.press("8");
+    scenario.polled(61_000, Polled::Keys { folder: String::new(), names: vec!["db_password".into(), "url".into()] });
+    let is_shown_after = |scenario: &mut Scenario, keys| {
+        scenario.press(keys);
+        scenario.screen(120, 36);
+        let pair: KvPair = KvPair { key: "db_password".into(), value: b"hunter2".to_vec().into(), ..KvPair::default() };
+        scenario.polled(61_000, Polled::KeyValue { key: pair.key.clone(), pair: Some(pair) });
+        scenario.screen(120, 36).contains("hunter2")
+    };
+    for (keys, is_shown) in
+        [("g", false), ("u", true), ("j k", false), ("u u", false), ("u 1 8", false), ("tab y", false)]
+    {
+        assert_eq!(is_shown_after(&mut scenario, keys), is_shown, "{keys}");
+    }
+}
+
+#[test]
+fn an_answer_links_to_its_objects_and_a_late_one_is_dropped() {
+    let mut scenario = fixture::catalog();
+    let mut ask = |text| {
+        scenario.type_text(text);
+        let lookups = scenario.press("enter").into_iter().filter_map(|effect| match effect {
+            Effect::Lookup { lookup, .. } => Some(lookup),
+            _ => None,
+        });
+        lookups.collect::<Vec<_>>()
+    };
+    let [earlier, later] = [ask(":dns api"), ask(":dns web")].concat().try_into().expect("two questions");
+    let row = AnswerRow {
+        mark: Mark::Good,
+        cells: ["db-1", "172.20.20.31", "answered"].map(str::to_owned),
+        subject: Subject::Node("db-1".into()),
+        details: Vec::new(),
+    };
+    let answer = Answer { summary: vec![(Mark::Good, "one record".into())], rows: vec![row], ..Answer::default() };
+    scenario.send(Msg::Inquired { at: fixture::t(600_000), lookup: earlier, answer: answer.clone() });
+    shows(&mut scenario, &["reading ..."]);
+    scenario.send(Msg::Inquired { at: fixture::t(600_000), lookup: later, answer });
+    scenario.press("enter enter");
+    shows(&mut scenario, &["dns web ▸ Member db-1"]);
+    scenario.press("esc esc");
+    shows(&mut scenario, &["● one record", "answered"]);
+    scenario.press("r");
+    shows(&mut scenario, &["reading ..."]);
 }

@@ -1,17 +1,20 @@
 //! Lookups: data that the client reads once, for an overlay.
 
 use serde::{Deserialize, Serialize};
+use shared_cluster::inquiry::Question;
 
 use crate::kind::ObjectKind;
 use crate::kind::json::JsonRequest;
 
-/// Data that only the open overlay shows.
+/// Data that only the open overlay or answer shows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Lookup {
     /// More fields of an object, by the request of its kind.
     Object { kind: &'static ObjectKind, id: String },
     /// One field with the text of an object.
     Json(JsonRequest),
+    /// The result is a [`Msg::Inquired`](crate::msg::Msg::Inquired).
+    Question { question: Question, argument: String },
     /// The names of all keys, for the palette.
     Keys,
     /// The name and the summary of each datacenter, for the palette.

@@ -7,6 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::inquiry::Answer;
 use shared_cluster::operation::OperationKind;
 use shared_events::{Event, Level};
 use shared_time::WallTime;
@@ -102,6 +103,8 @@ pub enum Msg {
     Migration { at: WallTime, event: MigrationEvent },
     /// Result of [`Effect::Lookup`].
     LookedUp { lookup: Lookup, details: Vec<Field> },
+    /// Result of a [`Lookup::Question`].
+    Inquired { at: WallTime, lookup: Lookup, answer: Answer },
     /// Result of [`Effect::Query`].
     #[serde(skip)]
     Replied { at: WallTime, query: Query, reply: Reply },
@@ -282,6 +285,8 @@ pub enum Action {
     ZoomPane,
     /// Shows the value of a key as text, JSON or hex.
     NextValueFormat,
+    /// Shows or hides a value whose name suggests a secret.
+    Reveal,
     /// Shows the latest writes in the open folder.
     FolderHistory,
     /// Shows the history of the selected key or folder.
@@ -393,6 +398,7 @@ impl Action {
                 | Self::OtherAgent
                 | Self::Discover { .. }
                 | Self::Token
+                | Self::Reveal
                 | Self::Quit
         )
     }

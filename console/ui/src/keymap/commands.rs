@@ -3,6 +3,7 @@
 //! Names and texts come from the tables, so that a new key or screen is a command without further code.
 
 use shared_cluster::change_request::quoted;
+use shared_cluster::inquiry::Question;
 use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
 use shared_events::MemberStatus;
@@ -59,6 +60,9 @@ const ALIASES: &[(&str, &str)] = &[
     ("pods", "services"),
     ("svc", "services"),
     ("ev", "events"),
+    ("instances", "all-instances"),
+    ("grep", "search"),
+    ("dig", "dns"),
     ("logs", "events"),
     ("ctx", "context"),
     ("dc", "datacenter"),
@@ -71,6 +75,7 @@ pub enum Run {
     Action(Action),
     /// Selects a node, a service, a key, or the first member with a status.
     Goto,
+    Ask(Question),
     /// Gives a list the focus.
     List(&'static ObjectKind),
     /// Opens a cluster of the configuration.
@@ -88,6 +93,8 @@ pub enum Argument {
     Filter,
     Context,
     Datacenter,
+    /// Free text of this form.
+    Text(&'static str),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,6 +115,7 @@ impl Command {
         let takes = match (&self.argument, self.takes) {
             (Some(argument), _) => return format!("{} {argument}", self.name),
             (None, Argument::None) => return self.name.clone(),
+            (None, Argument::Text(form)) => return format!("{} {form}", self.name),
             (None, Argument::Node) => t!("node"),
             (None, Argument::Target) => t!("node, service, status"),
             (None, Argument::Address) => t!("addresses"),
@@ -157,6 +165,11 @@ impl Command {
                 return Some(format!("console {}", verbs.join(", ")));
             }
             Run::Action(Action::Show(Screen::Keys)) => "kv get -keys -separator=/".to_owned(),
+            Run::Ask(question) => {
+                let words: Vec<_> =
+                    self.argument.as_deref().unwrap_or(question.example()).split(' ').map(quoted).collect();
+                return Some(format!("console {} {}", question.name(), words.join(" ")));
+            }
             Run::List(kind) => return Some(format!("console {}", kind.verb?.name)),
             _ => return None,
         };
@@ -221,6 +234,7 @@ pub fn all(model: &Model) -> Vec<Command> {
         });
     }
     commands.extend(ObjectKind::all().filter(|kind| kind.request.is_some()).map(list));
+    commands.extend(Question::ALL.into_iter().filter(|_| model.moment.is_none()).map(ask));
     commands.extend(without_keys(model));
     // Everybody knows the keys that move, so they come last.
     let (moving, other): (Vec<&Binding>, Vec<&Binding>) =
@@ -245,6 +259,17 @@ pub fn all(model: &Model) -> Vec<Command> {
     }
     commands.extend(super::user_commands::in_palette(model));
     commands
+}
+
+fn ask(question: Question) -> Command {
+    Command {
+        name: question.name().to_owned(),
+        run: Run::Ask(question),
+        takes: Argument::Text(question.usage()),
+        argument: None,
+        help: question.help().to_owned(),
+        key: String::new(),
+    }
 }
 
 fn list(kind: &'static ObjectKind) -> Command {
@@ -366,8 +391,12 @@ fn with_arguments(model: &Model, command: &Command, text: &str) -> Vec<Command> 
     let lower = text.to_lowercase();
     let candidates: Box<dyn Iterator<Item = String>> = match command.takes {
         // Free text.
-        Argument::None | Argument::Address | Argument::Filter if text.is_empty() => return vec![command.clone()],
-        Argument::None | Argument::Address | Argument::Filter => return vec![with(text.to_owned())],
+        Argument::None | Argument::Address | Argument::Filter | Argument::Text(_) if text.is_empty() => {
+            return vec![command.clone()];
+        }
+        Argument::None | Argument::Address | Argument::Filter | Argument::Text(_) => {
+            return vec![with(text.to_owned())];
+        }
         Argument::Datacenter => {
             // A silent datacenter delays the list, so a name can be typed without it.
             let all = match &model.cluster.lookup {

@@ -293,6 +293,14 @@ const VIEWING: &[Binding] = &[
         valid: Valid::On(KeySet::KeyValues),
     },
     Binding {
+        keys: "u",
+        presses: &[c('u', Action::Reveal)],
+        help: "uncover a secret value",
+        footer: None,
+        group: Group::Look,
+        valid: Valid::Present,
+    },
+    Binding {
         keys: "z",
         presses: &[c('z', Action::ZoomPane)],
         help: "zoom the pane",

@@ -19,6 +19,7 @@ use crate::kind::detail::Field;
 use crate::kind::resource::Resources;
 use crate::lookup::Lookup;
 use crate::msg::{CatalogWatch, PollError, Source};
+use crate::subjects::answer::state::Inquiry;
 use crate::subjects::changes::state::Changes;
 use crate::subjects::checks::state::Checks;
 use crate::subjects::compare::state::Compare;
@@ -56,6 +57,8 @@ pub struct Cluster {
     pub changes: Changes,
     /// Left out like `keys`.
     pub node_log: NodeLog,
+    /// Left out like `keys`.
+    pub inquiry: Inquiry,
     pub resources: Resources,
     pub doctor: Doctor,
     pub metrics: Metrics,

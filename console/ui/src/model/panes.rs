@@ -27,11 +27,14 @@ pub enum Layout {
 }
 
 pub fn layout(width: u16, height: u16) -> Layout {
-    match () {
-        () if width < LEAST.0 || height < LEAST.1 => Layout::Tiny,
-        () if width < WHOLE.0 || height < WHOLE.1 => Layout::Single,
-        () if width < WIDE => Layout::Narrow,
-        () => Layout::Wide,
+    if width < LEAST.0 || height < LEAST.1 {
+        Layout::Tiny
+    } else if width < WHOLE.0 || height < WHOLE.1 {
+        Layout::Single
+    } else if width < WIDE {
+        Layout::Narrow
+    } else {
+        Layout::Wide
     }
 }
 

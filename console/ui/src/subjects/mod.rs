@@ -3,6 +3,7 @@
 //! In a folder, `kind` has the definitions, `state` the data, `update` their changes and `view` the drawing.
 
 pub mod access;
+pub mod answer;
 pub mod catalog;
 pub mod changes;
 pub mod checks;
@@ -57,4 +58,5 @@ pub(crate) static KINDS: &[&ObjectKind] = &[
     &catalog::queries::QUERIES,
     &catalog::intentions::INTENTIONS,
     &catalog::config_entries::CONFIG_ENTRIES,
+    &answer::kind::ANSWER,
 ];

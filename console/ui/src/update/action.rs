@@ -13,9 +13,10 @@ use crate::model::list::scrolled;
 use crate::model::panes::Layout;
 use crate::model::place::{Overlay, StatusMessage};
 use crate::msg::{Action, CopyFormat, Effect, Motion, Screen, Zoom};
+use crate::subjects::answer::kind::ANSWER;
 use crate::subjects::events::kind::shown_log_mut;
 use crate::subjects::events::node_log;
-use crate::subjects::keys::restore;
+use crate::subjects::keys::{restore, secret};
 use crate::subjects::raft::recovery;
 use crate::subjects::{compare, events};
 use crate::text_field::Edit;
@@ -63,10 +64,12 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::NextKind => shown_log_mut(model).show_next_kind(),
         Action::ZoomPane => model.place.zoomed = !model.place.zoomed,
         Action::NextValueFormat => model.cluster.keys.format = model.cluster.keys.format.next(),
+        Action::Reveal => secret::toggle(model),
         Action::FolderHistory => restore::update::open_folder_history(model),
         Action::Versions => restore::update::open_selected_history(model),
         Action::NextList => return restore::update::next_list(model),
         Action::PollNow if model.place.screen == Screen::Doctor => model.cluster.doctor.is_wanted = true,
+        Action::PollNow if model.focused() == &ANSWER => model.cluster.inquiry.ask_again(),
         Action::PollNow => {
             model.cluster.keys.reading = None;
             return vec![Effect::PollNow(model.cluster.active)];
@@ -322,6 +325,7 @@ fn save_list(model: &mut Model) -> Vec<Effect> {
 fn copy(model: &mut Model, format: CopyFormat) -> Vec<Effect> {
     let text = clipboard::text(model, format);
     let (mark, message) = match &text {
+        Some(_) if secret::cover(model).is_some() => (Mark::Good, t!("copied without showing it").to_owned()),
         Some(text) if text.contains('\n') => {
             let count = text.lines().count();
             let first = text.lines().next().unwrap_or_default();

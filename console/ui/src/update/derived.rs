@@ -17,7 +17,7 @@ use crate::model::panes::Layout;
 use crate::model::place::Overlay;
 use crate::msg::Effect;
 use crate::subjects::events::log_entries;
-use crate::subjects::keys::restore;
+use crate::subjects::keys::{restore, secret};
 use crate::subjects::overview::attention;
 use crate::subjects::raft::public_status;
 use crate::subjects::services::catalog;
@@ -47,6 +47,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     }
     refresh_panes(model);
     navigation::arrive(model);
+    secret::follow_selection(model);
     // Operations and dialogs always refer to the present.
     if model.moment.is_none() {
         if model.setup.demo

@@ -40,7 +40,9 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
         let private = (model.cluster.lookup.take(), model.cluster.task.take(), model.place.dialog.take());
         let changes = std::mem::take(&mut model.cluster.changes);
         let node_log = std::mem::take(&mut model.cluster.node_log);
+        let inquiry = std::mem::take(&mut model.cluster.inquiry);
         let mut copy = model.clone();
+        model.cluster.inquiry = inquiry;
         copy.cluster.resources.forget_confidential();
         copy.cluster.forecast = None;
         copy.place.trail.clear();

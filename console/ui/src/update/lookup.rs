@@ -1,5 +1,8 @@
 //! Requests what only the open overlay shows.
 
+use shared_cluster::inquiry::Answer;
+use shared_time::WallTime;
+
 use crate::keymap::commands;
 use crate::kind::detail::Field;
 use crate::kind::json;
@@ -7,6 +10,7 @@ use crate::lookup::Lookup;
 use crate::model::Model;
 use crate::model::place::Overlay;
 use crate::msg::Effect;
+use crate::subjects::answer::kind::ANSWER;
 
 /// The names of all keys can be many, so the palette asks for them only from this length of its text on.
 const PALETTE_CHARS_MIN: usize = 3;
@@ -26,6 +30,7 @@ fn wanted(model: &Model) -> Option<Lookup> {
             let is_asked = matches!(model.cluster.lookup, Some((Lookup::Keys, _)));
             (is_asked || model.place.palette.text.len() >= PALETTE_CHARS_MIN).then_some(Lookup::Keys)
         }
+        _ if model.focused() == &ANSWER => model.cluster.inquiry.pending(),
         _ => None,
     }
 }
@@ -43,4 +48,10 @@ pub(super) fn found(model: &mut Model, lookup: &Lookup, details: Vec<Field>) -> 
     let Some((_, result)) = model.cluster.lookup.as_mut().filter(|(wanted, _)| wanted == lookup) else { return false };
     *result = Some(details);
     true
+}
+
+pub(super) fn inquired(model: &mut Model, at: WallTime, lookup: &Lookup, answer: Answer) -> bool {
+    // The same question may be asked again before the next frame.
+    model.cluster.lookup.take_if(|(wanted, _)| wanted == lookup);
+    model.cluster.inquiry.answered(at, lookup, answer)
 }

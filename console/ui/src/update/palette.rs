@@ -13,6 +13,7 @@ use crate::kind::ObjectKind;
 use crate::model::Model;
 use crate::model::place::Overlay;
 use crate::msg::{Action, Effect, Msg, PaletteKey, Screen};
+use crate::subjects::answer::kind::question_ref;
 use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::raft::kind::REPLICATION;
@@ -67,7 +68,7 @@ pub(super) fn run(model: &mut Model) -> Vec<Effect> {
     let works_here = match command.run {
         Run::Action(action) => is_valid_here(shown, action),
         Run::List(_) => true,
-        Run::Goto | Run::Context => command.argument.is_some(),
+        Run::Goto | Run::Context | Run::Ask(_) => command.argument.is_some(),
     };
     if !works_here && command.argument.is_none() && command.completion().ends_with(' ') {
         // Without a selected row, the command needs its argument.
@@ -80,6 +81,9 @@ pub(super) fn run(model: &mut Model) -> Vec<Effect> {
     match (command.run, command.argument) {
         (Run::Context, argument) => vec![Effect::OpenContext(argument.unwrap_or_default())],
         (Run::List(kind), _) => navigation::follow(shown, &kind.whole_list()),
+        (Run::Ask(question), argument) => {
+            navigation::follow(shown, &question_ref(question, &argument.unwrap_or_default()))
+        }
         (Run::Goto, argument) => goto(shown, &argument.unwrap_or_default()),
         (Run::Action(action), Some(argument)) => with_argument(model, action, &argument),
         (Run::Action(action), None) => {

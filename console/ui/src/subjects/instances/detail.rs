@@ -1,6 +1,7 @@
 //! The details of an instance. Its failing checks come first.
 
 use shared_cluster::health::Health;
+use shared_cluster::inquiry::Question;
 use shared_text::{format, t};
 
 use super::kind::{INSTANCES, mark};
@@ -8,6 +9,7 @@ use super::state::{Instance, InstanceCheck};
 use crate::kind::detail::{Detail, Field};
 use crate::kind::object::ObjectRef;
 use crate::model::Model;
+use crate::subjects::answer::kind::question_field;
 use crate::subjects::checks;
 use crate::subjects::members::kind::node_ref;
 use crate::subjects::services::kind::SERVICES;
@@ -53,6 +55,10 @@ pub(super) fn of_selected(model: &Model) -> Option<Detail> {
     detail.extend(passing.into_iter().map(|check| checks::detail::link(node, check)));
     if instance.checks.is_empty() {
         detail.push(Field::new(t!("checks"), t!("none: the instance counts as passing").to_owned()));
+    }
+    detail.push(question_field(Question::Dns, service));
+    if model.cluster.has_access_control() {
+        detail.push(question_field(Question::WhoMay, &format!("service:write {service}")));
     }
     Some(detail)
 }

@@ -1,10 +1,12 @@
 //! The details of a key: its lock, and who may use it.
 
+use shared_cluster::inquiry::Question;
 use shared_text::t;
 
 use crate::kind::detail::{Detail, Field};
 use crate::model::Model;
 use crate::subjects::access::sessions::SESSIONS;
+use crate::subjects::answer::kind::question_field;
 
 pub(super) fn of_selected(model: &Model) -> Option<Detail> {
     let keys = &model.cluster.keys;
@@ -13,6 +15,11 @@ pub(super) fn of_selected(model: &Model) -> Option<Detail> {
         Some((mark, text)) => Field::new(t!("lock"), text).marked(mark),
         None => Field::new(t!("lock"), t!("none")),
     };
-    let fields = vec![lock.linked(value.session.as_ref().map(|id| SESSIONS.object(id)))];
+    let mut fields = vec![lock.linked(value.session.as_ref().map(|id| SESSIONS.object(id)))];
+    if model.cluster.has_access_control() {
+        fields.extend(
+            ["write", "read"].map(|access| question_field(Question::WhoMay, &format!("key:{access} {}", value.key))),
+        );
+    }
     Some(Detail::new(format!("/{}", value.key), fields))
 }

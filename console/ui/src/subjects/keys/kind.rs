@@ -3,7 +3,7 @@
 use shared_cluster::change_request::quoted;
 use shared_text::t;
 
-use super::{detail, layout, view};
+use super::{detail, layout, secret, view};
 use crate::connection::Listing;
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
@@ -147,7 +147,8 @@ pub(super) fn value_sheet(key: &str, value: &[u8]) -> Sheet {
 
 fn json(model: &Model) -> Option<JsonRequest> {
     let key = model.cluster.keys.selected_key()?;
-    Some(JsonRequest::new(format!("/v1/kv/{key}")).with("Key", key).hiding("Value"))
+    let request = JsonRequest::new(format!("/v1/kv/{key}")).with("Key", key);
+    Some(if secret::cover(model).is_some() { request.hiding("Value") } else { request })
 }
 
 fn command(model: &Model) -> Option<(&'static str, String)> {

@@ -8,6 +8,7 @@ pub(crate) mod editor;
 pub mod kind;
 pub mod layout;
 pub mod restore;
+pub(crate) mod secret;
 pub mod state;
 pub mod value_text;
 pub mod versions;

@@ -97,6 +97,8 @@ pub struct KeyValues {
     pub is_deleted: bool,
     /// The last session whose name was requested. `None` if it had ended.
     holder: Option<(String, Option<Holder>)>,
+    /// The key whose secret value the user has uncovered.
+    pub revealed: Option<String>,
     pub locks: LockLog,
     pub format: ValueFormat,
     /// First visible line of the value.

@@ -5,8 +5,8 @@ use ratatui::layout::Rect;
 use shared_text::{format, t};
 
 use super::kind::{KEYS, VALUE};
-use super::layout;
 use super::state::NAMES_MAX;
+use super::{layout, secret};
 use crate::model::panes::Layout;
 use crate::msg::Source;
 use crate::theme::Part;
@@ -123,7 +123,11 @@ fn value(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             [piece(format!(" {} ", theme.glyph(*mark)), theme.mark(*mark)), piece(text.as_str(), theme.mark(*mark))];
         line(buf, row(inner, 1), &pieces, scene.ellipsis());
     }
-    for (at, text) in (1 + u16::from(lock.is_some())..inner.height).zip(lines.iter().skip(keys.value_top)) {
+    let first = 1 + u16::from(lock.is_some());
+    if let Some(text) = secret::cover(model) {
+        return placeholder::draw(scene, row(inner, first), text, buf);
+    }
+    for (at, text) in (first..inner.height).zip(lines.iter().skip(keys.value_top)) {
         let area = row(inner, at);
         line(
             buf,

@@ -16,6 +16,7 @@ use crate::model::Model;
 use crate::model::agent::Agent;
 use crate::msg::Source;
 use crate::subjects::checks::kind::CHECKS;
+use crate::subjects::events::node_log::log_ref;
 use crate::subjects::instances::kind::instance_ref;
 
 /// Failing checks of a node that are listed; the others are counted.
@@ -28,6 +29,9 @@ pub(crate) fn member_detail(model: &Model, member: &Member) -> Detail {
     let status = Field::new(t!("status"), t!("{status} for {age}", status, age)).marked(status_mark(model, member));
     let mut detail = Detail::new(t!("Member {name}", name = state.name), vec![status]);
     detail.extend(check_fields(model, &state.name));
+    if state.pool == Pool::Lan {
+        detail.push(Field::new(t!("log"), t!("follow the live log of its agent")).linked(log_ref(&state.name)));
+    }
     // The services of the node follow here.
     detail.lookup_at = Some(1);
     detail.begin_section();

@@ -17,22 +17,20 @@ pub fn network(model: &Model) -> Network {
     let body = model.body_height();
     let focus = model.focused();
     // While the agents agree, their comparison is one line.
-    let compare = match () {
-        () if focus == &COMPARE => {
-            if body < 30 {
-                body
-            } else {
-                body * 3 / 5
-            }
-        }
-        () if model.cluster.compare.has_difference(model.cluster.active) => (body / 2).clamp(6, 16),
-        () => 3,
+    let compare = if focus == &COMPARE {
+        if body < 30 { body } else { body * 3 / 5 }
+    } else if model.cluster.compare.has_difference(model.cluster.active) {
+        (body / 2).clamp(6, 16)
+    } else {
+        3
     };
     let rest = body.saturating_sub(compare);
-    let suspicions = match () {
-        () if rest >= 12 => bounded(model.cluster.network.nodes.len() + 4, 5, rest / 2),
-        () if focus == &ROUND_TRIPS => 0,
-        () => rest,
+    let suspicions = if rest >= 12 {
+        bounded(model.cluster.network.nodes.len() + 4, 5, rest / 2)
+    } else if focus == &ROUND_TRIPS {
+        0
+    } else {
+        rest
     };
     Network { compare: compare.min(body), suspicions, round_trips: rest - suspicions }
 }

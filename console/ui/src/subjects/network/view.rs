@@ -110,11 +110,15 @@ pub(crate) fn suspicions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             None => network.against_others(accuser, matrix.single),
         };
         let open = if pair.open.is_some() { "?" } else { "" };
-        let mark = match () {
-            () if pair.total() == 0 => return Cell::new(scene.dot(), theme.part(Part::Faint)),
-            () if pair.open.is_some() => Mark::Suspect,
-            () if pair.refuted > pair.confirmed => Mark::Warning,
-            () => Mark::Failed,
+        if pair.total() == 0 {
+            return Cell::new(scene.dot(), theme.part(Part::Faint));
+        }
+        let mark = if pair.open.is_some() {
+            Mark::Suspect
+        } else if pair.refuted > pair.confirmed {
+            Mark::Warning
+        } else {
+            Mark::Failed
         };
         Cell::new(format!("{}/{}{open}", pair.refuted, pair.total()), theme.mark(mark))
     });

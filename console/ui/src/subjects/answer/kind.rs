@@ -1,0 +1,126 @@
+//! The definition of the rows of an answer. Its scope is the question.
+
+use std::borrow::Cow;
+
+use shared_cluster::inquiry::{AnswerRow, Question, Subject};
+use shared_cluster::mark::Mark;
+use shared_text::t;
+
+use super::state::Inquiry;
+use super::view;
+use crate::kind::ObjectKind;
+use crate::kind::column::Column;
+use crate::kind::detail::{Detail, Field};
+use crate::kind::lists::{self, Rows};
+use crate::kind::object::ObjectRef;
+use crate::kind::pane::PaneSpec;
+use crate::model::Model;
+use crate::model::table_state::TableState;
+use crate::msg::Screen;
+use crate::subjects::access::tokens::TOKENS;
+use crate::subjects::instances::kind::instance_ref;
+use crate::subjects::keys::kind::key_ref;
+use crate::subjects::members::kind::node_ref;
+
+pub static ANSWER: ObjectKind = ObjectKind {
+    is_confidential: true,
+    // A link asks anew; `esc` returns to the answer as it was.
+    is_watched: |_| false,
+    list: Some(&AnswerRows),
+    scope: |model| &model.cluster.inquiry.text,
+    set_scope: |model, text| model.cluster.inquiry = Inquiry { text: text.to_owned(), ..Inquiry::default() },
+    detail,
+    row: |model| Some(lists::selected::<AnswerRows>(model)?.cells.to_vec()),
+    pane: PaneSpec {
+        draw: view::draw,
+        // Borders, header and the summary.
+        overhead: |model, _| 3 + view::summary(model).len() as u16,
+        ..PaneSpec::DEFAULT
+    },
+    ..ObjectKind::new("answer", Screen::List(&ANSWER), || t!("answer"))
+};
+
+pub(crate) fn question_ref(question: Question, argument: &str) -> ObjectRef {
+    ObjectRef { scope: format!("{} {argument}", question.name()), ..ANSWER.whole_list() }
+}
+
+/// A field that asks a question.
+pub(crate) fn question_field(question: Question, argument: &str) -> Field {
+    let target = question_ref(question, argument);
+    Field::new(t!("ask"), target.scope.clone()).linked(target)
+}
+
+struct AnswerRows;
+
+impl Rows for AnswerRows {
+    type Row = AnswerRow;
+    type Key = [String; 3];
+
+    // Columns that share a name are named by their titles.
+    const COLUMNS: &'static [Column<AnswerRow>] = &[
+        Column::<AnswerRow>::new("", &["text"], (16, 56), |_, row| row.cells[0].as_str().into())
+            .title(|model| title(model, 0))
+            .strong()
+            .shrinks()
+            .searched(),
+        Column::<AnswerRow>::new("", &["text"], (8, 36), |_, row| row.cells[1].as_str().into())
+            .title(|model| title(model, 1))
+            .shrinks()
+            .searched(),
+        Column::<AnswerRow>::new("", &["text"], (28, 28), |_, row| row.cells[2].as_str().into())
+            .title(|model| title(model, 2))
+            .grows()
+            .searched(),
+    ];
+    const SORT: Option<usize> = None;
+
+    fn table(model: &Model) -> &TableState<Self::Key> {
+        &model.cluster.inquiry.table
+    }
+
+    fn table_mut(model: &mut Model) -> &mut TableState<Self::Key> {
+        &mut model.cluster.inquiry.table
+    }
+
+    fn count(model: &Model) -> usize {
+        model.cluster.inquiry.rows().len()
+    }
+
+    fn row(model: &Model, at: usize) -> Option<&AnswerRow> {
+        model.cluster.inquiry.rows().get(at)
+    }
+
+    fn key(row: &AnswerRow) -> Self::Key {
+        row.cells.clone()
+    }
+
+    fn is(row: &AnswerRow, key: &Self::Key) -> bool {
+        row.cells == *key
+    }
+
+    fn mark(_: &Model, row: &AnswerRow) -> Option<Mark> {
+        Some(row.mark)
+    }
+}
+
+fn title(model: &Model, column: usize) -> Option<Cow<'_, str>> {
+    let (_, answer) = model.cluster.inquiry.answer.as_ref()?;
+    Some(answer.titles[column].as_str().into())
+}
+
+fn detail(model: &Model) -> Option<Detail> {
+    let row = lists::selected::<AnswerRows>(model)?;
+    let target = match &row.subject {
+        Subject::None => None,
+        Subject::Token(accessor) => Some(TOKENS.object(accessor)),
+        Subject::Key(key) => Some(key_ref(key)),
+        Subject::Node(node) => Some(node_ref(model, node)),
+        Subject::Instance { service, node, id } => Some(instance_ref(service, node, id)),
+    };
+    let cell = |at: usize| Field::new(&title(model, at).unwrap_or_default().to_lowercase(), &row.cells[at]);
+    let mut detail =
+        Detail::new(&model.cluster.inquiry.text, vec![cell(0).marked(row.mark).linked(target), cell(1), cell(2)]);
+    detail.begin_section();
+    detail.extend(row.details.iter().map(|(label, text)| Field::new(label, text)));
+    Some(detail)
+}

@@ -1,0 +1,63 @@
+//! Draws an answer: its summary above its rows.
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use shared_cluster::mark::Mark;
+use shared_text::{format, t};
+
+use super::kind::ANSWER;
+use crate::model::Model;
+use crate::text_width;
+use crate::theme::Part;
+use crate::view::{Scene, list, placeholder};
+use crate::widget::panel::Panel;
+use crate::widget::{line, piece, row};
+
+/// Borders, margins and a glyph.
+const FRAME_WIDTH: u16 = 6;
+
+/// The wrapped lines of the summary and a blank one. They take at most half of the pane.
+pub(super) fn summary(model: &Model) -> Vec<(Option<Mark>, String)> {
+    let Some((_, answer)) = &model.cluster.inquiry.answer else { return Vec::new() };
+    let mut lines = Vec::new();
+    for (mark, text) in &answer.summary {
+        let marks = std::iter::once(Some(*mark)).chain(std::iter::repeat(None));
+        lines.extend(marks.zip(text_width::wrap(text, model.width.saturating_sub(FRAME_WIDTH).into())));
+    }
+    let most = usize::from(model.body_height() / 2);
+    let count = lines.len().saturating_sub(most);
+    lines.truncate(most);
+    lines.push((None, if count > 0 { t!("a higher terminal shows {count} more lines", count) } else { String::new() }));
+    lines
+}
+
+pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let Scene { model, theme, .. } = scene;
+    let inquiry = &model.cluster.inquiry;
+    let mut title = vec![piece(inquiry.text.as_str(), theme.part(Part::Strong))];
+    title.extend(list::order(scene, &ANSWER));
+    let time = inquiry.answer.iter().map(|(at, _)| format::clock(*at, model.setup.utc_offset_s));
+    let note = time.map(|time| piece(t!("read at {time}", time), theme.part(Part::Faint))).collect();
+    let hint = t!("r asks again  esc returns");
+    let inner = Panel { title, note, hint, focused: scene.focused(&ANSWER) }.draw(theme, area, buf);
+    if inquiry.answer.is_none() {
+        let text = match model.moment {
+            Some(_) => t!("not in the history: \\ returns to the present").to_owned(),
+            None if model.cluster.is_live() => t!("reading ...").to_owned(),
+            None => placeholder::waiting(scene),
+        };
+        return placeholder::draw(scene, inner, &text, buf);
+    }
+    let mut rest = inner;
+    for (mark, text) in summary(model).into_iter().take(inner.height.into()) {
+        let glyph = match mark {
+            Some(mark) => piece(format!(" {} ", theme.glyph(mark)), theme.mark(mark)),
+            None => piece("   ", theme.part(Part::Text)),
+        };
+        line(buf, row(rest, 0), &[glyph, piece(text, theme.part(Part::Text))], scene.ellipsis());
+        rest = Rect { y: rest.y + 1, height: rest.height - 1, ..rest };
+    }
+    if !inquiry.rows().is_empty() {
+        list::draw(scene, &ANSWER, rest, buf);
+    }
+}
