@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use console_ui::connection::ConnectionError;
+use console_ui::connection::{AgentId, ConnectionError};
 use console_ui::msg::{CatalogWatch, Effect, Msg, Screen};
 use console_ui::polled::Polled;
 use console_ui::subjects::changes::kind::CHANGES;
 use console_ui::subjects::changes::state::{Origin, Report, Subject};
 use console_ui::subjects::events::node_log::{Consent, Link, LogReport, LogWatch};
-use console_ui::update::navigation;
+use console_ui::update::{navigation, update};
 use serde_json::Value;
 use shared_api::changes::{Action, Change, Kind, Object, RecentChanges};
 use shared_api::kv_history::Author;
@@ -22,6 +22,11 @@ use crate::pseudo_terminal::eventually;
 
 fn report(origin: Origin, changes: Vec<Change>) -> Polled {
     Polled::Changes(Report { origin, recent: RecentChanges { since: t(0), changes, ..RecentChanges::default() } })
+}
+
+/// Bypasses the scenario's round trip through JSON: changes and log lines have no serialized form.
+fn receive(scenario: &mut Scenario, ms: i64, polled: Polled) {
+    update(&mut scenario.model, Msg::Polled { agent: AgentId(0), at: t(ms), polled });
 }
 
 fn written(key: &str, ms: i64) -> Change {
@@ -39,7 +44,7 @@ fn with_changes() -> Scenario {
         Change::new(Object::of_acl(Kind::Token, "t1".into(), "intern"), Action::Deleted, 1, t(2_000)),
         Change { count: 1_200, author, ..written("app/busy", 3_000) },
     ];
-    scenario.polled(61_000, report(Origin::Servers { is_first: true }, changes));
+    receive(&mut scenario, 61_000, report(Origin::Servers { is_first: true }, changes));
     scenario
 }
 
@@ -85,10 +90,10 @@ fn compared_changes_are_counted_and_expire() {
     scenario.press("5 H");
     let origin = || Origin::Comparison { unobserved: vec![Subject::Tokens] };
     for ms in [61_000, 63_000] {
-        scenario.polled(ms, report(origin(), vec![written("app/busy", ms)]));
+        receive(&mut scenario, ms, report(origin(), vec![written("app/busy", ms)]));
     }
     check(&mut scenario, &["app/busy written 2", "keep no changes", "too large: tokens."], &["AUTHOR"]);
-    scenario.polled(3_700_000, report(origin(), Vec::new()));
+    receive(&mut scenario, 3_700_000, report(origin(), Vec::new()));
     check(&mut scenario, &["Changes 0 since"], &["app/busy"]);
 }
 
@@ -144,7 +149,7 @@ fn the_log_of_a_member_is_read_until_escape_returns() {
     assert_eq!(scenario.model.cluster.event_log.level, Level::Info);
     for (node, text) in [(node.as_str(), "its line"), ("other", "late line")] {
         let report = LogReport::Lines(vec![format!("2026-11-21T02:00:00.000Z [WARN]  agent: {text}")]);
-        scenario.send(Msg::NodeLog { at: t(61_000), node: node.to_owned(), report });
+        update(&mut scenario.model, Msg::NodeLog { at: t(61_000), node: node.to_owned(), report });
     }
     check(&mut scenario, &["warn agent: its line"], &["late line"]);
     scenario.press("esc");
@@ -158,7 +163,7 @@ fn consent_for_a_log_counts_for_one_node() {
     scenario.press("2 j f");
     let node = watched_log(&mut scenario).expect("a watch").node;
     let report = LogReport::Link(Link::Failed(vec![("10.0.0.4:8500".into(), ConnectionError::Refused)]));
-    scenario.send(Msg::NodeLog { at: t(61_000), node, report });
+    update(&mut scenario.model, Msg::NodeLog { at: t(61_000), node, report });
     check(&mut scenario, &["10.0.0.4:8500", "with your token, and then by ssh"], &[]);
     for (keys, consent) in [("D", Consent::TokenAndSsh), ("esc k f", Consent::None)] {
         scenario.press(keys);
