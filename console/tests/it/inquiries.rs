@@ -159,7 +159,10 @@ fn dns_is_asked_and_each_missing_instance_has_its_reason() {
     check(&agent, "dns web AAAA", 2, &["no records", "10.0.0.1:80 no: it has no address"]);
     check(&agent, "dns v2.web.service.consul", 2, &["10.0.0.1:80 no: it lacks the tag v2"]);
     check(&agent, "dns n2.node", 0, &["n2 10.0.0.2 yes"]);
-    agent.put("query", r#"{"Name": "third", "Service": {"Service": "web", "Tags": ["v3"]}}"#);
+    let query = json!({"Name": "third", "Service": {"Service": "web", "Tags": ["v3"]}});
+    with_client(&agent.address, TOKEN, async |client| {
+        client.post("/v1/query").json_body(&query).send().await.expect("the query is created");
+    });
     check(&agent, "dns third.query", 0, &["10.0.0.3:80 yes", "10.0.0.1:80 no: the prepared query"]);
     check(&agent, "dns other", 2, &["NXDOMAIN", "nothing of this name"]);
 }
