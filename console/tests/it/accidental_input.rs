@@ -1,5 +1,6 @@
 //! Pasted text, and text typed into the wrong window, must not change a cluster.
 
+use console_ui::actions::forecast::Forecast;
 use console_ui::change_request::{AddressProbe, ProbeResult};
 use console_ui::keymap;
 use console_ui::model::Model;
@@ -7,6 +8,7 @@ use console_ui::msg::{Action, Effect, Msg};
 use console_ui::update::update;
 use crossterm::event::{KeyCode, KeyEvent};
 use shared_cluster::change_request::ChangeRequest;
+use shared_cluster::service_impact::ServiceImpact;
 use shared_events::{Body, MemberEvent, MemberStatus};
 
 use crate::fixture::{self, Scenario};
@@ -34,6 +36,15 @@ fn type_keys(model: &mut Model, text: &str, gap_ms: i64, message: fn(Action) -> 
         };
         let now = shared_time::WallTime::from_micros(start_us + at * gap_ms * 1_000);
         update(model, Msg::Tick { now });
+        // A harmless forecast leaves the guards against accidents as the only lock.
+        for effect in console_ui::update::refresh_derived(model) {
+            if let Effect::Forecast { change, .. } = effect {
+                update(
+                    model,
+                    Msg::Forecast { change, forecast: Box::new(Forecast::Services(ServiceImpact::default())) },
+                );
+            }
+        }
         console_ui::update::refresh_derived(model);
         if let Some(action) = keymap::action(model, KeyEvent::from(code)) {
             effects.extend(update(model, message(action)));

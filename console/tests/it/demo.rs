@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use rustix::process::Signal;
 
 use crate::pseudo_terminal::{Console, Launch, console, eventually};
+use crate::tasks::confirm;
 
 /// The demo's directory.
 fn directory(console: &Console) -> PathBuf {
@@ -220,8 +221,9 @@ fn demo_services_change_status_and_maintenance_is_toggled() {
     console.wait_for_text("script, every 5s, timeout 3s");
     console.press("\tM");
     console.wait_for_text("web-1's own agent answers");
-    console.wait_until_readable();
-    console.press("\r");
+    // It is the last instance of its service.
+    confirm(&console, "type  web-1  to confirm", "\x1b[200~web-1\x1b[201~");
+    confirm(&console, "[ Enable  enter ]", "\r");
     console.wait_for_text("files on web-1 is in maintenance: DNS no longer returns it");
     console.press("\x1b");
     console.wait_until_gone("[ Close  esc ]");

@@ -101,6 +101,8 @@ fn button_names_the_keys_that_work_from_the_focus() {
     let mut scenario = dialog_of_client("M", Some(ServiceImpact::default()));
     assert_shows(&mut scenario, &["[ Enable  tab, enter ]"]);
     scenario.type_text("disk");
+    assert_shows(&mut scenario, &["[ Enable  tab ]"]);
+    assert_eq!(sent(&scenario.press("enter tab")), []);
     assert_shows(&mut scenario, &["[ Enable  enter ]"]);
     assert_eq!(sent(&scenario.press("enter")).len(), 1);
 }

@@ -121,7 +121,7 @@ fn transfer_to_a_failed_server_is_locked() {
     assert_eq!(scenario.press("tab tab enter"), []);
     // The dialog is locked and unlocked while it is open.
     scenario.press("tab space space");
-    assert_shows(&mut scenario, &["(•) srv-2", "[ Transfer  enter ]"]);
+    assert_shows(&mut scenario, &["(•) srv-2", "[ Transfer  tab ]"]);
     let gone = member("srv-2", "172.20.20.11", IDS[1], MemberStatus::Failed);
     scenario.event(60_100, "srv-1", Body::Member(MemberEvent::Failed(gone.into())));
     assert_shows(&mut scenario, &["srv-2 is failed: it cannot lead", "Transfer (locked)"]);

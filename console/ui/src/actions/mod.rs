@@ -276,8 +276,8 @@ pub(crate) trait DialogAction {
     /// Selects the next option of its choice, or toggles its checkbox.
     fn next_choice(&mut self, _model: &Model) {}
 
-    /// Enter in this field confirms it.
-    fn is_sent_from(&self, _field: Field) -> bool {
+    /// Enter in any of its fields confirms it.
+    fn is_sent_from_fields(&self) -> bool {
         false
     }
 

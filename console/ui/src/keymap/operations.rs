@@ -119,7 +119,7 @@ pub(super) const OPERATIONS: &[Binding] = &[
         presses: &[c('m', Action::Mark)],
         help: "mark the row for the next action",
         footer: None,
-        group: Group::Change,
+        group: Group::Look,
         valid: Valid::Reading(KeySet::Filter),
     },
     Binding {

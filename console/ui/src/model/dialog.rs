@@ -180,7 +180,7 @@ impl Form {
             return focus == Field::Do;
         }
         let is_harmless_task = matches!(self.kind(), OperationKind::Task(_)) && !self.needs_words();
-        self.action.get().is_sent_from(focus) || is_harmless_task && focus.is_text()
+        self.action.get().is_sent_from_fields() || is_harmless_task && focus.is_text()
     }
 
     /// Whether `e` opens the editor, and is no letter of a text.

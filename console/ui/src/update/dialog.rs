@@ -229,8 +229,10 @@ fn confirm(model: &mut Model) -> Vec<Effect> {
         Field::Edit => Vec::from_iter(open_editor(model)),
         _ if sends && form.is_unlocked() => send(model),
         Field::Do => Vec::new(),
-        // On a button, letters go to the confirmation.
-        Field::Text(_) if sends && form.needs_words() => input(model, |form, _| form.focus = form.harmless_button()),
+        // Text that was meant for another window lands in this field, so its end must not confirm.
+        field if Some(field) == form.action.get().default_text_field() => {
+            input(model, |form, _| form.focus = form.harmless_button())
+        }
         Field::Text(_) if sends => send(model),
         Field::Text(_) => input(model, |form, _| form.move_focus(1)),
         Field::Choice | Field::Checkbox => next_choice(model),

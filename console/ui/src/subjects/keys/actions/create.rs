@@ -48,7 +48,7 @@ impl DialogAction for CreateKey {
         Some(&mut self.name)
     }
 
-    fn is_sent_from(&self, _field: Field) -> bool {
+    fn is_sent_from_fields(&self) -> bool {
         true
     }
 

@@ -77,7 +77,7 @@ impl DialogAction for Join {
         self.pool = if self.pool == Pool::Lan { Pool::Wan } else { Pool::Lan };
     }
 
-    fn is_sent_from(&self, _field: Field) -> bool {
+    fn is_sent_from_fields(&self) -> bool {
         true
     }
 

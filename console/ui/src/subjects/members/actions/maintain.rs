@@ -115,10 +115,6 @@ impl DialogAction for Maintain {
         self.enables = !self.is_on(model);
     }
 
-    fn is_sent_from(&self, field: Field) -> bool {
-        field == REASON
-    }
-
     fn probe(&self, focus: Field) -> Option<AddressProbe> {
         self.agent.probe(focus)
     }
