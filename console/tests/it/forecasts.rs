@@ -20,6 +20,7 @@ fn outage() -> ServiceImpact {
         healthy: 1,
         healthy_after: 0,
         leaves_only_warnings: false,
+        lost_tags: Vec::new(),
     };
     ServiceImpact { services: vec![loss], ..ServiceImpact::default() }
 }

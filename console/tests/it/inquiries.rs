@@ -132,6 +132,7 @@ fn holders_of_a_permission_are_listed_with_the_deciding_rule() {
     let parts = ["3 of 7", "the service identity web", "builtin/nomad-client"];
     let output = check(&agent, "who-may service:write web --json", 0, &parts);
     assert!(!secrets.iter().any(|secret| output.contains(secret)) && !output.contains(TOKEN));
+    check(&agent, "who-may mesh:write", 1, &["does not evaluate permissions for mesh"]);
     check(&agent, "who-may write", 1, &["type a permission"]);
 
     let found =

@@ -71,6 +71,7 @@ fn services_to_json(impact: &ServiceImpact) -> Value {
             "Instances": loss.instances,
             "Healthy": loss.healthy,
             "HealthyAfter": loss.healthy_after,
+            "LostTags": loss.lost_tags,
             "Severe": loss.is_severe(),
         })
     };

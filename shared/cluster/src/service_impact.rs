@@ -97,6 +97,8 @@ pub struct ServiceLoss {
     pub healthy_after: usize,
     /// The last passing instance is lost, so queries with `passing` find none.
     pub leaves_only_warnings: bool,
+    /// The tags that lose their last healthy instance, and with it their DNS name. In lower case.
+    pub lost_tags: Vec<String>,
 }
 
 impl ServiceLoss {
@@ -111,12 +113,13 @@ impl ServiceLoss {
             healthy,
             healthy_after,
             leaves_only_warnings: passing > 0 && passing_after == 0 && healthy_after > 0,
+            lost_tags: lost_tags(disruptions, instances),
         })
     }
 
-    /// Whether the load on the remaining instances at least doubles, or none of them passes.
+    /// Whether the load on the remaining instances at least doubles, none of them passes, or a tag is lost.
     pub fn is_severe(&self) -> bool {
-        self.healthy_after * 2 <= self.healthy || self.leaves_only_warnings
+        self.healthy_after * 2 <= self.healthy || self.leaves_only_warnings || !self.lost_tags.is_empty()
     }
 
     fn mark(&self) -> Mark {
@@ -128,19 +131,45 @@ impl ServiceLoss {
         match (healthy, left) {
             (1, 0) => t!("{service} loses its last healthy instance", service),
             (_, 0) => t!("{service} loses all {healthy} healthy instances", service, healthy),
+            _ if !self.lost_tags.is_empty() => {
+                let tags = crate::diagnosis::names(self.lost_tags.iter().map(String::as_str));
+                t!(
+                    "{service} keeps {left} of {healthy} healthy instances, but none tagged {tags}",
+                    service,
+                    left,
+                    healthy,
+                    tags
+                )
+            }
             _ if self.leaves_only_warnings => t!("{service} keeps only instances with warnings", service),
             _ => t!("{service} keeps only {left} of {healthy} healthy instances", service, left, healthy),
         }
     }
 }
 
+fn lost_tags(disruptions: &[Disruption], instances: &[ServiceEntry]) -> Vec<String> {
+    let mut by_tag: BTreeMap<String, Vec<&ServiceEntry>> = BTreeMap::new();
+    for instance in instances {
+        for tag in instance.service.tags.iter().flatten() {
+            by_tag.entry(tag.to_ascii_lowercase()).or_default().push(instance);
+        }
+    }
+    by_tag
+        .retain(|_, tagged| matches!(before_and_after(disruptions, tagged.iter().copied(), Health::Warning), (1.., 0)));
+    by_tag.into_keys().collect()
+}
+
 /// Counts the instances whose checks have at least this health: now, and at the worst moment of the action.
-fn before_and_after(disruptions: &[Disruption], instances: &[ServiceEntry], least: Health) -> (usize, usize) {
+fn before_and_after<'a>(
+    disruptions: &[Disruption],
+    instances: impl IntoIterator<Item = &'a ServiceEntry>,
+    least: Health,
+) -> (usize, usize) {
     let is_counted = |it: &&ServiceEntry| it.checks.iter().flatten().all(|it| Health::parse(&it.status) >= least);
     let mut before = 0;
     let mut lost = 0;
     let mut restarted: BTreeMap<&str, usize> = BTreeMap::new();
-    for ServiceEntry { node, service, .. } in instances.iter().filter(is_counted) {
+    for ServiceEntry { node, service, .. } in instances.into_iter().filter(is_counted) {
         before += 1;
         let mut causes = disruptions.iter().filter(|it| it.affects(&node.node, &service.id)).peekable();
         if causes.peek().is_none() {
@@ -380,5 +409,16 @@ mod tests {
             "more locks: 1",
         ];
         assert_eq!(texts(&impact, 1), expected);
+    }
+
+    #[test]
+    fn the_last_healthy_instance_of_a_tag_is_severe() {
+        let mut all = instances("db", "a b c d:critical");
+        for (instance, tag) in all.iter_mut().zip(["primary", "replica", "Replica", "primary"]) {
+            instance.service.tags = Some(vec![tag.into()]);
+        }
+        let loss = |node: &str| ServiceLoss::of(&[NodeLoss(node.into())], &all).unwrap();
+        assert_eq!(loss("a").text(), "db keeps 2 of 3 healthy instances, but none tagged primary");
+        assert!(loss("a").is_severe() && !loss("b").is_severe());
     }
 }

@@ -18,6 +18,8 @@ pub enum InquiryError {
     NoLeader,
     #[error("{}", t!("type a permission such as key:write app/db, or paste the error"))]
     InvalidPermission,
+    #[error("{}", t!("the console does not evaluate permissions for {kind}", kind = .0))]
+    UnevaluatedPermission(&'static str),
     #[error("{}", t!("the rules of {name} are unreadable, or of a later version of Consul", name = .0))]
     UnknownRules(String),
     #[error("{}", t!("{name} needs {usage}, such as {example}", name = .0.name(), usage = .0.usage(), example = .0.example()))]

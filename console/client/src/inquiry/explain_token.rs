@@ -8,7 +8,7 @@ use shared_cluster::mark::Mark;
 use shared_text::t;
 
 use super::InquiryError;
-use super::grants::{Decision, Grant, Resolver, decide};
+use super::grants::{Decision, Grant, Resolver, decide, parse_permission};
 use crate::json;
 
 /// The verdict comes first, with [`Mark::Good`] if the token has the permission.
@@ -18,7 +18,7 @@ pub fn run<'a>(
     question: &'a str,
 ) -> BoxFuture<'a, Result<Vec<(Mark, String)>, InquiryError>> {
     async move {
-        let permission = Permission::parse(question).ok_or(InquiryError::InvalidPermission)?;
+        let permission = parse_permission(question)?;
         let token = json::token(client.get(&format!("/v1/acl/token/{accessor}"))).await?;
         let resolver = Resolver::for_token(client, &token, None).await?;
         explain(&permission, &resolver.grants(&token), resolver.default)

@@ -13,6 +13,16 @@ use shared_text::t;
 use super::InquiryError;
 use super::reader::{own_datacenter, read_all};
 
+/// The kinds of permissions that only Consul's service mesh uses. Parsed rules omit them.
+const OF_MESH: [&str; 4] = ["mesh", "peering", "intention", "identity"];
+
+pub(super) fn parse_permission(text: &str) -> Result<Permission, InquiryError> {
+    Permission::parse(text).ok_or_else(|| {
+        let of_mesh = OF_MESH.into_iter().find(|kind| text.contains(&format!("{kind}:")));
+        of_mesh.map_or(InquiryError::InvalidPermission, InquiryError::UnevaluatedPermission)
+    })
+}
+
 /// A policy or identity of a token.
 #[derive(Clone)]
 pub(super) struct Grant {

@@ -11,13 +11,13 @@ use shared_cluster::mark::Mark;
 use shared_text::t;
 use shared_time::WallTime;
 
-use super::grants::{Decision, Grant, Resolver, decide};
+use super::grants::{Decision, Grant, Resolver, decide, parse_permission};
 use super::reader::{are_acls_off, own_datacenter, read_all};
 use super::{InquiryError, dependents, labelled};
 use crate::json;
 
 pub(super) async fn ask(client: &Client, argument: &str) -> Result<Answer, InquiryError> {
-    let permission = Permission::parse(argument).ok_or(InquiryError::InvalidPermission)?;
+    let permission = parse_permission(argument)?;
     let titles = ["TOKEN", "THROUGH", "RULE"].map(str::to_owned);
     let mut records = match dependents::records(client).await {
         Err(error) if are_acls_off(&error) => {
