@@ -4,7 +4,7 @@
 //! `server.DATACENTER.DOMAIN`. A certificate for the IP address is none, since every client has such a one.
 
 use shared_api::address;
-use shared_client::{Client, Settings};
+use shared_client::{Client, RequiredName, Settings};
 
 use crate::{REQUEST_TIMEOUT, route};
 
@@ -21,8 +21,9 @@ pub(crate) async fn server_name(agent: &Settings) -> Option<String> {
 
 /// Settings with the token, under which every handshake demands `name`. `None` if they would prove nothing.
 pub(crate) fn settings(agent: &Settings, address: &str, name: &str) -> Option<Settings> {
+    let required_name = Some(RequiredName { address: address::gateway(address).to_owned(), name: name.to_owned() });
     // The password is that of a proxy.
-    let settings = Settings { tls_server_name: Some(name.to_owned()), basic_auth: None, ..agent.at(address) };
+    let settings = Settings { required_name, basic_auth: None, ..agent.at(address) };
     can_verify(&settings).then_some(settings)
 }
 
@@ -41,9 +42,13 @@ mod tests {
     #[test]
     fn only_verified_tls_with_a_named_ca_proves_a_server() {
         let agent = Settings { ca_file: Some("ca.pem".into()), ..Settings::default() };
-        let demanded = |agent: &Settings, address| settings(agent, address, "server.fra.consul")?.tls_server_name;
+        let demanded =
+            |agent: &Settings, address| settings(agent, address, "server.fra.consul")?.server_name().map(str::to_owned);
         let https = "https://10.0.0.2:8501";
         assert_eq!(demanded(&agent, https).as_deref(), Some("server.fra.consul"));
+        let proving = settings(&agent, https, "server.fra.consul").expect("TLS with a CA");
+        assert_eq!(proving.at(address::with_node(https, "n3")).server_name(), Some("server.fra.consul"));
+        assert_eq!(proving.at("https://10.0.0.9:8501").server_name(), None, "a client keeps its own name");
         assert_eq!(demanded(&agent, "10.0.0.2:8500"), None);
         assert_eq!(demanded(&Settings::default(), https), None);
         assert_eq!(demanded(&Settings { is_verified: false, ..agent.clone() }, https), None);

@@ -38,6 +38,7 @@ fn shell(invocation: &Invocation, agent: Option<&Settings>) -> Command {
 
 /// Consul's variables for this agent. The inherited ones may belong to another cluster.
 fn connection(agent: Settings, gets_token: bool) -> [(&'static str, Option<OsString>); 11] {
+    let server_name = agent.server_name().map(OsString::from);
     let secret = |value: Option<OsString>| value.filter(|_| gets_token);
     [
         ("CONSUL_HTTP_ADDR", Some(agent.address.into())),
@@ -47,7 +48,7 @@ fn connection(agent: Settings, gets_token: bool) -> [(&'static str, Option<OsStr
         ("CONSUL_CAPATH", agent.ca_path.map(Into::into)),
         ("CONSUL_CLIENT_CERT", agent.client_cert.map(Into::into)),
         ("CONSUL_CLIENT_KEY", agent.client_key.map(Into::into)),
-        ("CONSUL_TLS_SERVER_NAME", agent.tls_server_name.map(Into::into)),
+        ("CONSUL_TLS_SERVER_NAME", server_name),
         ("CONSUL_HTTP_TOKEN", secret(agent.token.map(Into::into))),
         ("CONSUL_HTTP_TOKEN_FILE", secret(agent.token_file.map(Into::into))),
         ("CONSUL_HTTP_AUTH", secret(agent.basic_auth.map(|(user, password)| format!("{user}:{password}").into()))),

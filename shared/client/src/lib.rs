@@ -33,7 +33,7 @@ use reqwest::{Method, StatusCode};
 use scope::Scope;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-pub use settings::{Settings, ca_files, without_port};
+pub use settings::{RequiredName, Settings, ca_files, without_port};
 use shared_api::{address, query};
 use shared_go::url;
 use transport::Transport;

@@ -39,6 +39,15 @@ pub struct Settings {
     pub client_key: Option<PathBuf>,
     /// The name in the agent's certificate, if it differs from the address.
     pub tls_server_name: Option<String>,
+    /// Replaces `tls_server_name` at one address, and not in the copies of these settings for other agents.
+    pub required_name: Option<RequiredName>,
+}
+
+/// The name that the certificate at an address must have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequiredName {
+    pub address: String,
+    pub name: String,
 }
 
 impl fmt::Debug for Settings {
@@ -64,6 +73,7 @@ impl Default for Settings {
             client_cert: None,
             client_key: None,
             tls_server_name: None,
+            required_name: None,
         }
     }
 }
@@ -95,6 +105,7 @@ impl Settings {
             client_cert: path("CONSUL_CLIENT_CERT"),
             client_key: path("CONSUL_CLIENT_KEY"),
             tls_server_name: text("CONSUL_TLS_SERVER_NAME"),
+            required_name: None,
         }
     }
 
@@ -139,9 +150,10 @@ impl Settings {
         Ok((scheme, if is_port { format!("127.0.0.1{authority}") } else { authority.to_owned() }))
     }
 
-    /// The host of `tls_server_name`. Consul: it may have a port.
-    pub(super) fn server_name(&self) -> Option<&str> {
-        self.tls_server_name.as_deref().map(without_port)
+    /// The name that the certificate must have, if not the host. Consul: `tls_server_name` may have a port.
+    pub fn server_name(&self) -> Option<&str> {
+        let required = self.required_name.as_ref().filter(|it| it.address == address::gateway(&self.address));
+        required.map(|it| it.name.as_str()).or(self.tls_server_name.as_deref().map(without_port))
     }
 
     /// The token to send: from the token file if that has one.
