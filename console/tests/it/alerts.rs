@@ -2,6 +2,7 @@
 
 use console_ui::alerts::{Alerts, Channel};
 use console_ui::connection::ConnectionError;
+use console_ui::polled::Polled;
 use shared_events::{Body, MemberEvent, MemberStatus};
 
 use crate::fixture::{self, IDS, Scenario, member, shop_checks};
@@ -53,9 +54,20 @@ fn the_quorum_alerts_at_each_step_down() {
     let mut watched = Watched::new(fixture::healthy(), &[Channel::Osc9]);
     let failed = MemberEvent::Failed(member("srv-3", "172.20.20.12", IDS[2], MemberStatus::Failed).into());
     watched.scenario.event(watched.ms, "srv-1", Body::Member(failed));
-    watched.check(9, &["dc1: the quorum is at risk: no further server may fail"]);
+    watched.check(3, &[]);
     watched.scenario.lost(watched.ms, ConnectionError::Refused, 1, watched.ms);
+    // Only the first step has lasted so far.
+    watched.check(1, &["dc1: the quorum is at risk: no further server may fail"]);
     watched.check(9, &["dc1: no agent answers"]);
+}
+
+#[test]
+fn a_service_alerts_when_its_last_instance_vanishes() {
+    let mut watched = Watched::new(fixture::shop(), &[Channel::Bell]);
+    let others = watched.scenario.model.cluster.services.names().filter(|name| *name != "payments-api");
+    let others = others.map(|name| (name.to_owned(), Vec::new())).collect();
+    watched.scenario.polled(watched.ms, Polled::Services(others));
+    watched.check(9, &["dc1: no healthy instance of payments-api"]);
 }
 
 #[test]

@@ -13,6 +13,7 @@ use crate::model::Model;
 use crate::model::place::StatusMessage;
 use crate::msg::CatalogWatch;
 use crate::subjects::services::catalog;
+use crate::subjects::services::state::Service;
 
 /// A transfer of the leadership, or a switch to another agent, is over sooner.
 const LASTING_US: u64 = 3_000_000;
@@ -71,27 +72,31 @@ enum QuorumState {
 #[derive(Debug)]
 struct Debounced<T> {
     value: Option<T>,
-    differs_since: Option<WallTime>,
+    /// The value that has been reached or passed without a break, and since when.
+    pending: Option<(T, WallTime)>,
 }
 
 impl<T> Default for Debounced<T> {
     fn default() -> Self {
-        Self { value: None, differs_since: None }
+        Self { value: None, pending: None }
     }
 }
 
 impl<T: Copy + Ord> Debounced<T> {
     /// Returns whether the value has risen. Its first one is no change.
     fn rises(&mut self, current: T, now: WallTime) -> bool {
-        if self.value == Some(current) {
-            self.differs_since = None;
+        let pending = self.pending.take();
+        let (reached, since) = match (self.value, pending) {
+            (Some(value), _) if value == current => return false,
+            (Some(value), Some((reached, since))) if reached.min(current) > value => (reached.min(current), since),
+            (_, Some((reached, since))) if reached == current => (reached, since),
+            _ => (current, now),
+        };
+        if now.micros_since(since) < LASTING_US {
+            self.pending = Some((reached, since));
             return false;
         }
-        if now.micros_since(*self.differs_since.get_or_insert(now)) < LASTING_US {
-            return false;
-        }
-        self.differs_since = None;
-        self.value.replace(current).is_some_and(|before| current > before)
+        self.value.replace(reached).is_some_and(|before| reached > before)
     }
 }
 
@@ -124,17 +129,29 @@ impl Alerts {
         if !is_on(model, Topic::Quorum) || !model.cluster.has_data() {
             return None;
         }
-        let (state, text) = match model.cluster.verdict() {
-            _ if !model.has_live_verdict() => (QuorumState::OutOfSight, t!("no agent answers")),
-            Verdict::Waiting => return None,
-            Verdict::Ok(_) | Verdict::Unclear(_) => (QuorumState::Well, ""),
-            Verdict::NoSpare(_) => (QuorumState::AtRisk, t!("the quorum is at risk: no further server may fail")),
-            Verdict::Unseen { .. } | Verdict::NotInRaft => (QuorumState::OutOfSight, t!("no leader is in sight")),
+        let state = match model.cluster.verdict() {
+            _ if !model.has_live_verdict() => QuorumState::OutOfSight,
+            Verdict::Waiting => self.quorum.value?,
+            // A server that returns has an unknown vote at first, which does not end the risk.
+            Verdict::Unclear(_) if self.quorum.value == Some(QuorumState::AtRisk) => QuorumState::AtRisk,
+            Verdict::Ok(_) | Verdict::Unclear(_) => QuorumState::Well,
+            Verdict::NoSpare(_) => QuorumState::AtRisk,
+            Verdict::Unseen { .. } | Verdict::NotInRaft => QuorumState::OutOfSight,
             Verdict::NoQuorum { .. } | Verdict::NoLeader { .. } | Verdict::Unconfirmed(_) | Verdict::Forming { .. } => {
-                (QuorumState::NoWrites, t!("no leader, writes fail"))
+                QuorumState::NoWrites
             }
         };
-        self.quorum.rises(state, model.now).then(|| text.to_owned())
+        if !self.quorum.rises(state, model.now) {
+            return None;
+        }
+        let text = match self.quorum.value? {
+            QuorumState::Well => return None,
+            QuorumState::AtRisk => t!("the quorum is at risk: no further server may fail"),
+            QuorumState::OutOfSight if model.has_live_verdict() => t!("no leader is in sight"),
+            QuorumState::OutOfSight => t!("no agent answers"),
+            QuorumState::NoWrites => t!("no leader, writes fail"),
+        };
+        Some(text.to_owned())
     }
 
     fn of_services(&mut self, model: &mut Model) -> Option<String> {
@@ -143,11 +160,15 @@ impl Alerts {
         }
         model.cluster.services.count_instances(&model.cluster.checks);
         let services = &model.cluster.services;
-        self.services.retain(|name, _| services.find(name).is_some());
+        // A service that has left the catalog with its last instance stays until that is told.
+        self.services.retain(|name, is_down| is_down.value == Some(false) || services.find(name).is_some());
+        for name in services.names() {
+            self.services.entry(name.to_owned()).or_default();
+        }
         let mut down = Vec::new();
-        for service in services.rows() {
-            if self.services.entry(service.name.clone()).or_default().rises(service.is_down(), model.now) {
-                down.push(service.name.as_str());
+        for (name, is_down) in &mut self.services {
+            if is_down.rises(services.find(name).is_none_or(Service::is_down), model.now) {
+                down.push(name.as_str());
             }
         }
         (!down.is_empty()).then(|| t!("no healthy instance of {services}", services = names(down.into_iter())))
