@@ -66,6 +66,17 @@ fn a_command_is_refused_in_a_burst_on_other_rows_and_in_a_read_only_console() {
 }
 
 #[test]
+fn the_token_does_not_go_with_an_address_that_only_the_console_understands() {
+    for address in ["ssh://ops@10.0.0.1", "10.0.0.1:8500?dc=far"] {
+        let mut scenario = on_member("web-9", "true");
+        scenario.model.setup.preferences.commands[0].gets_token = true;
+        scenario.model.cluster.agents[0].address = address.into();
+        assert_eq!(scenario.press("C-o"), []);
+        assert_shows(&mut scenario, &["would misread the address"]);
+    }
+}
+
+#[test]
 fn a_command_has_the_terminal_and_gets_the_token_only_on_request() {
     let agent = DevAgent::start("");
     let directory = agent.directory.path();

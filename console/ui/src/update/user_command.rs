@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 
+use shared_api::address;
 use shared_cluster::mark::Mark;
 use shared_events::Pool;
 use shared_text::{format, t};
@@ -41,6 +42,13 @@ pub(super) fn start(model: &mut Model, at: usize) -> Vec<Effect> {
     if let Some(refusal) = command.refusal(model) {
         return dialog::reject(model, format!("{name} {refusal}"));
     }
+    let agent = task::agent_with_token(model);
+    let address = model.cluster.agents.get(usize::from(agent.0)).map_or("", |agent| &agent.address);
+    let is_known_to_consul = !address::is_ssh(address) && address::gateway(address) == address;
+    if command.gets_token && !is_known_to_consul {
+        let text = t!("{name} was not run: Consul's tools would misread the address {address}", name, address);
+        return dialog::reject(model, text);
+    }
     let Some(mut variables) = variables(model) else {
         return dialog::reject(model, t!("{name} needs a selected row", name));
     };
@@ -52,7 +60,7 @@ pub(super) fn start(model: &mut Model, at: usize) -> Vec<Effect> {
         }
     }
     variables.retain(|_, value| fault(value).is_none());
-    vec![Effect::RunCommand(Invocation { command, variables, agent: task::agent_with_token(model) })]
+    vec![Effect::RunCommand(Invocation { command, variables, agent })]
 }
 
 /// Reports the exit code of a command, or why it did not start.
