@@ -79,6 +79,9 @@ fn the_election_after_the_death_of_the_agent_in_use_is_seen() {
     assert_hides(&mut scenario, &["DISCONNECTED", "o recovery"]);
     round(&mut scenario, 104_000, OTHERS, Some(2), OTHERS);
     assert_shows(&mut scenario, &["2/2 up", "was 3 servers, is 2"]);
+    scenario.press("3");
+    let narrow = scenario.screen(80, 24);
+    assert!(narrow.contains("can lose 0 ★ srv-3") && narrow.contains("srv-3 became leader"), "{narrow}");
     round(&mut scenario, 105_000, &[], None, ALL);
     assert_shows(&mut scenario, &["DISCONNECTED"]);
 }

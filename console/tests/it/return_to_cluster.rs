@@ -2,6 +2,7 @@
 
 use crate::dev_agent::{DevAgent, TOKEN};
 use crate::pseudo_terminal::Launch;
+use crate::tasks::{close_after, confirm};
 
 #[test]
 fn the_undo_stays_with_its_cluster() {
@@ -18,11 +19,6 @@ fn the_undo_stays_with_its_cluster() {
         console.press(keys);
         console.wait_for_text(text);
     };
-    let confirm = |value: &str| {
-        console.wait_until_readable();
-        press_until("y", "[ Close  esc ]");
-        crate::pseudo_terminal::eventually("the write", || near.value("flag").as_deref() == Some(value));
-    };
     let open_keys = |name: &str| {
         press_until(&format!(":context {name}"), &format!("▸ context {name}"));
         press_until("\r", &format!("{name}: dc1"));
@@ -31,13 +27,14 @@ fn the_undo_stays_with_its_cluster() {
     };
     console.wait_for_text("QUORUM OK");
     press_until("8", "before");
-    press_until("e", "Write  y");
-    confirm("after");
-    console.press("\x1b");
-    console.wait_until_gone("[ Close  esc ]");
+    console.press("e");
+    confirm(&console, "[ Write  enter ]", "\r");
+    close_after(&console, "● written");
     open_keys("far");
     press_until("U", "no key was changed here");
     open_keys("near");
-    press_until("U", "Undo  y");
-    confirm("before");
+    console.press("U");
+    confirm(&console, "[ Undo  y ]", "y");
+    close_after(&console, "is as it was before");
+    assert_eq!(near.value("flag").as_deref(), Some("before"));
 }

@@ -10,6 +10,7 @@ use shared_text::{fill, format, t};
 use super::Scene;
 use crate::connection::{ConnectionError, ConnectionState};
 use crate::model::discovery::{self, Discover};
+use crate::model::panes::Layout;
 use crate::subjects::raft::short_names;
 use crate::text_width;
 use crate::theme::Part;
@@ -72,11 +73,13 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
     } else {
         t!("connect to another server (--addr)")
     };
+    // With the screen below dimmed, the name of the leader must fit. The Overview lists the lost voters too.
+    let needs_room = !model.cluster.is_live() && model.layout() != Layout::Wide;
     let facts = Facts {
         verdict: model.cluster.verdict(),
         raft: &model.cluster.raft,
         servers: &model.cluster.servers,
-        lost_voters: model.cluster.raft.lost_voters.as_ref(),
+        lost_voters: model.cluster.raft.lost_voters.as_ref().filter(|_| !needs_room),
         here: model.cluster.agent_node(),
         advice: Some(advice),
         now: model.now,

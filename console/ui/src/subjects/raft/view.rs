@@ -8,9 +8,9 @@ use shared_cluster::wording;
 use shared_text::{format, t};
 
 use super::kind::REPLICATION;
-use super::short_names;
 use super::state::Raft;
 use super::timeline::{TimelineView, Window};
+use super::{public_status, short_names};
 use crate::model::panes;
 use crate::msg::Screen;
 use crate::subjects::elections::kind::ELECTIONS;
@@ -196,13 +196,16 @@ pub(crate) fn elections(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let focused = scene.focused(&ELECTIONS);
     let elections = &model.cluster.raft.elections;
     let wins = model.cluster.raft.timeline.wins();
-    let count = if elections.is_empty() { wins.len() } else { elections.len() };
+    // Without a token, the servers name a new leader but neither its term nor its votes.
+    let misses_newest = public_status::is_only_source(model) && wins.last().is_some_and(|win| win.term.is_none());
+    let shows_wins = misses_newest || elections.is_empty() && !wins.is_empty();
+    let count = if shows_wins { wins.len() } else { elections.len() };
     let mut title =
         vec![piece(t!("Elections"), theme.part(Part::Strong)), piece(format!(" {count}"), theme.part(Part::Text))];
     title.extend(list::order(scene, &ELECTIONS));
     let hint = t!("- no answer   ? unknown");
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
-    if elections.is_empty() && !wins.is_empty() {
+    if shows_wins {
         return leader_changes(scene, inner, buf);
     }
     if elections.is_empty() {
