@@ -127,6 +127,15 @@ fn forecast_is_read_again_while_the_dialog_is_open() {
 }
 
 #[test]
+fn old_forecast_confirms_nothing() {
+    let mut scenario = dialog_of_client("L", Some(ServiceImpact::default()));
+    assert_shows(&mut scenario, &["[ Leave  y ]"]);
+    scenario.impact = None;
+    scenario.tick(90_000);
+    assert_eq!(sent(&scenario.press("y")), []);
+}
+
+#[test]
 fn dialog_and_overlay_ask_for_the_joint_effect() {
     for key in ["L", "i"] {
         let mut scenario = marked(&["db-1", "srv-2"]);
@@ -184,7 +193,7 @@ fn next_node_is_drained_when_the_one_before_is_in_maintenance() {
 }
 
 #[test]
-fn sequence_ends_at_a_failure_a_stop_or_a_long_pause() {
+fn sequence_ends_at_a_failure_a_stop_a_worse_effect_or_a_long_pause() {
     let check = |interrupt: fn(&mut Scenario), ms, why| {
         let mut scenario = draining();
         interrupt(&mut scenario);
@@ -194,6 +203,7 @@ fn sequence_ends_at_a_failure_a_stop_or_a_long_pause() {
     };
     check(|it| send_response(it, 60_100, 0, Response::NotSent("closed".into())), 60_200, "has not succeeded");
     check(|it| drop(it.press("s")), 60_200, "stopped by you");
+    check(|it| it.impact = Some(outage()), 60_200, "its effect is worse now");
     check(|_| {}, 200_000, "more than a minute ago");
 }
 

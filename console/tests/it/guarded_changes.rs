@@ -153,6 +153,8 @@ fn concurrent_change_of_a_policy_is_merged_and_not_overwritten() {
     operator.press("e");
     assert_eq!(operator.editor, READ);
     operator.save_in_editor(WRITE);
+    operator.press("esc");
+    operator.sees(&["esc again discards it"]);
     operator.sees(&["- operator = \"read\"", "+ operator = \"write\""]);
     let theirs = "acl = \"read\"\n";
     operator.put(&path, &json!({"Name": "ops", "Rules": theirs, "Description": "theirs", "Datacenters": ["dc1"]}));
@@ -179,7 +181,7 @@ fn secret_of_a_new_token_is_shown_once_on_request() {
     operator.fill("deploy", "tab");
     operator.fill("service:web builtin/dns x", "end");
     operator.sees(&["x is no policy, role, identity or template", "Create (locked)"]);
-    operator.press("bs tab tab y enter");
+    operator.press("bs tab tab y enter esc");
     let token = operator.tokens("deploy").remove(0);
     assert_eq!(token["ServiceIdentities"], json!([{"ServiceName": "web"}]));
     assert_eq!(token["TemplatedPolicies"][0]["TemplateName"], "builtin/dns");
@@ -272,6 +274,12 @@ fn folder_is_counted_deleted_and_restored_without_touching_later_writes() {
     operator.agent.put("kv/app/69", "theirs");
     operator.fill("72", "enter");
     operator.sees(&["64 of 72 keys were deleted"]);
+    // The second attempt adds to the undo, and one that deletes nothing leaves it.
+    operator.press("esc X");
+    operator.fill("8", "enter esc G m X");
+    operator.agent.put("kv/apples", "theirs");
+    operator.press("y");
+    operator.sees(&["nothing was deleted"]);
     operator.press("esc U y");
     assert_eq!(["app/01", "app/69"].map(|key| operator.agent.value(key)), [Some("old".into()), Some("theirs".into())]);
 }

@@ -45,6 +45,7 @@ pub enum Job {
         from: String,
         file: String,
     },
+    /// An outcome with only [`Mark::Failed`] leaves the previous undo in place.
     #[serde(skip)]
     DeleteKeys(Arc<KeyDeletion>),
     #[serde(skip)]
@@ -128,6 +129,8 @@ pub struct KeyDeletion {
     pub locked: Vec<String>,
     /// The agent says that ACLs hide keys.
     pub is_filtered: bool,
+    /// It has stopped halfway.
+    pub is_interrupted: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use console_ui::job::KeyDeletion;
+use console_ui::job::{KeyDeletion, Outcome};
 use console_ui::subjects::keys::restore::query::{CasWrite, Selection};
 use shared_api::kv::KvPair;
 use shared_api::query::FILTERED_BY_ACLS;
 use shared_client::{Answer, Client};
+use shared_cluster::mark::Mark;
 use shared_text::t;
 
-use super::{CHANGE_TIMEOUT, JobError};
+use super::{CHANGE_TIMEOUT, JobError, one_by_one};
 use crate::backup_restore::{Interruption, Verb, apply_all};
 use crate::request_error::decode_error;
 use crate::restore;
@@ -90,29 +91,33 @@ pub(super) async fn find(client: &Client, names: &[String]) -> Result<KeyDeletio
     Ok(deletion)
 }
 
-/// Deletes exactly the versions that the undo holds; without one, all that the folders have now.
-pub(super) async fn run(client: &Client, deletion: &KeyDeletion) -> Result<String, JobError> {
+/// Deletes exactly the versions that the undo holds.
+pub(super) async fn run(client: &Client, deletion: &KeyDeletion) -> Result<Outcome, JobError> {
     let count = deletion.count;
-    let Some(keys) = &deletion.keys else {
-        for (done, name) in deletion.names.iter().enumerate() {
-            let request = client.delete(&path(name)?).query_some("recurse", is_folder(name).then_some(""));
-            if let Err(error) = request.within(CHANGE_TIMEOUT).send().await.map_err(JobError::from) {
-                return Err(JobError::Refused(t!(
-                    "{name}: {error}; rows deleted before it: {done}",
-                    name,
-                    error,
-                    done
-                )));
-            }
-        }
-        return Ok(t!("deleted").to_owned());
+    let Some(keys) = &deletion.keys else { return run_without_undo(client, deletion).await };
+    let Err(Interruption { done, maybe, error }) = apply_all(client, Verb::Delete, keys).await else {
+        return Ok(vec![(Mark::Good, t!("keys deleted: {count}; U restores them", count))]);
     };
-    if let Err(Interruption { done, maybe, error }) = apply_all(client, Verb::Delete, keys).await {
-        let text =
-            t!("{done} of {count} keys were deleted{maybe}; U restores them. {error}", done, count, maybe, error);
-        return Err(JobError::Refused(text));
+    if done == 0 && maybe.is_empty() {
+        return Err(JobError::Refused(t!("nothing was deleted: {error}", error)));
     }
-    Ok(t!("keys deleted: {count}; U restores them", count))
+    let partly = t!("{done} of {count} keys were deleted{maybe}; U restores them", done, count, maybe);
+    Ok(vec![(Mark::Failed, error.to_string()), (Mark::Warning, partly)])
+}
+
+/// Deletes whole folders, if they still have the number of keys that was confirmed.
+async fn run_without_undo(client: &Client, deletion: &KeyDeletion) -> Result<Outcome, JobError> {
+    let count = list(client, &deletion.names).await?.0.len();
+    if count != deletion.count {
+        return Err(JobError::Refused(t!("nothing was deleted: there are {count} keys now", count)));
+    }
+    Ok(one_by_one(deletion.names.iter().map(|name| (name.clone(), delete_whole(client, name))).collect()).await)
+}
+
+async fn delete_whole(client: &Client, name: &str) -> Result<&'static str, JobError> {
+    let request = client.delete(&path(name)?).query_some("recurse", is_folder(name).then_some(""));
+    request.within(CHANGE_TIMEOUT).send().await?;
+    Ok(t!("deleted"))
 }
 
 pub(super) async fn undo(client: &Client, deletion: &KeyDeletion) -> Result<String, JobError> {

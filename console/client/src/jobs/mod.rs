@@ -114,7 +114,7 @@ async fn try_run(
         }
         Job::CopyKeys { from, to, removes } => good(keys::copy(&client, &from, &to, removes).await?),
         Job::ExportKeys { from, file } => good(keys::export(&client, &from, &file).await?),
-        Job::DeleteKeys(deletion) => good(key_deletion::run(&client, &deletion).await?),
+        Job::DeleteKeys(deletion) => key_deletion::run(&client, &deletion).await?,
         Job::Undo(Undoable::Deletion(deletion)) => good(key_deletion::undo(&client, &deletion).await?),
         Job::Undo(Undoable::Change(change)) => good(keys::undo(&client, change).await?),
         Job::Restore(preview) => good(crate::restore::run(&client, &preview).await?),

@@ -16,6 +16,12 @@ use crate::model::Model;
 
 /// The names that are listed for each kind of effect. The others are counted.
 const NAMED_MAX: usize = 12;
+/// A forecast is read again after this time, since a dialog can stay open for long.
+const PERIOD_US: u64 = 10_000_000;
+/// Finding the locks of a session takes a read of all keys.
+const PERIOD_WITH_SESSIONS_US: u64 = 60_000_000;
+/// A result stands for this long after its period, while the next one is read.
+const GRACE_US: u64 = 15_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
@@ -62,15 +68,32 @@ impl Forecast {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reading {
     pub(crate) change: Change,
-    /// The last result, which stands while the next one is read.
-    pub(crate) result: Option<Forecast>,
-    /// `None` while the client reads.
-    pub(crate) answered_at: Option<WallTime>,
+    /// The last result, and the time of its arrival.
+    pub(crate) result: Option<(Forecast, WallTime)>,
+    /// The client reads the next result.
+    pub(crate) is_pending: bool,
+}
+
+impl Reading {
+    /// The time since the end of the result's period, if that has ended.
+    pub(crate) fn overdue_us(&self, now: WallTime) -> Option<u64> {
+        let (forecast, at) = self.result.as_ref()?;
+        let period_us = match forecast {
+            // A deletion checks that the keys are as they were shown.
+            Forecast::Keys(_) => return None,
+            Forecast::Services(impact) if impact.sessions > 0 => PERIOD_WITH_SESSIONS_US,
+            _ => PERIOD_US,
+        };
+        now.micros_since(*at).checked_sub(period_us)
+    }
 }
 
 impl Model {
+    /// An old result, as after a suspension, counts as none.
     pub(crate) fn forecast_of(&self, change: &Change) -> Option<&Forecast> {
-        self.cluster.forecast.as_ref().filter(|reading| reading.change == *change)?.result.as_ref()
+        let reading = self.cluster.forecast.as_ref().filter(|reading| reading.change == *change)?;
+        let is_current = reading.overdue_us(self.now).is_none_or(|us| us < GRACE_US);
+        reading.result.as_ref().filter(|_| is_current).map(|(forecast, _)| forecast)
     }
 }
 

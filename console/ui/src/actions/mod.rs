@@ -291,6 +291,11 @@ pub(crate) trait DialogAction {
         None
     }
 
+    /// It holds the only copy of an edited text.
+    fn has_edit(&self) -> bool {
+        false
+    }
+
     /// Takes the text from the editor.
     fn set_document(&mut self, _model: &mut Model, _text: String) {}
 

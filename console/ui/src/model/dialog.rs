@@ -26,12 +26,31 @@ pub enum Dialog {
     Running(TaskDialog),
 }
 
+impl Dialog {
+    /// Names what closing would lose, the first time that it is tried.
+    pub(crate) fn take_warning(&mut self, has_task_failed: bool) -> Option<&'static str> {
+        let edit = t!("your edit is not written: esc again discards it");
+        let (warning, was_warned) = match self {
+            Self::Asking(form) if form.action.get().has_edit() => (edit, &mut form.was_warned),
+            Self::Running(task) if task.has_unread_secret() => {
+                (t!("you have not seen the secret: esc again forgets it"), &mut task.was_warned)
+            }
+            Self::Running(task) if has_task_failed && task.retry().is_some_and(|it| it.get().has_edit()) => {
+                (edit, &mut task.was_warned)
+            }
+            _ => return None,
+        };
+        (!std::mem::replace(was_warned, true)).then_some(warning)
+    }
+}
+
 /// The part of a task that ends with its dialog.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TaskDialog {
     /// `None` if the dialog was opened again.
     pub(crate) action: Option<Box<AnyAction>>,
     pub(crate) secret: Option<(NewSecret, Disclosure)>,
+    pub(crate) was_warned: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,6 +140,7 @@ pub struct Form {
     awaits_forecast: bool,
     /// The editor opens as soon as the document is known.
     pub(crate) is_editor_due: bool,
+    was_warned: bool,
 }
 
 impl Form {
@@ -134,6 +154,7 @@ impl Form {
             confirmation: required(model, action.get()),
             awaits_forecast: awaits_forecast(model, action.get()),
             is_editor_due: false,
+            was_warned: false,
             is_worse: false,
             action,
         }
@@ -227,10 +248,10 @@ impl Form {
     /// sends the request.
     pub fn is_unlocked(&self) -> bool {
         let is_confirmed = match &self.confirmation {
-            Confirmation::Enter | Confirmation::Yes => !self.awaits_forecast,
+            Confirmation::Enter | Confirmation::Yes => true,
             Confirmation::Words(words) => self.typed_confirmation.value() == words,
         };
-        is_confirmed && self.blocked_reason.is_none() && self.action.get().has_target()
+        is_confirmed && !self.awaits_forecast && self.blocked_reason.is_none() && self.action.get().has_target()
     }
 
     /// Moves the focus to the action once the words are complete, and away from it while they are not.
@@ -262,7 +283,10 @@ impl Form {
             self.unread_since = model.now;
             self.require(confirmation);
         }
-        self.awaits_forecast = awaits_forecast(model, self.action.get());
+        let was_waiting = std::mem::replace(&mut self.awaits_forecast, awaits_forecast(model, self.action.get()));
+        if was_waiting && !self.awaits_forecast {
+            self.follow_typed_words(self.focus);
+        }
     }
 
     /// Sets the required confirmation, and clears the input.

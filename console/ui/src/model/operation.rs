@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
+use shared_cluster::service_impact::{ServiceImpact, ServiceLoss};
 use shared_text::t;
 use shared_time::WallTime;
 
@@ -57,10 +58,29 @@ pub struct Operation {
 }
 
 /// The circumstances for which a sequence of operations was confirmed.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Consent {
     pub(crate) datacenter: Option<String>,
     pub(crate) may_lose_quorum: bool,
+    pub(crate) is_severe: bool,
+    /// The services whose last healthy instance may go.
+    pub(crate) outages: Vec<String>,
+}
+
+impl Consent {
+    pub(crate) fn accept(&mut self, impact: &ServiceImpact) {
+        self.is_severe = impact.is_severe();
+        self.outages = outages(impact).map(|loss| loss.service.clone()).collect();
+    }
+
+    pub(crate) fn covers(&self, impact: &ServiceImpact) -> bool {
+        let has_new_outage = outages(impact).any(|loss| !self.outages.contains(&loss.service));
+        !has_new_outage && (self.is_severe || !impact.is_severe())
+    }
+}
+
+fn outages(impact: &ServiceImpact) -> impl Iterator<Item = &ServiceLoss> {
+    impact.services.iter().filter(|loss| loss.healthy > 0 && loss.healthy_after == 0)
 }
 
 impl Operation {

@@ -240,6 +240,12 @@ fn confirm(model: &mut Model) -> Vec<Effect> {
 }
 
 pub(super) fn close(model: &mut Model) {
+    let has_failed =
+        model.cluster.task.as_ref().is_some_and(|run| matches!(run.state, TaskState::Ended { has_failed: true, .. }));
+    if let Some(warning) = model.place.dialog.as_mut().and_then(|dialog| dialog.take_warning(has_failed)) {
+        reject(model, warning.to_owned());
+        return;
+    }
     match model.place.dialog.take() {
         Some(Dialog::Asking(form)) => form.action.get().cancel(model),
         Some(Dialog::Sent(ids)) => {
@@ -271,12 +277,15 @@ fn send(model: &mut Model) -> Vec<Effect> {
     actions::definition(action.get().kind()).marks.clear(model);
     if let OperationKind::Task(task) = action.get().kind() {
         model.cluster.task = Some(TaskRun::new(task, None));
-        set(model, Some(Dialog::Running(TaskDialog { action: Some(Box::new(action.clone())), secret: None })));
+        set(
+            model,
+            Some(Dialog::Running(TaskDialog { action: Some(Box::new(action.clone())), ..TaskDialog::default() })),
+        );
     }
     let first = model.cluster.operations.next_id();
     match plan {
         Plan::Sequence(parts) => {
-            let effect = sequence::begin(model, &parts, &confirmation);
+            let effect = sequence::begin(model, &action, &parts, &confirmation);
             set(model, Some(Dialog::Sent(first..model.cluster.operations.next_id())));
             Vec::from_iter(effect)
         }

@@ -9,6 +9,7 @@ use shared_events::Level;
 use shared_text::t;
 
 use super::operation;
+use crate::actions::forecast::{Change, Forecast};
 use crate::actions::progress::FOLLOW_US;
 use crate::actions::{AnyAction, Plan};
 use crate::model::Model;
@@ -17,9 +18,21 @@ use crate::msg::Effect;
 use crate::subjects::events::state::{Kind, NewEntry};
 
 /// Queues all, and sends the first.
-pub(super) fn begin(model: &mut Model, actions: &[AnyAction], given: &Confirmation) -> Option<Effect> {
+pub(super) fn begin(
+    model: &mut Model,
+    batch: &AnyAction,
+    actions: &[AnyAction],
+    given: &Confirmation,
+) -> Option<Effect> {
     let first = model.cluster.operations.next_id();
-    let consent = Consent { datacenter: model.cluster.datacenter.clone(), may_lose_quorum: loses_quorum(given) };
+    let mut consent = Consent {
+        datacenter: model.cluster.datacenter.clone(),
+        may_lose_quorum: loses_quorum(given),
+        ..Consent::default()
+    };
+    if let Some(Forecast::Services(impact)) = batch.get().change(model).and_then(|change| model.forecast_of(&change)) {
+        consent.accept(impact);
+    }
     for action in actions {
         let Plan::Send(delivery) = action.get().plan(model)? else { return None };
         let operation = operation::unsent(model, action, delivery.requests.first()?);
@@ -32,6 +45,22 @@ pub(super) fn begin(model: &mut Model, actions: &[AnyAction], given: &Confirmati
 pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
     let queued: Vec<u64> = model.cluster.operations.iter().filter(|it| it.queued.is_some()).map(|it| it.id).collect();
     queued.into_iter().filter_map(|id| take_turn(model, id)).collect()
+}
+
+/// The change of the operation whose turn has come. It waits for a new forecast.
+pub(super) fn next_change(model: &Model) -> Option<Change> {
+    let operations = &model.cluster.operations;
+    let mut pairs = operations.iter().zip(operations.iter().skip(1));
+    let (_, next) = pairs.find(|(before, next)| before.finished.is_some() && next.queued.is_some())?;
+    next.action.get().change(model)
+}
+
+/// Whether the effect on services is one that was confirmed; `None` while it is read.
+fn is_effect_confirmed(model: &Model, id: u64) -> Option<bool> {
+    let operation = model.cluster.operations.find(id)?;
+    let consent = operation.queued.as_ref()?;
+    let Some(change) = operation.action.get().change(model) else { return Some(true) };
+    Some(matches!(model.forecast_of(&change)?, Forecast::Services(impact) if consent.covers(impact)))
 }
 
 pub(super) fn stop(model: &mut Model, ids: Range<u64>) {
@@ -54,6 +83,8 @@ fn take_turn(model: &mut Model, id: u64) -> Option<Effect> {
         give_up(model, id, t!("the change before it has not succeeded"));
     } else if !is_recent {
         give_up(model, id, t!("the change before it was more than a minute ago"));
+    } else if !is_effect_confirmed(model, id)? {
+        give_up(model, id, t!("its effect is worse now than the one that you confirmed"));
     } else {
         return send(model, id);
     }

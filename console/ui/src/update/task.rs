@@ -16,6 +16,7 @@ use crate::model::task::TaskState;
 use crate::model::{Model, process};
 use crate::msg::Effect;
 use crate::subjects::events::state::{Kind, NewEntry};
+use crate::subjects::keys::actions::delete_many;
 
 /// A rolling restart has no first job: [`advance`] looks at the cluster first.
 pub(super) fn restart(model: &mut Model, rollout: Rollout) -> Vec<Effect> {
@@ -80,6 +81,10 @@ pub(super) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> boo
         return true;
     }
     let has_failed = outcome.iter().any(|(mark, _)| *mark == Mark::Failed);
+    let has_effect = outcome.iter().any(|(mark, _)| *mark != Mark::Failed);
+    if has_effect && let Some(TaskState::Running(Job::DeleteKeys(deletion))) = &state {
+        delete_many::keep_for_undo(model, deletion, has_failed);
+    }
     outcome.into_iter().for_each(|(mark, text)| step(model, mark, text));
     match state {
         _ if has_failed => end(model, true),

@@ -117,6 +117,10 @@ impl DialogAction for WritePolicy {
         self.has_target().then(|| Document { name: "policy.hcl".to_owned(), text })
     }
 
+    fn has_edit(&self) -> bool {
+        self.rules != self.base.rules
+    }
+
     fn set_document(&mut self, _model: &mut Model, text: String) {
         if let Some(theirs) = self.theirs.take() {
             self.rebase(&theirs);

@@ -1,5 +1,6 @@
 //! Deletes folders, or several keys. The dialog unlocks when they are counted.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use shared_cluster::change_request::key_argument;
@@ -83,11 +84,28 @@ impl DialogAction for DeleteKeys {
     fn plan(&self, _model: &Model) -> Option<Plan> {
         Some(Plan::Run(Job::DeleteKeys(self.deletion.clone()?)))
     }
+}
 
-    /// A deletion that stops halfway needs the undo too.
-    fn begin(&mut self, model: &mut Model) {
-        model.cluster.keys.undo = self.deletion.clone().filter(|it| it.keys.is_some()).map(Undoable::Deletion);
-    }
+/// Offers deleted keys for an undo, together with those of an interrupted attempt at the same rows.
+pub(crate) fn keep_for_undo(model: &mut Model, deletion: &KeyDeletion, is_interrupted: bool) {
+    let earlier = match model.cluster.keys.undo.take() {
+        Some(Undoable::Deletion(earlier)) if earlier.is_interrupted && overlaps(&earlier, deletion) => earlier,
+        _ => Arc::default(),
+    };
+    let Some(keys) = &deletion.keys else { return };
+    let all: BTreeMap<_, _> = earlier.keys.iter().flatten().chain(keys).map(|it| (&it.key, it)).collect();
+    let names: BTreeSet<&String> = earlier.names.iter().chain(&deletion.names).collect();
+    model.cluster.keys.undo = Some(Undoable::Deletion(Arc::new(KeyDeletion {
+        names: names.into_iter().cloned().collect(),
+        count: all.len(),
+        keys: Some(all.into_values().cloned().collect()),
+        is_interrupted,
+        ..KeyDeletion::default()
+    })));
+}
+
+fn overlaps(one: &KeyDeletion, other: &KeyDeletion) -> bool {
+    one.names.iter().any(|name| other.names.contains(name))
 }
 
 impl KeyDeletion {

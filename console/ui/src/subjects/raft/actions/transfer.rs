@@ -117,16 +117,15 @@ impl DialogAction for Transfer {
             return Some(t!("the new leader is no longer in the Raft configuration").to_owned());
         };
         let name = row.name();
-        match () {
-            () if row.role == ServerRole::Leader => Some(t!("{name} leads already", name)),
-            () if row.vote != Some(true) => Some(t!("{name} has no vote", name)),
-            () if row.up == Some(false) => {
-                let member = model.cluster.members.find(Pool::Lan, &row.node);
-                let word = member.map_or("down", |member| status_word(member.state.status));
-                Some(t!("{name} is {word}: it cannot lead", name, word))
-            }
-            () => None,
+        if row.role == ServerRole::Leader {
+            return Some(t!("{name} leads already", name));
         }
+        if row.vote != Some(true) {
+            return Some(t!("{name} has no vote", name));
+        }
+        let member = model.cluster.members.find(Pool::Lan, &row.node);
+        let word = member.map_or("down", |member| status_word(member.state.status));
+        (row.up == Some(false)).then(|| t!("{name} is {word}: it cannot lead", name, word))
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
