@@ -9,11 +9,17 @@ use crate::handler::error::ErrorResponse;
 use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
+const TOKENS_PATH: &str = "/v1/acl/tokens";
+
 pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse> {
     let after = number(&request, "after", 0, u64::MAX)?.unwrap_or(0);
     let mut recent = request.backend.perform(ListChanges { after }).await.map_err(|error| conflict(error.into()))?;
     let blocked = &request.context.requests.block_endpoints;
-    recent.changes.retain(|change| !blocked.iter().any(|prefix| path(&change.object).starts_with(prefix)));
+    let is_blocked = |path: &str| blocked.iter().any(|prefix| path.starts_with(prefix));
+    recent.changes.retain(|change| !is_blocked(&path(&change.object)));
+    if is_blocked(TOKENS_PATH) {
+        recent.changes.iter_mut().for_each(|change| change.author = None);
+    }
     response::json(&request, &recent)
 }
 
@@ -24,7 +30,7 @@ fn path(Object { kind, id, name, node }: &Object) -> String {
         Kind::Service => format!("/v1/catalog/service/{name}"),
         Kind::Check => format!("/v1/health/node/{node}"),
         Kind::Key => format!("/v1/kv/{id}"),
-        Kind::Token => "/v1/acl/tokens".to_owned(),
+        Kind::Token => TOKENS_PATH.to_owned(),
         Kind::Policy => "/v1/acl/policies".to_owned(),
         Kind::Role => "/v1/acl/roles".to_owned(),
     }

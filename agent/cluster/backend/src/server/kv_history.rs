@@ -17,9 +17,15 @@ use crate::AttemptError;
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 /// A change of the leader delays the ageing of versions by up to this time.
 const TICK_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// The description of the author is copied into each entry of the log.
+const DESCRIPTION_CHARS_MAX: usize = 256;
 
 pub(super) fn authored(token: &TokenInfo, command: Command) -> Command {
-    let author = Author { accessor_id: token.accessor.clone(), description: token.description.clone() };
+    let description = match token.description.char_indices().nth(DESCRIPTION_CHARS_MAX) {
+        Some((end, _)) => format!("{}...", &token.description[..end]),
+        None => token.description.clone(),
+    };
+    let author = Author { accessor_id: token.accessor.clone(), description };
     Command::Authored(Box::new(Authored { author: Arc::new(author), command }))
 }
 
