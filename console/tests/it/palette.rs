@@ -185,7 +185,7 @@ fn keys_without_an_action_say_where_they_work() {
         ("1", '\\', "\\ (back to the present) has no effect: this is the present"),
         ("1", 'K', "K (kill the process) works in `console demo` only"),
         ("5", 'X', "X (force-leave a failed member) works on Overview, Members, Raft and Network"),
-        ("1", 'u', "u has no meaning here: ? lists the keys, : finds a command"),
+        ("1", 'Q', "Q has no meaning here: ? lists the keys, : finds a command"),
     ] {
         let mut scenario = fixture::three();
         scenario.press(screen);

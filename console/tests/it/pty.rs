@@ -46,7 +46,7 @@ fn keys_do_what_the_help_says() {
         (":", "of "),
         ("mem", ":mem"),
         ("\r", "[2 Members"),
-        ("u", "u has no meaning here"),
+        ("Q", "Q has no meaning here"),
         ("1", "[1 Overview]"),
         ("r", "QUORUM OK"),
     ] {

@@ -175,15 +175,15 @@ impl List {
         let answer = self.send(session, self.query).await?;
         let index = answer.index().unwrap_or(0);
         self.is_filtered = answer.header(FILTERED_BY_ACLS) == Some("true");
+        // A server that trails would undo the latest changes.
+        if index <= self.index {
+            return Ok(None);
+        }
         let decode = self.decode;
         let current = match answer.status() {
             404 => Inventory::default(),
             _ => answer.large_json_by(|mut body| decode(&mut body), decode).await?,
         };
-        // A server that trails would undo the latest changes.
-        if index <= self.index {
-            return Ok(None);
-        }
         self.index = index;
         Ok(Some(current))
     }

@@ -154,6 +154,7 @@ pub(super) fn identity(model: &mut Model, agent: AgentId, identity: Identity) {
         (model.cluster.metrics, model.cluster.resources) = Default::default();
         model.cluster.raft = Default::default();
         model.cluster.changes = Default::default();
+        model.cluster.keys.forget_undo();
         model.cluster.last_seqs.clear();
         model.cluster.discovery = Default::default();
     }

@@ -198,6 +198,12 @@ impl KeyValues {
         ))
     }
 
+    /// An undo must not write the values of one cluster into another.
+    pub(crate) fn forget_undo(&mut self) {
+        self.attempted = None;
+        self.undo = None;
+    }
+
     fn forget_value(&mut self) {
         (self.value, self.is_deleted, self.value_top) = (None, false, 0);
         self.lines = (Vec::new(), None);

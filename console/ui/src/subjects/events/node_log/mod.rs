@@ -129,10 +129,12 @@ fn wanted(model: &Model) -> Option<LogWatch> {
         let has_token = agent.discovered.is_none_or(|discovered| discovered.with_token);
         has_token && agent.is_node(&log.node) && agent.can_be_used()
     });
+    // `--send-token` speaks only for servers.
+    let is_server = model.cluster.members.find(Pool::Lan, &log.node).is_some_and(|member| member.is_server());
     let consent = match model.setup.discover {
         _ if log.is_allowed => Consent::TokenAndSsh,
-        Discover::WithToken => Consent::Token,
-        Discover::WithoutToken | Discover::Off => Consent::None,
+        Discover::WithToken if is_server => Consent::Token,
+        Discover::WithToken | Discover::WithoutToken | Discover::Off => Consent::None,
     };
     (!log.node.is_empty()).then(|| LogWatch {
         agent: own.map_or(model.cluster.active, |(id, _)| AgentId(id)),
