@@ -235,6 +235,9 @@ fn main() {
         vec![
             case("instances: row down", &[], KeyCode::Down, &[], 16_000),
             case("instances: filter stroke", &[letter('/'), letter('i')], letter('9'), &[KeyCode::Esc], 8_000),
+            case("instances: mark", &[], letter('m'), &[], 16_000),
+            case("instances: details", &[], KeyCode::Enter, &[KeyCode::Esc], 16_000),
+            case("instances: follow a link", &[KeyCode::Enter], KeyCode::Enter, &[KeyCode::Esc; 2], 16_000),
         ],
     );
 }

@@ -231,3 +231,15 @@ fn marks_are_never_ignored() {
         assert_eq!(scenario.model.place.dialog, None);
     }
 }
+
+#[test]
+fn the_field_with_the_cursor_stays_in_sight_below_a_long_effect() {
+    let mut scenario = marked(&["db-1", "srv-2"]);
+    scenario.impact = Some(ServiceImpact { services: vec![outage().services[0].clone(); 40], ..outage() });
+    scenario.press("M");
+    scenario.type_text("kernel");
+    for (width, height) in [(60, 15), (80, 24), (120, 50)] {
+        let screen = scenario.screen(width, height);
+        assert_eq!(screen.matches("reason  kernel").count(), 1, "{screen}");
+    }
+}

@@ -6,6 +6,7 @@ use console_ui::msg::{Action, Effect, Msg};
 use console_ui::polled::Polled;
 use console_ui::subjects::access::policies::POLICIES;
 use console_ui::subjects::access::tokens::TOKENS;
+use console_ui::subjects::checks::kind::CHECKS;
 use console_ui::subjects::members::kind::MEMBERS;
 use serde_json::json;
 use shared_api::health::HealthCheck;
@@ -172,4 +173,18 @@ fn an_answer_links_to_its_objects_and_a_late_one_is_dropped() {
     shows(&mut scenario, &["● one record", "answered"]);
     scenario.press("r");
     shows(&mut scenario, &["reading ..."]);
+}
+
+#[test]
+fn an_output_that_the_catalog_lacks_is_read_only_from_the_agent_of_its_check() {
+    for (node, is_shown) in [("srv-1", true), ("db-1", false)] {
+        let mut scenario = fixture::three();
+        scenario.polled(61_000, Polled::Checks(vec![fixture::check(node, "disk", "", "critical", "")]));
+        scenario.press("4 tab tab enter");
+        scenario.screen(120, 36);
+        let decode = CHECKS.detail_request.expect("a request").decode;
+        let details = decode("disk", br#"{"disk": {"Output": "97 % full"}}"#).expect("fields");
+        scenario.send(Msg::LookedUp { lookup: Lookup::Object { kind: &CHECKS, id: "disk".into() }, details });
+        assert_eq!(scenario.screen(120, 36).contains("97 % full"), is_shown, "{node}");
+    }
 }

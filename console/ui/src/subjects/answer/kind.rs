@@ -63,7 +63,7 @@ impl Rows for AnswerRows {
             .strong()
             .shrinks()
             .searched(),
-        Column::<AnswerRow>::new("", &["text"], (8, 36), |_, row| row.cells[1].as_str().into())
+        Column::<AnswerRow>::new("", &["text"], (16, 36), |_, row| row.cells[1].as_str().into())
             .title(|model| title(model, 1))
             .shrinks()
             .searched(),

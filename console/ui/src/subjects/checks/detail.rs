@@ -1,13 +1,14 @@
 //! The details of a check, alone and as a part of those of its instance or node.
 
-use shared_cluster::health::{SERF_HEALTH, is_maintenance};
+use shared_cluster::health::{Health, SERF_HEALTH, is_maintenance};
 use shared_cluster::wording;
 use shared_text::{format, t};
 
 use super::check_history::cells;
 use super::kind::CHECKS;
 use super::state::{Check, CheckDefinition};
-use crate::kind::detail::{Detail, Field, age_text};
+use crate::kind::detail::{Detail, DetailRequest, Field, age_text};
+use crate::lookup::Lookup;
 use crate::model::Model;
 use crate::subjects::instances::kind::instance_ref;
 use crate::subjects::instances::state::InstanceCheck;
@@ -20,6 +21,7 @@ pub(super) fn of_selected(model: &Model) -> Option<Detail> {
     let check = model.cluster.checks.selected()?;
     let fields = report(model, &check.node, &completed(model, check), usize::MAX);
     let mut detail = Detail::new(t!("Check {name}", name = check.name), fields);
+    detail.lookup_at = Some(1);
     detail.begin_section();
     detail.extend(owners(model, check));
     detail.push(Field::new(t!("check ID"), &check.id));
@@ -29,6 +31,27 @@ pub(super) fn of_selected(model: &Model) -> Option<Detail> {
         detail.push(Field::new(&at, change.to.word()).marked(wording::health_mark(change.to)));
     }
     Some(detail)
+}
+
+/// The output that the agent in use has for one of its own checks. The catalog gets it up to minutes later.
+pub(super) const OUTPUT_AT_AGENT: DetailRequest = DetailRequest {
+    path: |_| "/v1/agent/checks".to_owned(),
+    query: |_| None,
+    may_be_missing: false,
+    decode: |id, body| {
+        let checks: serde_json::Value = serde_json::from_slice(body)?;
+        let lines = checks[id]["Output"].as_str().unwrap_or_default().lines();
+        let labels = std::iter::once(t!("at its agent")).chain(std::iter::repeat(""));
+        Ok(labels.zip(lines).map(|(label, line)| Field::new(label, line)).collect())
+    },
+};
+
+/// Asks for the output that the catalog lacks, if the agent in use runs the check.
+pub(super) fn output_lookup(model: &Model, check: &Check) -> Option<Lookup> {
+    let agent = model.cluster.agent()?;
+    let runs_it = model.cluster.agent_node() == check.node && !agent.is_balancer() && !agent.is_remote();
+    let lacks_output = check.health != Health::Passing && check.cause().is_empty();
+    (runs_it && lacks_output).then(|| Lookup::Object { kind: &CHECKS, id: check.id.clone() })
 }
 
 /// The links to the node of a check, and to its instance.

@@ -25,6 +25,8 @@ pub static CHECKS: ObjectKind = ObjectKind {
     depends_on: |_, listing| *listing == Listing::Checks,
     list: Some(&CheckRows),
     detail: super::detail::of_selected,
+    lookup: |model| super::detail::output_lookup(model, model.cluster.checks.selected()?),
+    detail_request: Some(super::detail::OUTPUT_AT_AGENT),
     json: |model| {
         let check = model.cluster.checks.selected()?;
         Some(JsonRequest::new(format!("/v1/health/node/{}", check.node)).with("CheckID", &check.id))

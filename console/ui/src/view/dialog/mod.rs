@@ -6,6 +6,8 @@ mod difference;
 mod progress;
 mod quorum;
 
+use std::cell::RefCell;
+
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
@@ -14,7 +16,7 @@ use shared_cluster::wording::consequences::{Lead, Sentence};
 use shared_text::t;
 
 use super::Scene;
-use super::popup::{Popup, WIDTH_MAX};
+use super::popup::{self, Popup, WIDTH_MAX};
 use crate::actions::{self, Title, forecast};
 use crate::model::Model;
 use crate::model::dialog::{Dialog, Field, Form};
@@ -38,7 +40,13 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         None => return,
         Some(Dialog::Asking(form)) => {
             let action = form.action.get();
-            (view.title(action.kind(), action.title(model)), view.lines(form), view.footer(form), t!("tab next field"))
+            let lines = view.lines(form);
+            let field = view.focused_field.take();
+            let mut footer = view.footer(form);
+            if let Some(field) = field.filter(|field| !view.is_in_sight(field, &lines, footer.len())) {
+                footer.insert(0, field);
+            }
+            (view.title(action.kind(), action.title(model)), lines, footer, t!("tab next field"))
         }
         Some(Dialog::Sent(ids)) => {
             let operations: Vec<&Operation> = ids.clone().filter_map(|id| model.cluster.operations.find(id)).collect();
@@ -71,11 +79,20 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 pub(crate) struct DialogView<'a> {
     scene: Scene<'a>,
     pub(crate) columns: usize,
+    /// The text field with the cursor. The footer repeats it while a long effect pushes it out of sight.
+    focused_field: RefCell<Option<Line>>,
 }
 
 impl<'a> DialogView<'a> {
     pub(super) fn new(scene: Scene<'a>, area: Rect) -> Self {
-        Self { scene, columns: usize::from(area.width.min(WIDTH_MAX)).saturating_sub(4) }
+        let columns = usize::from(area.width.min(WIDTH_MAX)).saturating_sub(4);
+        Self { scene, columns, focused_field: RefCell::default() }
+    }
+
+    fn is_in_sight(&self, field: &Line, lines: &[Line], footer_height: usize) -> bool {
+        let page = popup::lines_max(self.model().height).saturating_sub(footer_height);
+        let top = self.model().place.overlay_top.min(lines.len().saturating_sub(page));
+        lines.iter().skip(top).take(page).any(|line| line.windows(field.len()).any(|part| part == field))
     }
 
     pub(crate) fn model(&self) -> &Model {
@@ -169,6 +186,9 @@ impl<'a> DialogView<'a> {
         let room = self.columns.saturating_sub(text_width::of(label) + 2 + reserved);
         let mut line = vec![self.faint(format!("{label}  "))];
         line.extend(text_field::pieces(self.theme(), part, input.text(), cursor, room));
+        if cursor.is_some() {
+            self.focused_field.replace(Some(line.clone()));
+        }
         line
     }
 
