@@ -233,14 +233,16 @@ mod tests {
     }
 
     #[test]
-    fn each_key_has_one_action_per_screen() {
-        for row in SCREENS.iter().chain(screens::INNER_SCREENS) {
-            let mut model = model(row.screen);
+    fn each_key_has_one_action_per_pane() {
+        for kind in crate::kind::ObjectKind::all() {
+            let mut model = model(kind.screen);
             model.cluster.agents.push(model.cluster.agents[0].clone());
-            let valid = TABLE.iter().filter(|binding| binding.is_valid(&model));
+            let is_of_other_pane =
+                |binding: &Binding| matches!(binding.valid, Valid::Change(_, keys) if !kind.actions.contains(&keys));
+            let valid = TABLE.iter().filter(|binding| binding.is_valid(&model) && !is_of_other_pane(binding));
             let mut seen = Vec::new();
             for (code, with, _) in valid.flat_map(|binding| binding.presses) {
-                assert!(!seen.contains(&(*code, *with)), "{code:?} twice on {}", row.title);
+                assert!(!seen.contains(&(*code, *with)), "{code:?} twice on {kind:?}");
                 seen.push((*code, *with));
             }
         }
