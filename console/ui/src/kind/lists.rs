@@ -351,9 +351,14 @@ impl<R: Rows> List for R {
     }
 
     fn select_id(&self, model: &mut Model, id: &RowId) {
-        R::table_mut(model).list.selected = id.key();
-        // A folded row is listed while it is selected.
-        R::table_mut(model).invalidate();
+        let key = id.key();
+        let mut rows = (0..self.len(model)).filter_map(|at| row_at::<R>(model, at));
+        let has_row = key.as_ref().is_some_and(|key| rows.any(|row| R::is(row, key)));
+        if !has_row {
+            // A folded row is listed while it is selected.
+            R::table_mut(model).invalidate();
+        }
+        R::table_mut(model).list.selected = key;
     }
 
     fn copy_view(&self, to: &mut Model, from: &Model) {

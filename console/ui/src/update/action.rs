@@ -12,7 +12,7 @@ use crate::model::export::{self, Format};
 use crate::model::list::scrolled;
 use crate::model::panes::Layout;
 use crate::model::place::{Overlay, StatusMessage};
-use crate::msg::{Action, CopyFormat, Effect, Motion, Screen, Zoom};
+use crate::msg::{Action, CopyFormat, DialogKey, Effect, Motion, Screen, Zoom};
 use crate::subjects::answer::kind::ANSWER;
 use crate::subjects::events::kind::shown_log_mut;
 use crate::subjects::events::node_log;
@@ -25,7 +25,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     model.dirty = true;
     model.place.status_message = None;
     model.place.arrival = None;
-    model.cluster.attention.gathered_in.take_if(|_| !only_browses(action));
+    model.cluster.attention.gathered_in.take_if(|_| changes_problems(action));
     if model.place.overlay == Overlay::Detail
         && let Some(effects) = detail::key(model, action)
     {
@@ -109,9 +109,12 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     Vec::new()
 }
 
-/// The keys that are pressed in quick succession; they change nothing but the view of a list.
-fn only_browses(action: Action) -> bool {
-    matches!(action, Action::Move(_) | Action::FilterChar(_) | Action::FilterEdit(_) | Action::NextSort)
+/// Gathering the problems reads all members and checks, so other keys leave it to the next message or second.
+fn changes_problems(action: Action) -> bool {
+    matches!(
+        action,
+        Action::DismissNotice | Action::OtherAgent | Action::Discover { .. } | Action::Dialog(DialogKey::Confirm)
+    )
 }
 
 /// Filters, sorts and searches the list of the focused pane, and chooses its columns.
