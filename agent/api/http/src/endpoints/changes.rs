@@ -18,7 +18,10 @@ pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse>
     let is_blocked = |path: &str| blocked.iter().any(|prefix| path.starts_with(prefix));
     recent.changes.retain(|change| !is_blocked(&path(&change.object)));
     if is_blocked(TOKENS_PATH) {
-        recent.changes.iter_mut().for_each(|change| change.author = None);
+        for change in &mut recent.changes {
+            change.author = None;
+            change.earlier_authors.clear();
+        }
     }
     response::json(&request, &recent)
 }
