@@ -91,6 +91,6 @@ fn a_command_has_the_terminal_and_gets_the_token_only_on_request() {
         console.wait_for_text(&format!("one has [{token}]"));
         console.wait_until("the prompt", |screen| screen.contents().matches("Press a key").count() == count);
         console.press("\r");
-        console.wait_for_text(&format!("{name} has ended"));
+        console.wait_for_text(&format!("{name} exited"));
     }
 }

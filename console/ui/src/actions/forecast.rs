@@ -75,7 +75,7 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// The time since the end of the result's period, if that has ended.
+    /// The time since the result expired, if it has.
     pub(crate) fn overdue_us(&self, now: WallTime) -> Option<u64> {
         let (forecast, at) = self.result.as_ref()?;
         let period_us = match forecast {

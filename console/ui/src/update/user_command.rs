@@ -66,8 +66,8 @@ pub(super) fn start(model: &mut Model, at: usize) -> Vec<Effect> {
 /// Reports the exit code of a command, or why it did not start.
 pub fn ended(model: &mut Model, name: &str, result: Result<i32, impl Error>) {
     let (mark, text) = match result {
-        Ok(0) => (Mark::Good, t!("{name} has ended", name)),
-        Ok(code) => (Mark::Warning, t!("{name} has ended with status {code}", name, code)),
+        Ok(0) => (Mark::Good, t!("{name} exited", name)),
+        Ok(code) => (Mark::Warning, t!("{name} exited with status {code}", name, code)),
         Err(error) => (Mark::Failed, format!("{name}: {error}")),
     };
     log_entries::console(model, model.now, mark, text.clone());

@@ -69,7 +69,7 @@ pub struct LogWatch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Consent {
     None,
-    /// Those of the agent in use.
+    /// The credentials of the agent in use.
     Token,
     /// Also a login by ssh, however the agent in use is reached.
     TokenAndSsh,
