@@ -1,6 +1,7 @@
 """Three servers and a client on loopback addresses, and the state that they are filled with."""
 
 import base64
+import itertools
 import json
 import os
 import subprocess
@@ -62,6 +63,8 @@ LOGIN_REQUESTS = [
 # From 0.3.0 on they also hold a history of keys.
 BEFORE_HISTORY = BEFORE_LOGIN | {"dec76bf"}
 HISTORY_REQUESTS = [("one", "/v1/kv-history/kept/?recurse"), ("one", "/v1/kv-history/kept/?recurse&view=deleted")]
+# From 0.4.0 on the cluster has an ID.
+BEFORE_CLUSTER_ID = BEFORE_HISTORY | {"4ff89a7"}
 # Fields that a start changes.
 VOLATILE = {"ModifyIndex", "Output", "NumNodes", "RaftIndex"}
 
@@ -76,6 +79,7 @@ class Cluster(Launcher):
         self.is_first_release = release == FIRST_RELEASE
         self.has_login = release not in BEFORE_LOGIN
         self.has_history = release not in BEFORE_HISTORY
+        self.has_cluster_id = release not in BEFORE_CLUSTER_ID
 
     def __enter__(self) -> Self:
         try:
@@ -122,13 +126,39 @@ class Cluster(Launcher):
 
         self.until("a leader and four healthy nodes", all_pass)
 
+    def has_synced_nodes(self) -> bool:
+        nodes = json.loads(self.ask("one", "/v1/catalog/nodes"))
+        return {node["Node"] for node in nodes if node["TaggedAddresses"]} >= set(HOSTS)
+
     def answers(self) -> dict[str, Any]:
         requests = REQUESTS if self.is_first_release else REQUESTS + LATER_REQUESTS
         if self.has_login:
             requests = requests + LOGIN_REQUESTS
         if self.has_history:
             requests = requests + HISTORY_REQUESTS
-        return {f"{name} {path}": strip(json.loads(self.ask(name, path))) for name, path in requests}
+        answers = {f"{name} {path}": strip(json.loads(self.ask(name, path))) for name, path in requests}
+        if self.has_cluster_id:
+            answers |= {f"{name} cluster-id": self.cluster_ids(name) for name in HOSTS}
+        return answers
+
+    def lan_members(self, name: str) -> list[Any]:
+        """Reads the snapshot of the event stream, because `/v1/agent/members` omits the tags that Quorate adds."""
+        url = f"http://{HOSTS[name]}:8500/v1/agent/events?kind=member"
+        with urllib.request.urlopen(urllib.request.Request(url, headers={"X-Consul-Token": ROOT}), timeout=10) as lines:
+            snapshot = itertools.takewhile(lambda line: line.strip() != b"event: snapshot-end", lines)
+            events = [json.loads(line.removeprefix(b"data:")) for line in snapshot if line.startswith(b"data:")]
+        return [event for event in events if event.get("Pool") == "lan"]
+
+    def cluster_ids(self, name: str) -> dict[str, str | None]:
+        """Returns the cluster ID in an agent's file, and in the gossip tag of each server as that agent lists it."""
+        tags = {member["Name"]: member["Tags"].get("cluster") for member in self.lan_members(name)}
+        file = (self.directory / name / "cluster-id").read_text().strip()
+        return {"file": file} | {f"tag of {server}": tags.get(server) for server in SERVERS}
+
+    def agreed_cluster_id(self) -> str | None:
+        """Returns None unless all files and tags have the same ID."""
+        ids = {found for name in HOSTS for found in self.cluster_ids(name).values()}
+        return ids.pop() if len(ids) == 1 else None
 
 
 def strip(value: Any) -> Any:
@@ -291,6 +321,10 @@ def fill_history(ask: Callable[..., bytes], part: str) -> None:
 def fill(cluster: Cluster) -> None:
     """Writes every kind of state that the release can hold. TTLs must outlast the years until the data is opened."""
     ask = cluster.ask
+    # The leader registers a node without its addresses, and its agent may take until the next full sync to add them.
+    cluster.until("each agent to write its node", cluster.has_synced_nodes, 150)
+    if cluster.has_cluster_id:
+        cluster.until("one cluster ID", cluster.agreed_cluster_id)
     if not cluster.is_first_release:
         fill_later_kinds(ask, "snapshot")
     if cluster.has_login:

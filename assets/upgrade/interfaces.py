@@ -24,7 +24,8 @@ coordinate/datacenters coordinate/node/one coordinate/nodes event/list health/ch
 health/service/web health/state/any kv/key operator/autopilot/configuration operator/autopilot/health
 operator/keyring operator/raft/configuration session/list status/leader status/peers query session/node/one
 health/connect/web health/ingress/web catalog/gateway-services/web acl/replication internal/ui/nodes
-internal/ui/services internal/ui/node/one config/service-defaults
+internal/ui/services internal/ui/node/one config/service-defaults internal/ui/catalog-overview operator/top changes
+agent/self-test agent/self-test/dns?service=web
 """
 STREAMS = {"agent/events", "agent/monitor"}
 

@@ -173,6 +173,7 @@ def rolling(old: str, new: str, release: str | None) -> Iterator[str | None]:
         fill(cluster)
         old_has_history = enables_history(cluster)
         before, writer = cluster.answers(), Writer(cluster)
+        old_id = cluster.agreed_cluster_id() if cluster.has_cluster_id else None
         writer.start()
         for name in HOSTS:
             cluster.stop(name, signal.SIGTERM if name in SERVERS else signal.SIGKILL)
@@ -181,6 +182,9 @@ def rolling(old: str, new: str, release: str | None) -> Iterator[str | None]:
             cluster.ready()
             writer.wait_for_more()
             print(f"{name} is upgraded; {len(writer.acknowledged)} writes acknowledged, {writer.refused} refused")
+            if old_id:
+                new_id = cluster.until("one cluster ID", cluster.agreed_cluster_id)
+                yield None if new_id == old_id else f"the cluster ID {old_id} became {new_id} with {name}"
             has_old_server = any(cluster.programs[server] == old for server in SERVERS)
             if has_old_server and not old_has_history:
                 yield "the history of keys was enabled beside an old server" if enables_history(cluster) else None
