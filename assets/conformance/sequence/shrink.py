@@ -1,14 +1,11 @@
 """Reduces a case that fails to one that still does: fewer steps first, then fewer fields."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
-from itertools import islice
 from typing import Any
 
 from conformance.sequence.generate import Case
-
-# Tries some cases side by side, and returns one that fails, up to its failing step.
-FindFailure = Callable[[Sequence[Case]], Case | None]
+from lab import shrinking
 
 
 def with_fewer_steps(case: Case) -> Iterator[Case]:
@@ -18,11 +15,7 @@ def with_fewer_steps(case: Case) -> Iterator[Case]:
         yield Case(False, tuple(replace(it, token="root") for it in case.steps if not it.target.startswith("acl/")))
     family = last.target.partition("/")[0]
     yield replace(case, steps=tuple(it for it in case.steps if it.target.startswith(family) and it.host == last.host))
-    size = len(before)
-    while size:
-        for start in range(0, len(before), size):
-            yield replace(case, steps=(*before[:start], *before[start + size :], last))
-        size //= 2
+    yield from (replace(case, steps=(*fewer, last)) for fewer in shrinking.without_spans(before))
 
 
 def smaller(value: Any) -> Iterator[Any]:
@@ -40,13 +33,5 @@ def with_fewer_fields(case: Case) -> Iterator[Case]:
             yield replace(case, steps=(*case.steps[:at], replace(step, body=body), *case.steps[at + 1 :]))
 
 
-def shrink(case: Case, find_failure: FindFailure, batch: int, runs_max: int) -> Case:
-    tried = {repr(case)}
-    for simplify in with_fewer_steps, with_fewer_fields:
-        while len(tried) <= runs_max:
-            candidates = list(islice((it for it in simplify(case) if repr(it) not in tried), batch))
-            if not candidates:
-                break
-            tried.update(map(repr, candidates))
-            case = find_failure(candidates) or case
-    return case
+def shrink(case: Case, find_failure: shrinking.FindFailure[Case], batch: int, runs_max: int) -> Case:
+    return shrinking.shrink(case, [with_fewer_steps, with_fewer_fields], find_failure, batch, runs_max)

@@ -1,0 +1,33 @@
+"""Reduces a generated case that fails to a smaller one that still does."""
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
+from typing import TypeVar
+
+T = TypeVar("T")
+
+# Yields smaller cases, the boldest first.
+Simplify = Callable[[T], Iterator[T]]
+# Tries some cases side by side, and returns one that fails, up to its failing step.
+FindFailure = Callable[[Sequence[T]], T | None]
+
+
+def without_spans(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
+    """Leaves out all items, then each half, each quarter, and at last each single item."""
+    size = len(items)
+    while size:
+        for start in range(0, len(items), size):
+            yield (*items[:start], *items[start + size :])
+        size //= 2
+
+
+def shrink(case: T, passes: Sequence[Simplify[T]], find_failure: FindFailure[T], batch: int, runs_max: int) -> T:
+    tried = {repr(case)}
+    for simplify in passes:
+        while len(tried) <= runs_max:
+            candidates = list(islice((it for it in simplify(case) if repr(it) not in tried), batch))
+            if not candidates:
+                break
+            tried.update(map(repr, candidates))
+            case = find_failure(candidates) or case
+    return case
