@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from conformance import later, normalise
-from conformance.side import Side
+from conformance.side import Side, has_timed_out
 from conformance.steps import Answer, Scenario, Step
 from lab.hosts import Lab
 
@@ -72,6 +72,8 @@ class Result:
     lines: list[str]
     # Quorate's answer, if it meets the step's expectations and differs from Consul's: either side may be the odd one.
     disputed: Answer | None = None
+    # Quorate has exited or hung, which no repetition excuses.
+    is_fatal: bool = False
 
     def has_failed(self) -> bool:
         return self.verdict not in (Verdict.PASS, Verdict.KNOWN)
@@ -137,6 +139,8 @@ def retry_s(step: Step) -> float:
 
 def is_repeated(results: Sequence[Result], earlier: Sequence[Result]) -> bool:
     """`earlier` has the failure that ended each earlier attempt."""
+    if any(one.is_fatal for one in results):
+        return False
     first = next((one for one in results if one.has_failed()), None)
     return first is not None and first.may_be_consuls_race() and len(earlier) + 1 < ATTEMPTS_MAX
 
@@ -168,11 +172,16 @@ def run(
                 first, second = pool.map(Side.do, sides, [step, step])
                 result = judge_all(step, first, [second, *disputed], known.get(step), additions)
                 is_final = time.monotonic() >= deadline or any(side.has_exited(step.host) for side in sides)
-                if is_final or not result.has_failed():
+                result.is_fatal = result.has_failed() and has_timed_out(second)
+                if is_final or result.is_fatal or not result.has_failed():
                     break
                 time.sleep(0.25)
             results.append(result)
             has_too_many = sum(one.has_failed() for one in results) >= FAILURES_MAX
             if has_too_many or result.verdict is Verdict.CONSUL or is_repeated(results, earlier):
                 break
+        # A step notices only the agent on its own host.
+        if faults := sides[1].faults():
+            lines = [f"Quorate: {fault}" for fault in faults]
+            results[-1] = Result(results[-1].step, Verdict.DIFF, lines + results[-1].lines, is_fatal=True)
     return results

@@ -66,6 +66,15 @@ class Side:
         agent = self.agents.get(self.fill(host))
         return agent is not None and agent.process.poll() is not None
 
+    def faults(self) -> list[str]:
+        """Names each agent that has failed, and each that runs and accepts a request without answering it."""
+        lines = [f"{name} exited with {code}" for name, code in self.launcher.crashes()]
+        for host, agent in self.agents.items():
+            is_meant_to_run = not self.has_exited(host) and agent.process not in self.launcher.expected_exits
+            if is_meant_to_run and has_timed_out(self.do(Step("http", host, "GET /v1/agent/version"))):
+                lines.append(f"{agent.name} hangs")
+        return lines
+
     def fill(self, value: Any, host: str = "") -> Any:
         """Replaces the placeholders in all strings of a value."""
         if isinstance(value, dict):
@@ -216,11 +225,15 @@ class Side:
     def do_signal(self, step: Step) -> Answer:
         if self.has_exited(step.host):
             raise RuntimeError(f"no agent runs on {step.host}")
-        os.killpg(self.agents[step.host].process.pid, signal.Signals["SIG" + step.what])
+        process = self.agents[step.host].process
+        if step.what != "HUP":
+            self.launcher.expected_exits.add(process)
+        os.killpg(process.pid, signal.Signals["SIG" + step.what])
         return Answer({})
 
     def do_gone(self, step: Step) -> Answer:
         process = self.agents[step.host].process
+        self.launcher.expected_exits.add(process)
         try:
             return Answer({"exit": process.wait(step.timeout)})
         except subprocess.TimeoutExpired:
@@ -379,6 +392,11 @@ class Side:
         roles |= {f"f{n}": host for n, host in enumerate((host for host in servers if host != wanted[named]), 1)}
         self.saved |= roles | {f"{role}_ip": address(host) for role, host in roles.items()}
         return Answer({})
+
+
+def has_timed_out(answer: Answer) -> bool:
+    """A request or a command got no answer. A `wait` that misses its state is no such case."""
+    return answer.seen.get("exit") == "timeout" or answer.seen.get("error") == "TimeoutError: timed out"
 
 
 def end_if_interrupted() -> None:

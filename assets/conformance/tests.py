@@ -2,14 +2,17 @@
 
 import contextlib
 import io
+import signal
 import subprocess
 import tempfile
 import unittest
+from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from conformance import later, normalise
+from conformance import compare, later, normalise
 from conformance.compare import (
     ATTEMPTS_MAX,
     Known,
@@ -20,12 +23,14 @@ from conformance.compare import (
     judge_all,
     known_steps,
 )
-from conformance.sequence import generate
+from conformance.sequence import generate, lockstep
 from conformance.sequence.__main__ import RUNS_MAX, decide
+from conformance.sequence.judge import Judge
 from conformance.sequence.lockstep import Outcome
 from conformance.sequence.shrink import shrink
 from conformance.side import Side
 from conformance.steps import Answer, Scenario, Step
+from lab.launcher import ExitedError, Launcher
 
 ONE, TWO = "0b1d3c80-8c3f-4d2e-9d21-6a3f6f2e1a01", "ffffffff-0000-1111-2222-333333333333"
 SAME: list[tuple[Any, Any]] = [
@@ -244,3 +249,90 @@ class Sequences(unittest.TestCase):
             small = shrink(case, lambda cases: next(filter(fails, cases), None), 3, 200)
             self.assertEqual(list(map(str, small.steps)), ['server: PUT cause {"needed": 1}', "client: PUT effect"])
             self.assertFalse(small.has_acls)
+
+
+class MockedSequences(unittest.TestCase):
+    """Each list has one behaviour for each run of a program: a status, or an error."""
+
+    def decide(self, consul: Sequence[int | Exception], quorate: Sequence[int | Exception], crash: bool = False) -> str:
+        behaviours = {"consul": iter(consul), "agent": iter(quorate)}
+
+        def cluster(program: str, *_: object) -> mock.Mock:
+            behaviour = next(behaviours[program])
+            mocked = mock.Mock(**{"observe.return_value": {}, "perform.return_value": {"status": behaviour}})
+            if isinstance(behaviour, Exception):
+                mocked.perform.side_effect = behaviour
+            if crash and program == "agent":
+                mocked.launcher.check_crashes.side_effect = ExitedError("server exited with -6")
+            return mocked
+
+        run = partial(lockstep.run, consul="consul", agent="agent", judge=Judge())
+        patch = mock.patch.multiple(lockstep, Cluster=cluster, isolate_thread=mock.Mock())
+        with patch, contextlib.redirect_stdout(io.StringIO()):
+            return "".join(decide(run, 0, 1).lines[:1])
+
+    def test_exit_or_hang_of_quorate_is_not_repeated(self) -> None:
+        for fault in ExitedError("exited with 101"), TimeoutError("timed out"), ConnectionRefusedError():
+            self.assertIn("Quorate fails", self.decide([200, 200], [fault, 200]))
+            self.assertIn("Quorate fails", self.decide([fault, 200], [fault, 200]))
+            self.assertIn("Quorate fails", self.decide([500, 200, 200], [200, fault, 200]))
+
+    def test_crash_that_no_request_notices_fails(self) -> None:
+        for first in 200, 500, TimeoutError():
+            self.assertIn("exited with -6", self.decide([first, 200], [200, 200], crash=True))
+
+    def test_unsteady_consul_is_repeated(self) -> None:
+        for fault in 500, ExitedError("exited with 2"), TimeoutError("timed out"):
+            self.assertEqual(self.decide([fault, 200], [200, 200]), "")
+
+    def test_one_odd_response_of_quorate_fails(self) -> None:
+        self.assertIn("Consul 200, Quorate 500", self.decide([200] * RUNS_MAX, [500] + [200] * RUNS_MAX))
+
+
+class MockedScenarios(unittest.TestCase):
+    def attempt(self, consul: Answer, quorate: Answer, faults: list[str]) -> list[compare.Result]:
+        sides = [mock.Mock(answer=consul), mock.Mock(answer=quorate, **{"faults.return_value": faults})]
+        side = mock.Mock(side_effect=sides, do=lambda it, _step: it.answer)
+        with mock.patch.multiple(compare, Lab=mock.Mock(), Side=side):
+            return compare.run(Scenario("kv", "", 2, [Step("cli")]), "consul", "agent", {}, [], Path(), [])
+
+    def test_crash_or_hang_of_quorate_ends_the_attempts(self) -> None:
+        usual, odd, late = (Answer({"exit": code}) for code in (0, 1, "timeout"))
+        for consul, quorate, faults, repeats in [
+            (odd, usual, [], True),
+            (late, usual, [], True),
+            (odd, usual, ["n2/agent-2 exited with -6"], False),
+            (usual, usual, ["n2/agent-2 hangs"], False),
+            (usual, late, [], False),
+        ]:
+            results = self.attempt(consul, quorate, faults)
+            self.assertTrue(results[-1].has_failed())
+            self.assertEqual(is_repeated(results, []), repeats, results)
+
+
+class Crashes(unittest.TestCase):
+    @contextlib.contextmanager
+    def launcher(self) -> Iterator[Launcher]:
+        with tempfile.TemporaryDirectory() as directory, Launcher(Path(directory), {}) as launcher:
+            yield launcher
+
+    def test_restart_does_not_hide_a_crash(self) -> None:
+        with self.launcher() as launcher:
+            launcher.launch("one", ["/bin/sh", "-c", "exit 1"]).wait()
+            launcher.stop("one")
+            launcher.launch("one", ["/bin/sleep", "60"])
+            self.assertEqual(launcher.crashes(), [("one", 1)])
+
+    def test_panic_during_a_stop_is_a_crash(self) -> None:
+        with self.launcher() as launcher:
+            process = launcher.launch("one", ["/bin/sh", "-c", "echo thread panicked at main.rs; exit 1"])
+            launcher.expected_exits.add(process)
+            process.wait()
+            self.assertEqual(launcher.crashes(), [("one", 1)])
+
+    def test_stop_excuses_only_its_own_exit_codes(self) -> None:
+        for how, crashes in (signal.SIGTERM, []), (signal.SIGUSR1, [("one", -signal.SIGUSR1)]):
+            with self.launcher() as launcher:
+                launcher.launch("one", ["/bin/sleep", "60"])
+                launcher.stop("one", how)
+                self.assertEqual(launcher.crashes(), crashes)

@@ -13,6 +13,8 @@ from typing import Any, Self, TypeVar
 
 STOP_LIMIT_S = 60
 LOG_TAIL_LINES = 12
+# An agent exits with 0 after a leave and with 1 without one, unless the signal ends it first.
+CODES_AFTER_SIGNAL = (0, 1, -signal.SIGINT, -signal.SIGTERM, -signal.SIGKILL)
 
 Process = subprocess.Popen[bytes]
 Settings = dict[str, Any]
@@ -33,6 +35,9 @@ class Launcher:
         # HashiCorp's programs must not look for updates.
         self.env["CHECKPOINT_DISABLE"] = "1"
         self.processes: dict[str, Process] = {}
+        # A restart replaces an entry of `processes`, and must not hide how that process has ended.
+        self.launched: list[tuple[str, Process]] = []
+        self.expected_exits: set[Process] = set()
 
     def __enter__(self) -> Self:
         return self
@@ -69,11 +74,35 @@ class Launcher:
         options.setdefault("env", self.env)
         with self.log_file(name).open("ab") as log:
             self.processes[name] = subprocess.Popen(argv, stdout=log, stderr=log, **options)
+        self.launched.append((name, self.processes[name]))
         return self.processes[name]
 
     def stop(self, name: str, how: int = signal.SIGKILL) -> None:
+        if self.is_running(name):
+            self.expected_exits.add(self.processes[name])
         self.processes[name].send_signal(how)
         self.processes[name].wait(STOP_LIMIT_S)
+
+    def crashes(self, *names: str) -> list[tuple[str, int]]:
+        """Returns the name and exit code of each process that has failed, even if it was started again."""
+
+        def has_failed(name: str, process: Process) -> bool:
+            if process.poll() == 1 and self.has_panicked(name):
+                return True
+            harmless = CODES_AFTER_SIGNAL if process in self.expected_exits else (0,)
+            return process.poll() not in (None, *harmless)
+
+        chosen = [(name, process) for name, process in self.launched if name in names or not names]
+        return [(name, process.returncode) for name, process in chosen if has_failed(name, process)]
+
+    def has_panicked(self, name: str) -> bool:
+        """A panic ends Quorate with the same exit code as SIGTERM does."""
+        return " panicked at " in self.log(name)
+
+    def check_crashes(self, *names: str) -> None:
+        """Raises `ExitedError` for the first of `crashes`."""
+        for name, code in self.crashes(*names):
+            raise ExitedError(f"{name} exited with {code}:\n{self.log_tail(name)}")
 
     def is_running(self, name: str) -> bool:
         return name in self.processes and self.processes[name].poll() is None

@@ -115,6 +115,7 @@ class Cluster(Launcher):
     def until(self, what: str, test: Callable[[], Any], seconds: float = 60) -> Any:
         def probe() -> Any:
             self.check_running()
+            self.check_crashes()
             return test()
 
         return wait_for(what, probe, seconds, every_s=0.1, retry_on=(OSError, ValueError))

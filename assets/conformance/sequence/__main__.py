@@ -16,7 +16,7 @@ from functools import partial
 from conformance.sequence import lockstep
 from conformance.sequence.generate import Case, draw_case
 from conformance.sequence.judge import Judge
-from conformance.sequence.lockstep import Outcome
+from conformance.sequence.lockstep import Dispute, Outcome
 from conformance.sequence.shrink import shrink
 from lab import programs
 from lab.isolation import isolate
@@ -27,7 +27,7 @@ RUNS_MAX = 6
 LINES_MAX = 8
 INTERRUPTED = threading.Event()
 
-Run = Callable[[Case], Outcome]
+Run = Callable[[Case, Sequence[Dispute]], Outcome]
 
 
 def parse() -> argparse.Namespace:
@@ -56,14 +56,17 @@ def describe(title: str, outcome: Outcome) -> str:
 
 
 def decide(run: Run, seed: int, steps: int) -> Outcome:
-    """Repeats a sequence until it passes as a whole, or until the same step has differed `SIGHTINGS_MIN` times."""
+    """Repeats a sequence until it passes, Quorate fails, or the same step has differed `SIGHTINGS_MIN` times."""
+    disputes: list[Dispute] = []
     sightings = Counter[int]()
     for number in range(1, RUNS_MAX + 1):
-        outcome = run(draw_case(seed, steps))
+        outcome = run(draw_case(seed, steps), disputes)
         outcome.is_unsteady = bool(sightings)
-        if not outcome.lines or INTERRUPTED.is_set():
+        if not outcome.lines or outcome.is_fatal or INTERRUPTED.is_set():
             break
         print(f"run {number} of seed {seed}, {first_difference(outcome)}", flush=True)
+        if outcome.dispute:
+            disputes.append(outcome.dispute)
         if not outcome.is_void:
             sightings[len(outcome.case.steps)] += 1
         if SIGHTINGS_MIN in sightings.values():
@@ -97,7 +100,7 @@ def smallest(found: Outcome, run: Run, args: argparse.Namespace) -> Outcome:
     def find_failure(cases: Sequence[Case]) -> Case | None:
         nonlocal found
         with ThreadPoolExecutor(args.jobs) as pool:
-            outcomes = [] if INTERRUPTED.is_set() else list(pool.map(run, cases))
+            outcomes = [] if INTERRUPTED.is_set() else list(pool.map(lambda case: run(case, ()), cases))
         alike = [it for it in outcomes if it.case.steps and kind_of(it) == kind_of(found)]
         found = min(alike, key=lambda it: len(repr(it.case)), default=found)
         return found.case if alike else None

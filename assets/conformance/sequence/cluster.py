@@ -94,13 +94,17 @@ class Cluster:
             has_acls = self.ask(name, "GET", "acl/token/self")[0] == 200
             return is_written and has_acls == self.has_acls and self.is_healthy(name)
 
-        wait_for(f"{host} is back", lambda: all(map(is_ready, self.launcher.processes)), LIMIT_S, 0.1, (OSError,))
+        # A request that times out is a hang, and is not repeated.
+        wait_for(
+            f"{host} is back", lambda: all(map(is_ready, self.launcher.processes)), LIMIT_S, 0.1, (ConnectionError,)
+        )
 
     def is_healthy(self, host: str) -> bool:
         status, checks = self.ask("server", "GET", f"health/node/{host}")
         return status == 200 and any((it["CheckID"], it["Status"]) == ("serfHealth", "passing") for it in checks)
 
     def restart(self, host: str, how: signal.Signals) -> None:
+        self.launcher.check_running(host)
         self.launcher.stop(host, how)
         self.connections[host].close()
         if host == "client":

@@ -4,9 +4,11 @@ import contextlib
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
+from http.client import HTTPException
 from operator import methodcaller
 from pathlib import Path
 from subprocess import TimeoutExpired
@@ -27,6 +29,15 @@ class SideError(Exception):
         self.side = side
 
 
+@dataclass(frozen=True)
+class Dispute:
+    """Quorate's response and state at a step at which the programs have differed. Either may be the odd one."""
+
+    step_count: int
+    answer: Observation
+    state: Observation
+
+
 @dataclass
 class Outcome:
     # The steps that were run.
@@ -36,6 +47,9 @@ class Outcome:
     known: Counter[str] = field(default_factory=Counter)
     # Only Consul has exited or stopped answering, which says nothing about Quorate.
     is_void: bool = False
+    # Quorate has exited or stopped answering, which no repetition excuses.
+    is_fatal: bool = False
+    dispute: Dispute | None = None
     # An earlier run of the case has differed.
     is_unsteady: bool = False
 
@@ -51,46 +65,72 @@ class Pair:
     def both(self, call: Callable[[Cluster], Observation]) -> tuple[Observation, Observation]:
         calls = {name: thread.submit(call, cluster) for name, (cluster, thread) in self.sides.items()}
         for name, running in calls.items():
-            if isinstance(error := running.exception(), OSError | ExitedError | TimeoutExpired):
+            if isinstance(error := running.exception(), OSError | HTTPException | ExitedError | TimeoutExpired):
                 raise SideError(name, error)
         return calls["Consul"].result(), calls["Quorate"].result()
 
-    def settle(self, host: str, judge: Judge) -> list[str]:
-        """Returns the differences that remain when the state has had time to spread."""
+    def check_crashes(self, side: str) -> None:
+        cluster, _ = self.sides[side]
+        try:
+            cluster.launcher.check_crashes()
+        except ExitedError as error:
+            raise SideError(side, error) from error
+
+    def settle(self, host: str, judge: Judge, disputed: Sequence[Observation]) -> tuple[list[str], Observation]:
+        """Returns the differences that remain when the state has had time to spread, and Quorate's state."""
         deadline = time.monotonic() + READ_RETRY_S
         pause_s = 0.02
         while True:
             is_final = time.monotonic() > deadline
-            lines = judge.differences(*self.both(methodcaller("observe", host)))
+            theirs, ours = self.both(methodcaller("observe", host))
+            lines = differences(judge, theirs, [ours, *disputed])
             if is_final or not lines:
-                return lines
+                return lines, ours
             time.sleep(pause_s)
             pause_s = min(2 * pause_s, 1)
 
 
-def run(case: Case, consul: str, agent: str, judge: Judge) -> Outcome:
+def differences(judge: Judge, theirs: Observation, all_ours: Sequence[Observation]) -> list[str]:
+    # The judge changes its arguments.
+    lines = (line for ours in all_ours for line in judge.differences(deepcopy(theirs), deepcopy(ours)))
+    return list(dict.fromkeys(lines))
+
+
+def compare(pair: Pair, case: Case, judge: Judge, disputes: Sequence[Dispute], outcome: Outcome) -> None:
+    pair.both(methodcaller("form"))
+    for count, step in enumerate(case.steps, 1):
+        outcome.case = replace(case, steps=case.steps[:count])
+        disputed = [it for it in disputes if it.step_count == count]
+        theirs, answer = pair.both(methodcaller("perform", step))
+        of_answer = differences(judge, theirs, [answer, *(it.answer for it in disputed)])
+        of_state, state = pair.settle(step.host, judge, [it.state for it in disputed])
+        if not of_answer and not of_state:
+            continue
+        known = judge.explain(outcome.case, of_answer or of_state)
+        if known:
+            outcome.known[known.name] += 1
+        if known and known.splits_states:
+            return
+        outcome.lines = of_state if known else of_answer + of_state
+        if outcome.lines:
+            outcome.dispute = Dispute(count, answer, state)
+            return
+
+
+def run(case: Case, disputes: Sequence[Dispute] = (), *, consul: str, agent: str, judge: Judge) -> Outcome:
+    """Consul must also agree with the `disputes` of earlier runs, so that a repetition hides no race of Quorate."""
     outcome = Outcome(replace(case, steps=()))
     with contextlib.ExitStack() as stack:
         # If both sides fail, the first is reported.
         pair = Pair(stack, {"Quorate": agent, "Consul": consul}, case.has_acls)
         try:
-            pair.both(methodcaller("form"))
-            for count, step in enumerate(case.steps, 1):
-                outcome.case = replace(case, steps=case.steps[:count])
-                of_answer = judge.differences(*pair.both(methodcaller("perform", step)))
-                of_state = pair.settle(step.host, judge)
-                lines = of_answer + of_state
-                if not lines:
-                    continue
-                known = judge.explain(outcome.case, of_answer or of_state)
-                if not known:
-                    return replace(outcome, lines=lines)
-                outcome.known[known.name] += 1
-                if known.splits_states:
-                    return outcome
-                if of_state:
-                    return replace(outcome, lines=of_state)
+            try:
+                compare(pair, case, judge, disputes, outcome)
+            finally:
+                # No request notices a crash after the last step, or during a stop.
+                pair.check_crashes("Quorate")
         except SideError as error:
             outcome.lines = [str(error)]
             outcome.is_void = error.side == "Consul"
+            outcome.is_fatal = error.side == "Quorate"
     return outcome
