@@ -124,6 +124,10 @@ class Site(Cluster):
 
     def expect_no_harm(self, services: Sequence[str] = ("web", "db", "consul")) -> str:
         outcome = self.workload.outcome()
+        exits = self.crashes(*self.servers, CLIENT, OPERATOR)
+        # A server that refuses to start exits with 1, which some faults provoke.
+        crashes = [(host, code) for host, code in exits if code != 1 or self.has_panicked(host)]
+        expect(not crashes, f"agents have crashed, with these exit codes: {crashes}")
         expect(outcome.lost == 0, f"{outcome.lost} writes are lost")
         expect(outcome.is_lock_kept and not outcome.has_two_holders, "the lock has changed its holder")
         answers = [it for it in self.answers() if it[0] in services]

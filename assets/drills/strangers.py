@@ -130,7 +130,7 @@ class Drill:
         wait_for("a write", lambda: cluster.ask("kv/mark", self.servers[-1], mark), LIMIT_S, 0.05)
         raft = wait_for("the configuration", lambda: cluster.ask("operator/raft/configuration"), LIMIT_S, 0.05)
         held = (
-            all(cluster.is_running(host) for host in self.agents),
+            all(map(cluster.is_running, self.agents)) and not cluster.crashes(*self.agents),
             cluster.is_running(HOST),
             all(self.has_keys(host) for host in self.agents),
             cluster.ask("kv/mark?raw&consistent", CLIENT) == mark,

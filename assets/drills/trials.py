@@ -10,7 +10,9 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from .cluster import CLIENT, SERVERS, Cluster, Maker, until
+from lab.launcher import ExitedError
+
+from .cluster import CLIENT, FAR_SERVERS, SERVERS, Cluster, Maker, until
 from .screen import Screen
 
 USUAL = ("client", "balancer", "tunnel")
@@ -110,8 +112,10 @@ def work(make: Maker, name: str, runs: queue.SimpleQueue[Run]) -> None:
                     cluster.open_gateway(vantage)
                 stage = "wrong"
                 run.drill.judge(Trial(cluster, run.kind == "Quorate", run.drill.vantages, run.number))
+                # The next run would start a crashed agent again.
+                cluster.check_crashes(*SERVERS, CLIENT, *FAR_SERVERS)
                 run.outcome = "right"
-            except (WrongError, TimeoutError, subprocess.TimeoutExpired) as error:
+            except (WrongError, ExitedError, TimeoutError, subprocess.TimeoutExpired) as error:
                 run.outcome = f"{stage} ({error})"
                 head = f"FAILED {run.drill.name} {run.number} on {run.kind}: {run.outcome}"
                 if cluster and "writer" in cluster.processes:
