@@ -9,6 +9,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from itertools import pairwise
+from pathlib import Path
 from typing import Any
 
 from lab import programs
@@ -33,8 +34,23 @@ from .doctor import doctor
 from .faults import FAULTS, Fault
 from .installation import Installation
 from .reader import ProcedureError
+from .recovery import run as recovery
 from .supervisor import Supervisor
 from .troubles import TROUBLES
+
+DRILLS = (
+    "console",
+    "faults",
+    "healthy",
+    "manual",
+    "migrate",
+    "recovery",
+    "rehearsal",
+    "restart",
+    "strangers",
+    "up",
+    "wan",
+)
 
 
 def try_fault(make: Maker, fault: Fault, is_verbose: bool) -> str:
@@ -141,7 +157,7 @@ def procedures(agents: dict[str, str], console: str, args: argparse.Namespace) -
     # The agents and the callers are other users, and read what is written here.
     os.umask(0o022)
     chosen = manual.choose(args.names, args.quick)
-    return manual.run_all(make, chosen, args.earlier or agents["Quorate"], args.jobs, args.verbose)
+    return manual.run_all(make, chosen, args.earlier or agents["Quorate"], args.pause, args.jobs, args.verbose)
 
 
 def migrations(agents: dict[str, str], console: str, args: argparse.Namespace) -> bool:
@@ -180,33 +196,37 @@ def main() -> bool:
     parser = argparse.ArgumentParser(prog="run", description=__doc__)
     parser.add_argument(
         "drill",
-        choices=["console", "faults", "healthy", "manual", "migrate", "rehearsal", "restart", "strangers", "up", "wan"],
+        choices=DRILLS,
     )
-    parser.add_argument(
-        "names", nargs="*", help="console, faults, manual, migrate, rehearsal, strangers: only those of these names"
-    )
+    parser.add_argument("names", nargs="*", help="only the drills of these names; recovery also takes sequences")
     parser.add_argument("--agent", type=programs.executable, help="default: the release build")
     parser.add_argument("--console", type=programs.executable, help="default: the release build")
     parser.add_argument("--earlier", type=programs.executable, help="manual, strangers: the agent before an upgrade")
-    parser.add_argument("--minutes", type=float, default=60, help="healthy, up: the duration")
+    parser.add_argument("--minutes", type=float, default=60, help="healthy, recovery --seed, up: the duration")
     parser.add_argument("--every", type=float, default=15, help="healthy: seconds between the starts of the doctor")
     parser.add_argument("--nodes", type=int, default=10_000, help="healthy: external nodes in the catalog")
-    parser.add_argument(
-        "--jobs", type=int, default=6, help="console, faults, manual, migrate, strangers: labs at a time"
-    )
+    parser.add_argument("--jobs", type=int, default=6, help="labs at a time; recovery: sequences at a time")
     parser.add_argument("--verbose", action="store_true", help="faults: print all findings; manual, migrate: all steps")
     parser.add_argument("--kind", choices=["Quorate", "Consul"], help="only the agents of this program")
     parser.add_argument("--federated", action="store_true", help="up: add a second datacenter")
     parser.add_argument(
-        "--times", type=int, default=4, help="console, migrate, rehearsal, strangers: runs of each drill"
+        "--times", type=int, help="console, migrate, rehearsal, strangers: runs of each (4); recovery (1)"
     )
     parser.add_argument("--at", choices=list(VANTAGES), help="console: only this vantage point")
     parser.add_argument("--quick", action="store_true", help="console, manual: only the drills of .ci/run")
+    parser.add_argument("--pause", type=float, default=0, help="manual: seconds between the steps of a procedure")
+    parser.add_argument("--seed", type=int, help="recovery: draw sequences, from this seed on")
+    parser.add_argument("--count", type=int, default=sys.maxsize // 2, help="recovery --seed: the most sequences")
+    parser.add_argument("--pause-max", type=float, default=150, help="recovery --seed: the longest pause, in seconds")
+    parser.add_argument("--limit", type=float, default=60, help="recovery: seconds to wait for a recovery")
+    parser.add_argument("--shrink", type=int, default=0, help="recovery: candidates to try for each kind of failure")
+    parser.add_argument("--out", type=Path, help="recovery: keep the logs of each run in this directory")
     args = parser.parse_intermixed_args()
+    args.times = args.times or (1 if args.drill == "recovery" else 4)
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     programs.require("ip", "ss", "openssl")
-    if args.drill != "strangers":
+    if args.drill not in ("recovery", "strangers"):
         programs.require("haproxy", "ssh", "sshd")
     programs.require(
         *{"faults": ["curl", "strace", "prlimit"], "console": ["tmux"], "migrate": ["tmux", "setpriv"]}.get(
@@ -214,6 +234,9 @@ def main() -> bool:
         )
     )
     agents = {"Quorate": args.agent or programs.built("agent"), "Consul": programs.real_consul()}
+    if args.drill == "recovery":
+        programs.require("nft")
+        return recovery.run(agents, args)
     console = args.console or programs.built("console")
 
     def maker(kind: str) -> Maker:

@@ -74,12 +74,13 @@ class Cluster(Launcher):
         self.datacenter = "dc1" if is_open else "fra"
         self.far_datacenter = "dc2" if is_open else "sin"
         self.console_flags: list[str] = []
+        self.host_count = 9
 
     def __enter__(self) -> Self:
         if not self.is_open:
             certify(self.directory, "ca")
             certify(self.directory, "operator")
-        self.lab.up(9)
+        self.lab.up(self.host_count)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -219,18 +220,24 @@ class Cluster(Launcher):
 
     def ask(self, path: str, host: str = "n1", body: object = None) -> Any:
         """Reads a path below /v1, or with a body or @FILE writes it. Returns None after an error."""
-        token = self.management_token()
         text = body if body is None or isinstance(body, str) else json.dumps(body)
         if text and text.startswith("@"):
             text = Path(text[1:]).read_text()
+        status, answer = self.request(path, host, text, self.management_token())
+        return json.loads(answer or "true") if status == 200 else None
+
+    def request(
+        self, path: str, host: str, body: str | bytes | None, token: str, seconds: float = 5
+    ) -> tuple[int, bytes]:
+        """Returns the status and the body, or 0 and the error of the connection."""
         try:
             with contextlib.closing(http.client.HTTPConnection("127.0.0.1", 8500)) as connection:
-                connection.sock = self.lab.connect(host, 8500, seconds=5)
-                connection.request("GET" if body is None else "PUT", f"/v1/{path}", text, {"X-Consul-Token": token})
+                connection.sock = self.lab.connect(host, 8500, seconds)
+                connection.request("GET" if body is None else "PUT", f"/v1/{path}", body, {"X-Consul-Token": token})
                 answer = connection.getresponse()
-                return json.loads(answer.read() or "true") if answer.status == 200 else None
-        except (OSError, http.client.HTTPException):
-            return None
+                return answer.status, answer.read()
+        except (OSError, http.client.HTTPException) as error:
+            return 0, str(error).encode()
 
     def leader(self, servers: Sequence[str] = SERVERS) -> str:
         def named() -> str | None:

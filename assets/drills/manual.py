@@ -38,6 +38,9 @@ def judge(procedure: Procedure, reader: Reader) -> list[str]:
         for section in procedure.sections:
             expect(set(reader.sections[section].steps) <= set(reader.done), f"a step of {section} was not run")
         outcome = reader.workload.outcome()
+        # A later step may have started a crashed agent again.
+        crashes = reader.cluster.crashes(*HOSTS)
+        expect(not crashes, ", ".join(f"{host} exited with {code}" for host, code in crashes))
     except (ProcedureError, TimeoutError, subprocess.TimeoutExpired) as error:
         return [f"FAILED: {error}", *[""] * 5]
     is_harmful = outcome.lost or outcome.has_two_holders or not outcome.is_lock_kept
@@ -55,13 +58,18 @@ def evidence(reader: Reader) -> str:
 
 
 def run_all(
-    make: Callable[[str], Installation], chosen: Sequence[Procedure], earlier_agent: str, jobs: int, is_verbose: bool
+    make: Callable[[str], Installation],
+    chosen: Sequence[Procedure],
+    earlier_agent: str,
+    pause_s: float,
+    jobs: int,
+    is_verbose: bool,
 ) -> bool:
     def run(procedure: Procedure) -> bool:
         began = time.monotonic()
         cluster = make(procedure.name)
         with cluster, Supervisor(cluster):
-            reader = Reader(cluster, pages.read(), earlier_agent)
+            reader = Reader(cluster, pages.read(), earlier_agent, pause_s)
             cells = judge(procedure, reader)
             is_right = cells[0] == "yes"
             if is_verbose or not is_right:

@@ -28,10 +28,12 @@ def expect(condition: object, complaint: str) -> None:
 
 
 class Reader:
-    def __init__(self, cluster: Installation, sections: dict[str, Section], earlier_agent: str) -> None:
+    def __init__(self, cluster: Installation, sections: dict[str, Section], earlier_agent: str, pause_s: float) -> None:
         self.cluster = cluster
         self.sections = sections
         self.earlier_agent = earlier_agent
+        # The reader takes this long to get from one step to the next.
+        self.pause_s = pause_s
         self.workload = Workload(cluster)
         self.done: list[Step] = []
         self.transcript: list[str] = []
@@ -87,6 +89,8 @@ class Reader:
     def take(self, step: Step) -> None:
         expect(step.place in self.places, f"no hosts are known for {step.place!r}")
         hosts = self.places[step.place]
+        if self.done:
+            time.sleep(self.pause_s)
         self.done.append(step)
         if "in turn" in step.place:
             for host in hosts:

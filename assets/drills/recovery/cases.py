@@ -1,0 +1,36 @@
+"""Sequences with a name: recoveries that must always work, and strangers that must never take over."""
+
+THREE = "form s1 s2 s3 c1"
+STAGING = "image s1 s2 s3; copy s1 x1; copy s2 x2; copy s3 x3; peers x1 x2 x3; start x1 x2 x3"
+RESTART_IN_TURN = "; ".join(f"stop {it}; start {it}; await" for it in ("s1", "s2", "s3"))
+# A restart of all servers, a crash of all, and a network that fails.
+OUTAGES = "; ".join(
+    f"{down} s1 s2 s3; wait {seconds}; {up} s1 s2 s3; await"
+    for down, seconds, up in [("stop", 0, "start"), ("kill", 15, "start"), ("silence", 20, "connect")]
+)
+
+CASES = {
+    "silent-servers": f"{THREE}; save s1; silence s1 s2 s3; restore s4 s5 s6; join s4 c1; await",
+    "migrate-to-new-hosts": f"{THREE} consul; stop s2 s3; save s1; stop s1; restore s4 s5 s6; join s4 c1; await",
+    "last-server-stops-late": (
+        f"{THREE}; stop s2 s3; save s1; restore s4 s5 s6; await servers; join-once s4 c1; wait 15; stop s1; await"
+    ),
+    "only-server": "form s1 c1; save s1; restore s2; await servers; stop s1; join-once s2 c1; await",
+    "rebuilt-datacenter": (
+        "form s1 c1 t1 t2 t3 d1; silence t1 t2 t3; rebuild t4 t5 t6; join-wan s1 t4; join t4 d1; await"
+    ),
+    "client-to-other-cluster": "form s1 c1; save s1; stop c1; restore s2; await servers; retry-max c1; start c1; await",
+    "wiped-bootstrap-server": f"{THREE} bootstrap; stop s1; wipe s1; start s1; await",
+    "dev-as-in-the-image": "dev-image x1; dev-image x2 x1; await merged",
+    "dev-joined-later": "dev x1; dev x2; wait 5; join-once x2 x1; await merged",
+    "wiped-voter": f"{THREE} fixed-ids; stop s3; wait 2; stop s1 s2; wipe s1; start s1 s3; wait 1; start s2; await",
+    "staging-from-images": f"{THREE}; {STAGING}; wait 15; {RESTART_IN_TURN}",
+    "two-wiped-servers": f"{THREE}; kill s1 s2; wipe s1 s2; start s1 s2; await stale",
+    "older-survivor": "form s1 s2 s3 s4 s5 c1; stop s5; wait 3; kill s1 s2 s3; start s5; await stale",
+    "ctrl-c": f"{THREE}; interrupt s1; interrupt s2; interrupt s3; start s1 s2 s3; await",
+    "firewall": f"{THREE} firewall; lock c1; " + "freeze c1; wait 2; thaw c1; wait 3; " * 3 + "await lock",
+    "laptop-at-client": f"{THREE}; dev x1; wait 5; join-once x1 c1; wait 3; {OUTAGES}",
+    "laptop-at-server": f"{THREE}; dev x1; wait 5; join-once x1 s1; wait 3; {OUTAGES}",
+    "laptop-keeps-joining": f"{THREE}; dev x1 c1; wait 15; {OUTAGES}",
+    "staging-at-client": f"{THREE}; {STAGING}; wait 5; join-once x1 c1; wait 3; {OUTAGES}",
+}

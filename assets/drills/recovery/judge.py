@@ -1,0 +1,179 @@
+"""Judges the record of a run on Quorate by the demands of README.md, beside the record of the same run on Consul."""
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import takewhile
+
+from .model import Agent, Steps, after
+
+# Both programs wait for random timers of gossip, elections and retries, and share a busy machine.
+TOLERANCE_S = 10
+
+
+@dataclass(frozen=True)
+class Checkpoint:
+    """The result of an `await`."""
+
+    # The seconds to each goal, or None if the limit came first.
+    seconds: dict[str, float | None]
+    # The number of steps up to and including the `await`.
+    position: int
+
+
+@dataclass(frozen=True)
+class Exit:
+    host: str
+    code: int
+    last_lines: str
+    is_panic: bool = False
+
+
+@dataclass
+class Record:
+    # The steps that were begun.
+    steps: Steps = ()
+    checkpoints: list[Checkpoint] = field(default_factory=list)
+    # Acknowledged keys that a consistent read has missed.
+    missing: set[str] = field(default_factory=set)
+    # Keys that no remaining server held, or that are newer than a state that the operator chose.
+    given_up: set[str] = field(default_factory=set)
+    exits: list[Exit] = field(default_factory=list)
+    hangs: list[str] = field(default_factory=list)
+    # Pairs of a client and a server of another cluster that has answered it.
+    takeovers: set[tuple[str, str]] = field(default_factory=set)
+    # A step that could not be done, such as a snapshot that no server gave.
+    obstacle: str = ""
+    # The logs of all agents, and the errors of refused joins.
+    said: str = ""
+
+
+@dataclass(frozen=True)
+class Finding:
+    kind: str
+    # The host or the goal.
+    subject: str
+    text: str
+    # The number of steps that show it.
+    position: int
+    # The name of a `Reason` that excuses it.
+    reason: str = ""
+
+
+@dataclass(frozen=True)
+class Reason:
+    """A refusal for the sake of safety. It excuses a finding only if the agents have said what to do."""
+
+    name: str
+    kind: str
+    applies: Callable[[Steps, Finding], bool]
+    # Words of the row in compat.md.
+    compat: str
+    advice: str
+
+
+def needs_wiped_server(voters: Sequence[Agent]) -> bool:
+    with_state = sum(it.has_state and it.is_reachable for it in voters)
+    return 2 * with_state <= len(voters) and not all(it.has_state for it in voters)
+
+
+def has_too_few_voters_with_state(steps: Steps, finding: Finding) -> bool:
+    needs_quorum = finding.subject != "stale"
+    world = after(steps[:-1])
+    groups = [world.servers(it) for it in world.datacenters()]
+    # A server that has left returns with its state, but without its vote.
+    groups += [[it for it in servers if not it.may_have_left] for servers in groups]
+    return needs_quorum and any(map(needs_wiped_server, groups))
+
+
+def has_former_server_running(steps: Steps, _finding: Finding) -> bool:
+    """The server has run since the restore, so the clients still have a server of their own cluster."""
+    since_await = takewhile(lambda step: str(step) != "await", reversed(steps[:-1]))
+    has_new_servers = any(step.verb in ("restore", "rebuild") for step in since_await)
+    formers = [it for it in after(steps).agents.values() if not it.is_member and not it.is_stranger]
+    return has_new_servers and any(it.is_reachable for it in formers)
+
+
+def is_the_copy(steps: Steps, finding: Finding) -> bool:
+    host = finding.subject
+    verbs = {step.verb for step in steps if host in step.hosts}
+    return host.startswith("x") and "copy" in verbs and "peers" not in verbs
+
+
+REASONS = [
+    Reason(
+        "wiped voters do not vote",
+        "slow",
+        has_too_few_voters_with_state,
+        "a voter returns without its data",
+        r"peers\.json",
+    ),
+    Reason(
+        "a client stays with a cluster that answers",
+        "slow",
+        has_former_server_running,
+        "a server of another cluster joins",
+        r"another cluster",
+    ),
+    Reason(
+        "a copy stops",
+        "exit",
+        is_the_copy,
+        "a copy of a server starts with the same node ID",
+        r"copy",
+    ),
+]
+
+
+def harms(ours: Record) -> Iterator[Finding]:
+    end = len(ours.steps)
+    if lost := sorted(ours.missing - ours.given_up):
+        yield Finding("lost", "", f"{len(lost)} acknowledged writes are lost, such as {lost[0]}", end)
+    for exited in ours.exits:
+        kind = "exit" if exited.code in (0, 1) and not exited.is_panic else "crash"
+        yield Finding(kind, exited.host, f"{exited.host} exited with {exited.code}: {exited.last_lines}", end)
+    for hang in ours.hangs:
+        yield Finding("hang", "", hang, end)
+    for client, server in sorted(ours.takeovers):
+        yield Finding("takeover", client, f"{client} was served by {server}", end)
+
+
+def delays(ours: Record, theirs: Record | None, must_recover: bool) -> Iterator[Finding]:
+    references = {it.position: it.seconds for it in theirs.checkpoints} if theirs else {}
+    for checkpoint in ours.checkpoints:
+        for goal, seconds in checkpoint.seconds.items():
+            reference = references.get(checkpoint.position, {}).get(goal)
+            if seconds is None:
+                is_late = must_recover or reference is not None
+            else:
+                is_late = reference is not None and seconds > reference + TOLERANCE_S
+            if is_late:
+                text = f"{goal}: {duration(seconds)}" + f", Consul {duration(reference)}" * bool(references)
+                yield Finding("slow", goal, text, checkpoint.position)
+    is_consul_further = theirs is not None and len(theirs.steps) > len(ours.steps)
+    if ours.obstacle and (must_recover or is_consul_further):
+        yield Finding("obstacle", "", ours.obstacle, len(ours.steps))
+
+
+def duration(seconds: float | None) -> str:
+    return "no" if seconds is None else f"{seconds:.1f} s"
+
+
+def with_reason(finding: Finding, ours: Record) -> Finding:
+    steps = ours.steps[: finding.position]
+    for reason in REASONS:
+        if reason.kind == finding.kind and reason.applies(steps, finding):
+            said = finding.text if finding.kind == "exit" else ours.said
+            if re.search(reason.advice, said):
+                return replace(finding, reason=reason.name)
+            return replace(finding, kind="no advice", text=f"{finding.text}; {reason.name}, but no log says what to do")
+    return finding
+
+
+def judge(ours: Record, theirs: Record | None, must_recover: bool) -> list[Finding]:
+    """Returns the gravest finding first. `must_recover` demands each goal even where Consul misses it."""
+    return [with_reason(it, ours) for it in (*harms(ours), *delays(ours, theirs, must_recover))]
+
+
+def failures(findings: Sequence[Finding]) -> list[Finding]:
+    return [it for it in findings if not it.reason]

@@ -1,0 +1,109 @@
+"""Tests of the generator and the judge of the recovery drill, which need no agent."""
+
+import unittest
+from typing import Any
+
+from drills import pages
+from drills.recovery import goals, model
+from drills.recovery.cases import CASES
+from drills.recovery.generate import draw, simpler
+from drills.recovery.judge import REASONS, TOLERANCE_S, Checkpoint, Exit, Record, judge
+from drills.recovery.model import OPERATIONS, Steps, is_valid, parse, to_text
+from drills.recovery.perform import Performance
+from lab.shrinking import shrink
+
+THREE = "form s1 s2 s3 c1"
+RESTART = f"{THREE}; kill s1; start s1; await"
+DRAWN = [draw(seed, 150) for seed in range(100)]
+
+
+def record(text: str, seconds: float | None = 1, **more: Any) -> Record:
+    steps = parse(text)
+    return Record(steps, [Checkpoint({"clients": seconds}, len(steps))], **more)
+
+
+def verdicts(ours: Record, theirs: Record | None = None, must_recover: bool = False) -> list[str]:
+    return [it.reason or it.kind for it in judge(ours, theirs, must_recover)]
+
+
+class Generating(unittest.TestCase):
+    def test_a_seed_decides_the_sequence_and_its_text_repeats_it(self) -> None:
+        self.assertEqual(draw(7, 150), DRAWN[7])
+        for steps in DRAWN:
+            self.assertEqual(parse(to_text(steps)), steps)
+
+    def test_sequences_are_valid_and_end_with_all_members_running(self) -> None:
+        for steps in DRAWN:
+            self.assertEqual(steps[-1].verb, "await")
+            self.assertTrue(all(it.is_reachable for it in model.after(steps).members()), to_text(steps))
+
+    def test_each_verb_is_performed_and_drawn_or_in_a_case(self) -> None:
+        named = [parse(it) for it in CASES.values()]
+        self.assertTrue(all(map(is_valid, named)))
+        self.assertEqual({step.verb for steps in DRAWN + named for step in steps}, set(OPERATIONS))
+        for verb in OPERATIONS:
+            self.assertTrue(hasattr(Performance, "do_" + verb.replace("-", "_")), verb)
+        self.assertEqual(set(goals.GOALS), set(model.GOALS))
+
+    def test_senseless_steps_are_refused(self) -> None:
+        for text in "start s1", "wipe s1", "stop s9", "restore s4", "stop s1; peers s1", "wait x", "await x", "fly":
+            self.assertFalse(is_valid(parse(f"{THREE}; {text}")), text)
+
+    def test_shrinking_leaves_the_steps_that_matter(self) -> None:
+        def fails(steps: Steps) -> bool:
+            return "wipe s1; start s1" in to_text(it for it in steps if it.verb != "wait")
+
+        noise = "kill t1; wait 45; start t1; await; image s2; stop s1; wait 4; wipe s1; wait 1; start s1; rename c1"
+        steps = parse(f"{THREE} t1 d1 fixed-ids; stop c1; {noise}; start c1; await")
+        small = shrink(steps, [simpler], lambda candidates: next(filter(fails, candidates), None), 1, 200)
+        self.assertEqual(to_text(small), f"{THREE}; stop s1; wipe s1; start s1; await")
+
+
+class Judging(unittest.TestCase):
+    def test_quorate_must_be_as_quick_as_consul(self) -> None:
+        for ours, theirs, expected in [
+            (5 + TOLERANCE_S, 5, []),
+            (6 + TOLERANCE_S, 5, ["slow"]),
+            (None, 50, ["slow"]),
+            (50, None, []),
+            (None, None, []),
+        ]:
+            self.assertEqual(verdicts(record(RESTART, ours), record(RESTART, theirs)), expected, (ours, theirs))
+
+    def test_named_case_must_recover_even_if_consul_does_not(self) -> None:
+        self.assertEqual(verdicts(record(RESTART, None), record(RESTART, None), must_recover=True), ["slow"])
+
+    def test_only_writes_that_the_operator_gave_up_may_be_lost(self) -> None:
+        self.assertEqual(verdicts(record(RESTART, missing={"a"}, given_up={"a"})), [])
+        self.assertEqual(verdicts(record(RESTART, missing={"a", "b"}, given_up={"a"})), ["lost"])
+
+    def test_harm_fails_even_if_consul_suffers_it_too(self) -> None:
+        harms: dict[str, dict[str, Any]] = {
+            "exit": {"exits": [Exit("s2", 1, "diverged")]},
+            "crash": {"exits": [Exit("s2", -6, "panicked")]},
+            "hang": {"hangs": ["s2 does not answer"]},
+            "takeover": {"takeovers": {("c1", "x1")}},
+        }
+        for kind, harm in harms.items():
+            self.assertEqual(verdicts(record(RESTART, **harm), record(RESTART, **harm)), [kind])
+
+    def test_reason_of_safety_needs_its_situation_and_advice(self) -> None:
+        wiped = f"{THREE}; kill s1 s2; wipe s1 s2; start s1 s2; await"
+        advice = "recover with raft/peers.json"
+        self.assertEqual(verdicts(record(wiped, None, said=advice), record(wiped)), ["wiped voters do not vote"])
+        self.assertEqual(verdicts(record(wiped, None), record(wiped)), ["no advice"])
+        left = f"{THREE}; interrupt s2; kill s1; wipe s1; start s1 s2; await"
+        self.assertEqual(verdicts(record(left, None, said=advice), record(left)), ["wiped voters do not vote"])
+        one = left.replace("interrupt", "stop")
+        self.assertEqual(verdicts(record(one, None, said=advice), record(one)), ["slow"])
+        self.assertEqual(verdicts(record(RESTART, None, said=advice), record(RESTART)), ["slow"])
+
+    def test_only_the_copy_may_stop_and_it_may_not_crash(self) -> None:
+        cloned = f"{THREE}; image s1; copy s1 x1; start x1; await"
+        for host, code, expected in ("x1", 1, "a copy stops"), ("s1", 1, "exit"), ("x1", -6, "crash"):
+            self.assertEqual(verdicts(record(cloned, exits=[Exit(host, code, "is a copy")])), [expected])
+
+    def test_compat_gives_each_reason(self) -> None:
+        compat = (pages.DOCS / "compat.md").read_text()
+        for reason in REASONS:
+            self.assertTrue(reason.compat in compat, reason.compat)
