@@ -8,11 +8,11 @@ use futures_util::FutureExt;
 use shared_time::Moment;
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
-use uuid::Uuid;
 
-use crate::routing::exchange::Exchange;
+use crate::routing::deadlines::Deadlines;
+use crate::routing::exchange::{Attempting, Exchange};
 use crate::routing::federation::CrossDcCall;
-use crate::routing::route::{self, Attempts, Destination, LocalRole, Origin, Replica, Route};
+use crate::routing::route::{self, Attempts, Destination, LocalRole, Origin, Route};
 use crate::routing::secondary::Resolved;
 use crate::routing::server_pool::{self, LATE_ANSWER_MAX};
 use crate::server::LocalServer;
@@ -21,8 +21,6 @@ use crate::{AttemptError, Backend, Consistency, Error, RequestKind};
 
 /// The pause between two attempts.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// The wait of a blocking query that is to return at once. 0 would mean the default.
-pub(crate) const PROBE_WAIT: Duration = Duration::from_millis(1);
 
 const STALE_READ: RequestKind = RequestKind::Read(Consistency::Stale);
 
@@ -32,71 +30,42 @@ impl Backend {
         let kind = exchange.kind();
         let is_limited = !self.is_agent() && exchange.is_limited();
         let needs_write_permit = is_limited && kind == RequestKind::Write && origin == Origin::Client;
-        let mut remote = None;
-        let mut resolved = Resolved::default();
         // Rarely used futures are boxed, so that a blocking query takes no memory for them.
-        if let Some(datacenter) = self.remote_datacenter(exchange.answered_by())? {
-            remote = Some(CrossDcCall::begin(self, datacenter, exchange.wait().is_some()).boxed().await?);
-        } else {
-            if self.is_secondary() && !self.is_agent() && !exchange.is_public() {
-                resolved = self.resolve_at_primary().boxed().await?;
-            }
+        let remote = match self.remote_datacenter(exchange.answered_by())? {
+            Some(datacenter) => Some(CrossDcCall::begin(self, datacenter, exchange.wait().is_some()).boxed().await?),
+            None => None,
+        };
+        let asks_primary = remote.is_none() && self.is_secondary() && !self.is_agent() && !exchange.is_public();
+        let resolved = if asks_primary { self.resolve_at_primary().boxed().await? } else { Resolved::default() };
+        if remote.is_none() {
             self.admit(kind, is_limited).await?;
         }
-        let start = clock::now();
-        let wait_until = start + exchange.wait().map_or(Duration::ZERO, |wait| self.options.wait(*wait));
-        let mut hold_until = start + self.options.rpc_hold_timeout;
+        let probe_wait = || self.older_state_wait();
+        let mut deadlines = Deadlines::new(clock::now(), &self.options, exchange.wait(), probe_wait, remote.is_some());
         let mut attempts = Attempts::default();
-        let mut is_probe = remote.is_none() && self.probe_for_older_state(exchange.wait());
-        // The leader would judge the agent's own reads by its token, and leave rows out.
-        let replica = if self.is_agent() { Replica::OnlyOwn } else { exchange.replica() };
         loop {
-            let gate = self.local.as_ref().filter(|_| kind == STALE_READ && remote.is_none());
-            let standing = gate.map_or(Standing::Current, |server| server.freshness().standing);
-            let destination = if replica.is_leaders(standing) {
-                Destination::InPlaceOfOwnState(self.role())
-            } else {
-                self.destination(remote.as_deref(), exchange.server())
-            };
+            let standing = self.standing(kind, remote.as_deref());
+            let destination = self.destination(exchange, remote.as_deref(), standing);
             let route = route::route(&destination, kind, origin, &attempts);
-            let permit = if needs_write_permit { self.write_permit(&route, hold_until).await? } else { None };
-            let is_route_outdated = permit.is_some() && self.destination(None, None) != destination;
-            let is_local_stale = gate.is_some() && matches!(route, Route::Local) && exchange.wait().is_some();
-            let result = match (route, &self.local, &remote) {
+            let permit = if needs_write_permit { self.write_permit(&route, deadlines.hold_until).await? } else { None };
+            let is_route_outdated = permit.is_some() && Destination::ThisDatacenter(self.role()) != destination;
+            let watches_standing = kind == STALE_READ && matches!(route, Route::Local) && exchange.wait().is_some();
+            let result = match route {
                 _ if is_route_outdated => None,
-                (Route::Fail(error), ..) => {
-                    if !self.is_server() && !matches!(error, Error::RateExceeded) {
-                        metrics::counter!("consul.client.rpc.failed").increment(1);
-                    }
-                    return Err(error);
-                }
-                (Route::Wait(role), Some(server), _) => {
-                    let _ = timeout(hold_until.since(clock::now()), server.role_changed(&role)).boxed().await;
+                Route::Fail(error) => return Err(self.count_failure(error)),
+                Route::Wait(_) | Route::WaitForState(_) => {
+                    self.until_rerouted(route, standing, deadlines.hold_until).boxed().await;
                     None
                 }
-                (Route::WaitForState(role), Some(server), _) => {
-                    until_rerouted(server, role, standing, hold_until).boxed().await;
-                    None
-                }
-                (Route::Local, Some(server), _) if standing.defers_to_leader() && !exchange.is_public() => {
-                    Some(self.execute_with_leaders_token(server, exchange, hold_until).boxed().await)
-                }
-                (Route::Local, Some(server), _) => {
-                    Some(exchange.execute_here(server, hold_until, self.permissions().with(&resolved)).await)
-                }
-                (Route::ToLeader(id), Some(server), _) => {
-                    Some(self.send_to_leader(server, &id, exchange).boxed().await)
-                }
-                (Route::ToServer(id), ..) => Some(self.send_to_server(&id.to_string(), exchange).boxed().await),
-                (Route::ToAnyServer, _, Some(remote)) => Some(remote.send(attempts.failures, exchange).boxed().await),
-                // A client is routed nowhere else.
-                _ => Some(self.servers.send_to_any(exchange, Some(self.credentials()), &self.options).boxed().await),
+                Route::Local => Some(self.execute_here(exchange, standing, &resolved, deadlines.hold_until).await),
+                Route::ToLeader(id) => Some(self.send_to_leader(&id, exchange).boxed().await),
+                Route::ToServer(id) => Some(self.send_to_server(&id.to_string(), exchange).boxed().await),
+                Route::ToAnyServer => Some(self.send_to_any(remote.as_deref(), &attempts, exchange).await),
             };
             drop(permit);
             match result {
                 None => {}
-                Some(Ok(())) if is_probe && exchange.is_unchanged() && resume_wait(exchange.wait(), wait_until) => {
-                    is_probe = false;
+                Some(Ok(())) if exchange.is_unchanged() && deadlines.resume(clock::now, exchange.wait()) => {
                     exchange.discard_reply();
                     attempts = Attempts::default();
                     continue;
@@ -104,23 +73,15 @@ impl Backend {
                 Some(Ok(())) => break,
                 Some(Err(failure)) => {
                     pause_after(&failure).boxed().await;
-                    // A change of standing has interrupted the wait, which is no reason to give up.
-                    let is_interrupted = is_local_stale && matches!(failure, AttemptError::NotApplied(_));
-                    if is_interrupted {
-                        hold_until = clock::now() + self.options.rpc_hold_timeout;
+                    if watches_standing && matches!(failure, AttemptError::NotApplied(_)) {
+                        deadlines.interrupt(clock::now(), &self.options, exchange.wait());
                     } else {
+                        deadlines.fail(clock::now(), &self.options, exchange.wait());
                         attempts.record(failure);
-                    }
-                    if let Some(wait) = exchange.wait() {
-                        // The next server may have an older state, whose index would never pass that of the query.
-                        *wait = PROBE_WAIT;
-                        is_probe = remote.is_none();
-                        // The server that held the query is gone: the time for finding a leader starts again.
-                        hold_until = hold_until.max(wait_until.min(clock::now() + self.options.rpc_hold_timeout));
                     }
                 }
             }
-            attempts.is_time_up = clock::now() >= hold_until;
+            attempts.is_time_up = clock::now() >= deadlines.hold_until;
         }
         if resolved.own.is_some() && exchange.wait().is_some() {
             // The primary may have deleted the token during the wait.
@@ -129,14 +90,47 @@ impl Backend {
         Ok(())
     }
 
-    /// Shortens the first attempt of a blocking query whose index may be from a lost state. False: it was left as it is.
-    fn probe_for_older_state(&self, wait: Option<&mut Duration>) -> bool {
-        let Some(wait) = wait else { return false };
-        let Some(limit) = self.older_state_wait().filter(|limit| *limit < self.options.wait(*wait)) else {
-            return false;
-        };
-        *wait = limit;
-        true
+    /// The standing of this server matters only to a stale read of this datacenter.
+    fn standing(&self, kind: RequestKind, remote: Option<&CrossDcCall<'_>>) -> Standing {
+        let server = self.local.as_ref().filter(|_| kind == STALE_READ && remote.is_none());
+        server.map_or(Standing::Current, |server| server.freshness().standing)
+    }
+
+    fn routed_server(&self) -> &LocalServer {
+        self.local.as_deref().expect("`route` gives a client no route that needs a server")
+    }
+
+    fn count_failure(&self, error: Error) -> Error {
+        if !self.is_server() && !matches!(error, Error::RateExceeded) {
+            metrics::counter!("consul.client.rpc.failed").increment(1);
+        }
+        error
+    }
+
+    /// Returns once the reason for a route that waits has ended, and at `until` at the latest.
+    async fn until_rerouted(&self, route: Route, standing: Standing, until: Moment) {
+        let server = self.routed_server();
+        if let Route::WaitForState(role) = &route {
+            let has_changed = |server: &LocalServer| server.role() != *role || server.freshness().standing != standing;
+            let _ = server.hold(until, &has_changed).await;
+        } else if let Route::Wait(role) = &route {
+            let _ = timeout(until.since(clock::now()), server.role_changed(role)).await;
+        }
+    }
+
+    fn execute_here<'a>(
+        &'a self,
+        exchange: &'a mut dyn Exchange,
+        standing: Standing,
+        resolved: &'a Resolved,
+        hold_until: Moment,
+    ) -> Attempting<'a> {
+        let server = self.routed_server();
+        if standing.defers_to_leader() && !exchange.is_public() {
+            self.execute_with_leaders_token(server, exchange, hold_until).boxed()
+        } else {
+            exchange.execute_here(server, hold_until, self.permissions().with(resolved))
+        }
     }
 
     /// Answers from a state that is too old to decide about the token.
@@ -153,13 +147,21 @@ impl Backend {
         resolve().await.map(drop)
     }
 
-    fn destination(&self, remote: Option<&CrossDcCall<'_>>, server: Option<Uuid>) -> Destination {
-        match (remote, server) {
-            (Some(remote), _) => remote.destination(),
-            (None, Some(id)) => {
-                Destination::Server { id, is_local: self.local.as_ref().is_some_and(|it| it.id() == id) }
-            }
-            (None, None) => Destination::ThisDatacenter(self.role()),
+    fn destination(
+        &self,
+        exchange: &dyn Exchange,
+        remote: Option<&CrossDcCall<'_>>,
+        standing: Standing,
+    ) -> Destination {
+        // The leader would judge the agent's own reads by its token, and leave rows out.
+        if !self.is_agent() && exchange.replica().is_leaders(standing) {
+            Destination::InPlaceOfOwnState(self.role())
+        } else if let Some(remote) = remote {
+            remote.destination()
+        } else if let Some(id) = exchange.server() {
+            Destination::Server { id, is_local: self.local.as_ref().is_some_and(|server| server.id() == id) }
+        } else {
+            Destination::ThisDatacenter(self.role())
         }
     }
 
@@ -194,12 +196,20 @@ impl Backend {
         }
     }
 
-    async fn send_to_leader(
-        &self,
-        server: &LocalServer,
-        id: &str,
-        exchange: &mut dyn Exchange,
-    ) -> Result<(), AttemptError> {
+    fn send_to_any<'a>(
+        &'a self,
+        remote: Option<&'a CrossDcCall<'_>>,
+        attempts: &Attempts,
+        exchange: &'a mut dyn Exchange,
+    ) -> Attempting<'a> {
+        match remote {
+            Some(remote) => remote.send(attempts.failures, exchange).boxed(),
+            None => self.servers.send_to_any(exchange, Some(self.credentials()), &self.options).boxed(),
+        }
+    }
+
+    async fn send_to_leader(&self, id: &str, exchange: &mut dyn Exchange) -> Result<(), AttemptError> {
+        let server = self.routed_server();
         let address = server.leader_address(id).ok_or(AttemptError::NotApplied(Error::NoLeader))?;
         let kind = exchange.kind();
         let request = exchange.request(self.servers.format_of(id).unwrap_or(1));
@@ -223,18 +233,6 @@ impl Backend {
         let request = exchange.request(self.servers.format_of(id).unwrap_or(1));
         self.servers.send(address, Origin::Client, request, exchange, Some(self.credentials()), &self.options).await
     }
-}
-
-/// Returns once the server has another role or standing, and at `until` at the latest.
-async fn until_rerouted(server: &LocalServer, role: LocalRole, standing: Standing, until: Moment) {
-    let _ = server.hold(until, &|server| server.role() != role || server.freshness().standing != standing).await;
-}
-
-/// Lets a blocking query wait on after a probe. False: its time is over.
-fn resume_wait(wait: Option<&mut Duration>, until: Moment) -> bool {
-    let Some(wait) = wait else { return false };
-    *wait = until.since(clock::now()).max(PROBE_WAIT);
-    *wait > PROBE_WAIT
 }
 
 /// A permanent failure is left to the caller: its text may quote a secret of the request.

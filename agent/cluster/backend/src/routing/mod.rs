@@ -1,5 +1,6 @@
-//! Takes a request to where it can be answered. `execute` has the loop, and `route` its decisions.
+//! Takes a request to where it can be answered. `execute` has the loop, `route` and `deadlines` its decisions.
 
+pub(crate) mod deadlines;
 pub(crate) mod exchange;
 pub(crate) mod execute;
 pub(crate) mod failure;

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::calls::Read;
-use crate::routing::execute::PROBE_WAIT;
+use crate::routing::deadlines::PROBE_WAIT;
 use crate::{Backend, JITTER_FRACTION, ReadOptions, Reply, STATE_AGE_MAX};
 
 pub use self::message::{Edit, HealthQuery, MessageError, SUBSCRIBE_VIEW, ViewRequest, ViewUpdate};
