@@ -234,6 +234,72 @@ fn a_client_leaves_the_follower_of_a_leader_without_a_quorum() {
     eventually("a current state", stale, |it| is_empty(it) && last_contact(it) == 0);
 }
 
+/// Servers hold a request for longer than any test waits, unless its caller gives up first.
+const LONG_HOLD: &str = r#"-hcl=performance { rpc_hold_timeout = "1h" }"#;
+const SHORT_HOLD: &str = r#"-hcl=performance { rpc_hold_timeout = "200ms" }"#;
+
+#[test]
+fn the_survivor_answers_a_clients_stale_reads_beside_two_wiped_servers() {
+    let scratch = scratch();
+    let dir = scratch.path();
+    let survivor = start(dir, "survivor", None, &["-server", "-bootstrap", SHORT_HOLD]);
+    let join = join_flag(&survivor);
+    let mut wiped = ["s1", "s2"].map(|name| start(dir, name, None, &["-server", &join, LONG_HOLD]));
+    wait_for_voters(&survivor, 3);
+    register(&survivor, "passing");
+    for server in &mut wiped {
+        server.stop(Signal::KILL);
+    }
+    for (server, name) in wiped.iter_mut().zip(["s1", "s2"]) {
+        std::fs::remove_dir_all(dir.join(name).join("data")).unwrap();
+        server.start_again();
+    }
+    let stale = format!("{PASSING}&stale");
+    eventually("no leader", || survivor.get(&stale), |it| last_contact(it) > 3_000);
+    // A client begins with the first server that it learns of, or with a random one.
+    for (number, server) in wiped.iter().chain([&survivor]).enumerate() {
+        let client = start(dir, &format!("client{number}"), None, &[&join_flag(server)]);
+        eventually("all servers", || client.log(), |log| log.matches("adding server").count() >= 3);
+        for _ in 0..3 {
+            assert!(has_instance(&client.get(&stale)));
+            assert_eq!(dig(&client, "web.service.consul A"), [ADDRESS]);
+        }
+    }
+}
+
+#[test]
+fn without_a_quorum_a_client_stays_with_the_newest_survivor() {
+    let scratch = scratch();
+    let dir = scratch.path();
+    let mut newest = start(dir, "newest", None, &["-server", "-bootstrap", SHORT_HOLD]);
+    let join = join_flag(&newest);
+    let [mut older, second, third, fourth] =
+        ["older", "s2", "s3", "s4"].map(|name| start(dir, name, None, &["-server", &join, SHORT_HOLD]));
+    wait_for_voters(&newest, 5);
+    register(&newest, "critical");
+    let stale = format!("{PASSING}&stale");
+    let all_instances = "/v1/health/service/web?stale&token=root";
+    eventually("the instance", || older.get(all_instances), has_instance);
+    older.stop(Signal::KILL);
+    // States of about the same age count as equal.
+    throughout(Duration::from_secs(3), "the old status", || newest.get(&stale), is_empty);
+    register(&newest, "passing");
+    // Or it would pass its log on to the older server.
+    newest.stop(Signal::KILL);
+    drop((second, third, fourth));
+    newest.start_again();
+    older.start_again();
+    eventually("the older state", || older.get(&stale), is_empty);
+    let client = start(dir, "client", None, &[&join_flag(&older), &join, SHORT_HOLD]);
+    eventually("the newest state", || client.get(&stale), has_instance);
+    for _ in 0..10 {
+        assert_eq!(client.put(&format!("/v1/kv/key?{ROOT}"), "value").status, 500);
+        assert!(has_instance(&client.get(&stale)));
+        assert!(has_instance(&client.get(&format!("{PASSING}&cached"))));
+        assert_eq!(dig(&client, "web.service.consul A"), [ADDRESS]);
+    }
+}
+
 #[test]
 #[ignore = "needs root"]
 fn a_client_resolves_its_first_token_over_a_slow_link() {

@@ -155,7 +155,7 @@ impl Incoming {
         if !["", backend.datacenter()].contains(&&*args.source.datacenter) {
             args.source.node.clear();
         }
-        let backend = backend.with_sent_token(args.token.as_str());
+        let backend = backend.with_sent_token(args.token.as_str()).for_other_agent();
         // Servers of other datacenters name none in some calls.
         let backend = if args.datacenter.is_empty() { backend } else { backend.in_datacenter(&args.datacenter) };
         Ok(Self { backend, args, lan: lan.clone(), arguments })

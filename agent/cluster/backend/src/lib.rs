@@ -45,9 +45,8 @@ pub use self::operations::prepared_query::{EXECUTE_REMOTE, ExecutedQuery, QueryE
 pub use self::operations::raft::{Peer, PeerSelector, RaftPeers, Status};
 pub use self::options::{CallLimits, Options};
 pub use self::reply::{Consistency, LazyAnswer, ReadOptions, Reply, SharedWatch};
-pub use self::routing::execute::RETRY_PAUSE;
 pub use self::routing::rate_limit::{RateLimit, TokenBucket};
-pub use self::routing::route::{AttemptError, RequestKind};
+pub use self::routing::route::{AttemptError, RETRY_PAUSE, RequestKind};
 pub use self::routing::secondary::{PRIMARY_TAG, Primary};
 pub use self::routing::server_pool::ServerPool;
 pub use self::server::freshness::STATE_AGE_MAX;
@@ -75,6 +74,8 @@ pub struct Backend {
     other_datacenter: Option<Arc<str>>,
     /// `translate_wan_addrs`, for the edges.
     is_translating: bool,
+    /// The requests come from another agent, which can ask another server.
+    serves_other_agent: bool,
     /// The writes of other agents that this one executes. Closed: it stops.
     sent_writes: TaskTracker,
 }
@@ -97,6 +98,7 @@ impl Backend {
             identity: Identity::Agent,
             other_datacenter: None,
             is_translating: false,
+            serves_other_agent: false,
             sent_writes: TaskTracker::new(),
         }
     }
@@ -114,6 +116,13 @@ impl Backend {
     /// The same backend with one attempt for each request.
     pub fn without_retries(&self) -> Self {
         Self { options: Options { rpc_hold_timeout: Duration::ZERO, ..self.options }, ..self.clone() }
+    }
+
+    /// The same backend for the requests of another agent.
+    #[must_use]
+    pub fn for_other_agent(mut self) -> Self {
+        self.serves_other_agent = true;
+        self
     }
 
     /// Whether every server that gossip knows reads this format of the state.

@@ -91,6 +91,7 @@ impl<'a> Subscriber<'a> {
                 match error {
                     Error::Denied(_) | Error::RateLimit(_) | Error::Message(_) => return,
                     Error::Declined(_) => {}
+                    Error::Unavailable(_) => self.backend.leave_outdated_server(server).await,
                     _ => self.backend.demote_server(server),
                 }
             }

@@ -1,8 +1,6 @@
 //! The one path of all requests to the state. It owns the datacenter, the token, the consistency and the blocking of a
 //! request, routes it, and retries it while that is safe.
 
-use std::time::Duration;
-
 use agent_runtime::clock;
 use futures_util::FutureExt;
 use shared_time::Moment;
@@ -18,9 +16,6 @@ use crate::routing::server_pool::{self, LATE_ANSWER_MAX};
 use crate::server::LocalServer;
 use crate::server::freshness::Standing;
 use crate::{AttemptError, Backend, Consistency, Error, RequestKind};
-
-/// The pause between two attempts.
-pub const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 const STALE_READ: RequestKind = RequestKind::Read(Consistency::Stale);
 
@@ -72,7 +67,7 @@ impl Backend {
                 }
                 Some(Ok(())) => break,
                 Some(Err(failure)) => {
-                    pause_after(&failure).boxed().await;
+                    pause_after(&failure, &attempts).boxed().await;
                     if watches_standing && matches!(failure, AttemptError::NotApplied(_)) {
                         deadlines.interrupt(clock::now(), &self.options, exchange.wait());
                     } else {
@@ -155,7 +150,8 @@ impl Backend {
     ) -> Destination {
         // The leader would judge the agent's own reads by its token, and leave rows out.
         if !self.is_agent() && exchange.replica().is_leaders(standing) {
-            Destination::InPlaceOfOwnState(self.role())
+            let may_refuse = self.serves_other_agent && self.routed_server().leaves_stale_reads_to_others();
+            Destination::InPlaceOfOwnState { role: self.role(), may_refuse }
         } else if let Some(remote) = remote {
             remote.destination()
         } else if let Some(id) = exchange.server() {
@@ -236,9 +232,9 @@ impl Backend {
 }
 
 /// A permanent failure is left to the caller: its text may quote a secret of the request.
-async fn pause_after(failure: &AttemptError) {
+async fn pause_after(failure: &AttemptError, attempts: &Attempts) {
     if !matches!(failure, AttemptError::Permanent(_)) {
         tracing::debug!(target: "agent", error = %failure.error(), "request attempt failed");
-        tokio::time::sleep(RETRY_PAUSE).await;
+        tokio::time::sleep(attempts.pause_after(failure)).await;
     }
 }

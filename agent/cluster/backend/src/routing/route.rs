@@ -3,6 +3,7 @@
 //! The backend asks again after each attempt and after each change of role; nothing here waits or sends.
 
 use std::fmt::{Debug, Display};
+use std::time::Duration;
 
 use uuid::Uuid;
 
@@ -13,6 +14,10 @@ use crate::{Consistency, Error};
 pub(crate) const DATACENTER_UNREACHABLE: &str = "Remote DC has no server currently reachable";
 /// The attempts of a request that only one server can answer.
 const ONE_SERVER_ATTEMPTS_MAX: usize = 5;
+/// The pause between two attempts.
+pub const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// The longest pause, as a multiple of the first.
+const PAUSE_FACTOR_MAX: usize = 12;
 
 /// The role of this agent when a request is routed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +39,11 @@ pub(crate) enum LocalRole {
 pub(crate) enum Destination {
     ThisDatacenter(LocalRole),
     /// The leader, for a stale read that this server may not answer from its own state.
-    InPlaceOfOwnState(LocalRole),
+    InPlaceOfOwnState {
+        role: LocalRole,
+        /// Without a leader, the sender does better to ask another server than to wait here.
+        may_refuse: bool,
+    },
     /// One server of this datacenter. `is_local`: it is this agent.
     Server {
         id: Uuid,
@@ -88,6 +97,13 @@ impl Attempts {
         self.last = Some(failure);
     }
 
+    /// The pause after a `failure` that is not recorded yet. It grows while servers answer that they have no leader:
+    /// those without a state do so at once, and before the first election that is all of them.
+    pub(crate) fn pause_after(&self, failure: &AttemptError) -> Duration {
+        let factor = if failure.is_leaderless_server() { (self.failures + 1).min(PAUSE_FACTOR_MAX) } else { 1 };
+        RETRY_PAUSE * factor as u32
+    }
+
     /// The error of the last attempt says more than `default`.
     fn give_up(&self, default: Error) -> Route {
         Route::Fail(self.last.as_ref().map_or(default, |last| last.error().clone()))
@@ -133,6 +149,11 @@ impl AttemptError {
             Self::NotApplied(error) | Self::MaybeApplied(error) | Self::Permanent(error) => error,
         }
     }
+
+    /// Whether another server has answered `No cluster leader`.
+    pub(crate) fn is_leaderless_server(&self) -> bool {
+        matches!(self, Self::NotApplied(Error::Remote(error)) if matches!(error.origin(), Error::NoLeader))
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -164,10 +185,11 @@ pub(crate) fn route(destination: &Destination, kind: RequestKind, origin: Origin
     }
     match *destination {
         Destination::ThisDatacenter(ref role) => in_this_datacenter(role, kind, origin, attempts),
-        Destination::InPlaceOfOwnState(ref role) => match role {
+        Destination::InPlaceOfOwnState { ref role, may_refuse } => match role {
             _ if attempts.is_time_up => Route::Fail(Error::NoLeader),
             LocalRole::Follower { .. } if origin == Origin::Server => Route::Fail(Error::NotLeader),
             LocalRole::Follower { leader: Some(id) } => Route::ToLeader(id.clone()),
+            LocalRole::Follower { leader: None } if may_refuse => Route::Fail(Error::NoLeader),
             _ => Route::WaitForState(role.clone()),
         },
         Destination::Server { .. } if attempts.failures >= ONE_SERVER_ATTEMPTS_MAX => {
@@ -319,8 +341,32 @@ mod tests {
             (LocalRole::Leader { confirmed: true }, Origin::Server, false, "wait"),
         ] {
             let attempts = Attempts { is_time_up, ..Attempts::default() };
-            assert_eq!(text(&route(&Destination::InPlaceOfOwnState(role), STALE, origin, &attempts)), expected);
+            let destination = Destination::InPlaceOfOwnState { role, may_refuse: false };
+            assert_eq!(text(&route(&destination, STALE, origin, &attempts)), expected);
         }
+    }
+
+    #[test]
+    fn a_server_without_state_and_leader_refuses_a_clients_stale_read_at_once() {
+        for (role, expected) in [
+            (follower(None), NO_LEADER),
+            (follower(Some("b")), "to b"),
+            (LocalRole::Leader { confirmed: false }, "wait"),
+        ] {
+            let destination = Destination::InPlaceOfOwnState { role, may_refuse: true };
+            assert_eq!(text(&route(&destination, STALE, Origin::Client, &Attempts::default())), expected);
+        }
+    }
+
+    #[test]
+    fn the_pause_grows_only_while_servers_answer_that_they_have_no_leader() {
+        let pauses = |error: Error| {
+            let failure = AttemptError::NotApplied(error);
+            [0, 1, 50].map(|failures| Attempts { failures, ..Attempts::default() }.pause_after(&failure).as_millis())
+        };
+        assert_eq!(pauses(Error::NoLeader.passed(0)), [20, 40, 240]);
+        assert_eq!(pauses(Error::NoLeader), [20; 3]);
+        assert_eq!(pauses(Error::Unreachable("refused".to_owned())), [20; 3]);
     }
 
     #[test]

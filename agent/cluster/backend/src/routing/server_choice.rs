@@ -1,6 +1,6 @@
-//! Moves a client from a server with an outdated state to the one with the most recent state.
+//! Moves a client from a server with an outdated state, or without a leader, to the one with the most recent state.
 //!
-//! It leaves only for a server that has answered: without a leader, its own may be the last one that it reaches.
+//! It leaves only for a server that has answered: without a leader, its own may be the last one that has the state.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -20,9 +20,9 @@ use crate::routing::exchange::Exchange;
 use crate::routing::route::Origin;
 use crate::routing::server_pool::NETWORK_TIME_MAX;
 use crate::wire::CALL_FORMAT;
-use crate::{ANONYMOUS_SECRET, Options, ReadOptions, STATE_AGE_MAX, ServerPool};
+use crate::{ANONYMOUS_SECRET, Options, ReadOptions, Reply, ServerPool};
 
-/// The shortest time between two surveys.
+/// The shortest time between two surveys from one server, and the time limit of each.
 const SURVEY_INTERVAL: Duration = NETWORK_TIME_MAX;
 /// Outdated replies wait for a survey until it has run for this long. Far below the time-out of resolvers.
 const REPLY_DELAY_MAX: Duration = Duration::from_millis(250);
@@ -37,6 +37,8 @@ pub(super) struct Surveys {
 
 #[derive(Clone)]
 struct Survey {
+    /// The server that the client used at the beginning.
+    own: SocketAddr,
     began_at: Moment,
     ended: CancellationToken,
 }
@@ -46,13 +48,20 @@ impl Surveys {
         Self { latest: Mutex::default(), tasks: tasks.clone() }
     }
 
-    /// Looks for a server with a state of less than this `age`. The search may go on after the return.
-    pub(super) async fn find_better(&self, servers: &ServerPool, age: Duration) {
+    /// Looks for a better server than `own`, unless the client has left that already. The search may go on after the
+    /// return.
+    pub(super) async fn find_better(&self, servers: &ServerPool, own: SocketAddr) {
+        if servers.first().is_none_or(|first| first.address != own) {
+            return;
+        }
         let now = clock::now();
         let survey = {
             let mut latest = self.latest.lock();
-            latest.take_if(|survey| now.since(survey.began_at) >= SURVEY_INTERVAL);
-            latest.get_or_insert_with(|| self.begin(servers.clone(), age)).clone()
+            let is_over = |survey: &mut Survey| survey.own != own || now.since(survey.began_at) >= SURVEY_INTERVAL;
+            if let Some(earlier) = latest.take_if(is_over) {
+                earlier.ended.cancel();
+            }
+            latest.get_or_insert_with(|| self.begin(servers.clone(), own)).clone()
         };
         let left = (survey.began_at + REPLY_DELAY_MAX).since(now);
         if !left.is_zero() {
@@ -60,35 +69,55 @@ impl Surveys {
         }
     }
 
-    fn begin(&self, servers: ServerPool, age: Duration) -> Survey {
+    fn begin(&self, servers: ServerPool, own: SocketAddr) -> Survey {
         let ended = self.tasks.token().child_token();
-        let survey = Survey { began_at: clock::now(), ended: ended.clone() };
+        let survey = Survey { own, began_at: clock::now(), ended: ended.clone() };
         self.tasks.spawn("survey the servers", async move {
-            ended.run_until_cancelled(timeout(SURVEY_INTERVAL, prefer_most_recent(&servers, age))).await;
+            ended.run_until_cancelled(timeout(SURVEY_INTERVAL, prefer_most_recent(&servers, own))).await;
             ended.cancel();
         });
         survey
     }
 }
 
-async fn prefer_most_recent(servers: &ServerPool, mut best: Duration) {
-    let ask = |address| async move { (address, state_age(servers, address).await) };
-    let mut answers: FuturesUnordered<_> = servers.addresses_for(CALL_FORMAT).into_iter().map(ask).collect();
-    while best > STATE_AGE_MAX
-        && let Some((address, age)) = answers.next().await
-    {
-        if let Some(age) = age.filter(|age| *age + GAIN_MIN < best) {
+/// Whether the server follows a leader, and keeps up with it.
+pub(super) async fn is_current(servers: &ServerPool, address: SocketAddr) -> bool {
+    let reply = timeout(NETWORK_TIME_MAX, ask(servers, address)).await;
+    reply.ok().flatten().is_some_and(|reply| has_current_state(&reply))
+}
+
+async fn prefer_most_recent(servers: &ServerPool, own: SocketAddr) {
+    // Without a state, a server refuses the read; one of an earlier version holds it.
+    let own_reply = timeout(SURVEY_INTERVAL / 2, ask(servers, own)).await.ok().flatten();
+    let mut best = own_reply.as_ref().map_or(Duration::MAX, age);
+    let others = servers.addresses_for(CALL_FORMAT).into_iter().filter(|address| *address != own);
+    let mut replies: FuturesUnordered<_> =
+        others.map(|address| async move { (address, ask(servers, address).await) }).collect();
+    while let Some((address, reply)) = replies.next().await {
+        let Some(reply) = reply else { continue };
+        if has_current_state(&reply) {
+            return servers.prefer(address);
+        }
+        if age(&reply) + GAIN_MIN < best {
             servers.prefer(address);
-            best = age;
+            best = age(&reply);
         }
     }
 }
 
-/// Any reply has the age. This read needs no token, and no rate limit counts it.
-async fn state_age(servers: &ServerPool, address: SocketAddr) -> Option<Duration> {
+fn has_current_state(reply: &Reply<()>) -> bool {
+    reply.known_leader && !reply.is_outdated()
+}
+
+fn age(reply: &Reply<()>) -> Duration {
+    Duration::from_millis(reply.last_contact_ms)
+}
+
+/// Any reply has the age of the state. This read needs no token, and no rate limit counts it.
+async fn ask(servers: &ServerPool, address: SocketAddr) -> Option<Reply<()>> {
     let call = ResolveToken { secret: ANONYMOUS_SECRET.into(), datacenter: servers.datacenter().to_owned() };
     let mut reading = Reading::new(&call, ReadOptions::STALE, None);
     let request = reading.request(CALL_FORMAT);
     servers.send(address, Origin::Client, request, &mut reading, None, &Options::default()).await.ok()?;
-    Some(reading.state_age())
+    Some(reading.into_reply().map(drop))
 }

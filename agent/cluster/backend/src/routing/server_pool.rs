@@ -28,12 +28,14 @@ use crate::consul::{self, Caller};
 use crate::routing::exchange::Exchange;
 use crate::routing::failure::{classify_remote_error, classify_rpc_error};
 use crate::routing::route::Origin;
-use crate::routing::server_choice::Surveys;
+use crate::routing::server_choice::{self, Surveys};
 use crate::routing::server_rotation::{Rotation, ServerEntry};
 use crate::traffic::Traffic;
 use crate::views::ViewSource;
 use crate::wire::{Envelope, Request, Response, TOKEN_FORMAT, compatibility};
-use crate::{AttemptError, CallLimits, Error, Options, RateLimit, RequestKind, STATE_AGE_MAX, TokenBucket};
+use crate::{
+    AttemptError, CallLimits, Consistency, Error, Options, RateLimit, RequestKind, STATE_AGE_MAX, TokenBucket,
+};
 
 /// Time for the network, added to the time for which a server may hold a request.
 /// A call on a new connection with TLS takes four round trips, each of up to 600 ms.
@@ -251,10 +253,7 @@ impl ServerPool {
 
     pub(crate) fn demote(&self, address: SocketAddr) {
         self.record_loss();
-        let mut rotation = self.lock();
-        if let Some(id) = rotation.at(address, true).map(|server| server.id.clone()) {
-            rotation.demote(&id);
-        }
+        self.lock().demote(address);
     }
 
     pub(crate) fn address_of(&self, id: &str) -> Option<SocketAddr> {
@@ -271,8 +270,8 @@ impl ServerPool {
         self.lock().known.iter().all(|server| server.format >= format)
     }
 
-    /// Sends the request to the first server of the rotation that understands it, and moves that to the end if it does
-    /// not answer.
+    /// Sends the request to the first server of the rotation that understands it. Moves that to the end if it does not
+    /// answer, and looks for a better one if it has no leader or an outdated state.
     pub(crate) async fn send_to_any(
         &self,
         exchange: &mut dyn Exchange,
@@ -295,16 +294,10 @@ impl ServerPool {
         };
         let response =
             response_unless_lost(sending, self.removed(&server), responds, self.widen(LATE_ANSWER_MAX), kind).await;
-        if let Err(failure @ (AttemptError::NotApplied(_) | AttemptError::MaybeApplied(_))) = &response {
-            tracing::error!(
-                target: "agent.client", server = %server.address, error = %failure.error(), "RPC failed to server"
-            );
-            self.record_loss();
-            self.lock().demote(&server.id);
-        } else if response.as_ref().is_err_and(|failure| failure.error().is_throttled_by_one()) {
-            self.lock().demote(&server.id);
-        } else if response.is_ok() && exchange.state_age() > STATE_AGE_MAX {
-            self.0.surveys.find_better(self, exchange.state_age()).boxed().await;
+        if let Err(failure) = &response {
+            self.on_failure(&server, failure, kind).boxed().await;
+        } else if exchange.state_age() > STATE_AGE_MAX {
+            self.0.surveys.find_better(self, server.address).boxed().await;
             let has_moved = self.lock().first_for(format_min).is_some_and(|first| *first != server);
             // A blocking query may have no time left. Its caller asks again.
             if has_moved && exchange.wait().is_none() {
@@ -314,6 +307,39 @@ impl ServerPool {
             }
         }
         response
+    }
+
+    async fn on_failure(&self, server: &ServerEntry, failure: &AttemptError, kind: RequestKind) {
+        if let AttemptError::Permanent(error) = failure {
+            if error.is_throttled_by_one() {
+                self.lock().demote(server.address);
+            }
+            return;
+        }
+        // A server without a state refuses each of the many attempts of a stale read.
+        let is_refusal = failure.is_leaderless_server() && kind == RequestKind::Read(Consistency::Stale);
+        if !is_refusal {
+            tracing::error!(
+                target: "agent.client", server = %server.address, error = %failure.error(), "RPC failed to server"
+            );
+        }
+        if failure.is_leaderless_server() {
+            self.leave_for_better(server.address).await;
+        } else {
+            self.demote(server.address);
+        }
+    }
+
+    /// Leaves a server that answers but has no leader or no current state, if another one is better. Where not all
+    /// servers can be compared, the next one is tried.
+    pub(crate) async fn leave_for_better(&self, address: SocketAddr) {
+        self.record_loss();
+        let can_compare = self.lock().order.iter().all(ServerEntry::reports_age);
+        if can_compare {
+            self.0.surveys.find_better(self, address).await;
+        } else {
+            self.demote(address);
+        }
     }
 
     /// Sends the exchange to the server at `address`: as this `request`, or without one by Consul's RPC. Without
@@ -418,22 +444,19 @@ impl ServerPool {
         }
     }
 
-    /// Shuffles the rotation, and puts a server first to which a connection can be opened.
+    /// Moves to a random server among those with a current state. Without a quorum there is none, and the agent stays.
     async fn rebalance(&self) {
-        let order = {
-            let mut rotation = self.lock();
-            rotation.shuffle();
-            rotation.order.clone()
-        };
-        for server in order {
-            let reached = if server.is_quorate {
-                self.0.connections.open(server.address, Priority::Bulk).await.map(drop)
+        let candidates = self.lock().shuffled();
+        for server in candidates {
+            let is_suitable = if server.reports_age() {
+                server_choice::is_current(self, server.address).boxed().await
+            } else if server.is_quorate {
+                self.0.connections.open(server.address, Priority::Bulk).await.is_ok()
             } else {
-                self.0.connections.reach_consul(server.address).await
+                self.0.connections.reach_consul(server.address).await.is_ok()
             };
-            match reached {
-                Ok(()) => return,
-                Err(_) => self.lock().demote(&server.id),
+            if is_suitable {
+                return self.prefer(server.address);
             }
         }
     }
@@ -530,6 +553,50 @@ mod tests {
         check_lost(RequestKind::Write, false, 100, "answered");
         check_lost(RequestKind::Write, false, 900, "maybe applied");
         check_lost(RequestKind::Read(crate::Consistency::Default), true, 1, "not applied");
+    }
+
+    /// Starts a server that gives each read an empty reply from a state of this age. It has a leader if the age is 0.
+    async fn server_of_age(age_ms: u64, tasks: &Tasks) -> MemberState {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let port = listener.local_addr().expect("an address").port().to_string();
+        let answer = agent_rpc::payload::encode(&None::<()>);
+        let reply = Response::Reply {
+            index: 1,
+            answer,
+            known_leader: age_ms == 0,
+            last_contact_ms: age_ms,
+            is_filtered: false,
+        };
+        let reply = agent_rpc::payload::encode(&reply);
+        let handler: agent_rpc::Handler = Arc::new(move |_| std::future::ready(Ok(reply.clone())).boxed());
+        let limits = agent_rpc::Limits { handshake: crate::testing::PATIENCE, connections_per_address_max: 8 };
+        agent_rpc::serve(listener, vec![(Service::Backend, handler)], None, limits, Default::default(), tasks);
+        let mut server = member(&age_ms.to_string(), "consul", MemberStatus::Alive);
+        server.address = "127.0.0.1".to_owned();
+        server.tags.insert("port".to_owned(), port);
+        server.tags.insert("state".to_owned(), crate::wire::CALL_FORMAT.to_string());
+        server
+    }
+
+    #[tokio::test]
+    async fn a_rebalance_moves_only_to_a_server_with_a_current_state() {
+        for (ages_ms, expected) in [([10_000, 60_000, 90_000], "10000"), ([10_000, 60_000, 0], "0")] {
+            let tasks = Tasks::new();
+            let servers = futures_util::future::join_all(ages_ms.map(|age_ms| server_of_age(age_ms, &tasks))).await;
+            let (_, members) = watch::channel(Arc::new(servers));
+            let pool = ServerPool::start(
+                agent_rpc::Pool::new(None, &tasks),
+                members,
+                "dc1".to_owned(),
+                "x".to_owned(),
+                &tasks,
+            );
+            pool.prefer(pool.address_of("10000").expect("a server"));
+            for _ in 0..10 {
+                pool.rebalance().await;
+                assert_eq!(pool.first().expect("a server").name, expected);
+            }
+        }
     }
 
     #[tokio::test]

@@ -7,6 +7,8 @@ use std::net::SocketAddr;
 use shared_events::MemberState;
 use shared_events::consul_server::ConsulServer;
 
+use crate::wire::CALL_FORMAT;
+
 /// A server as gossip reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServerEntry {
@@ -17,6 +19,13 @@ pub(crate) struct ServerEntry {
     pub(crate) format: u32,
     /// False: it runs HashiCorp's Consul, for which requests are translated.
     pub(crate) is_quorate: bool,
+}
+
+impl ServerEntry {
+    /// Whether a survey can ask it for the age of its state.
+    pub(super) fn reports_age(&self) -> bool {
+        self.is_quorate && self.format >= CALL_FORMAT
+    }
 }
 
 /// The servers in the order in which they are tried. Requests go to the first until it fails.
@@ -79,16 +88,17 @@ impl Rotation {
         self.order != before
     }
 
-    pub(crate) fn shuffle(&mut self) {
+    /// The servers in another order with each call. The rotation keeps its own.
+    pub(crate) fn shuffled(&mut self) -> Vec<ServerEntry> {
         self.round += 1;
-        let mut order = std::mem::take(&mut self.order);
+        let mut order = self.order.clone();
         order.sort_by_key(|server| self.rank(server));
-        self.order = order;
+        order
     }
 
-    /// Moves the server to the end if it is the first.
-    pub(crate) fn demote(&mut self, id: &str) {
-        if self.order.first().is_some_and(|server| server.id == id) {
+    /// Moves the server at this address to the end if it is the first.
+    pub(crate) fn demote(&mut self, address: SocketAddr) {
+        if self.order.first().is_some_and(|server| server.address == address) {
             self.order.rotate_left(1);
         }
     }
@@ -190,9 +200,9 @@ pub(crate) mod tests {
         assert!(rotation.update(all(&["a", "b", "c", "d", "e"])));
         assert!(!rotation.update(all(&["e", "d", "c", "b", "a"])), "the order of the members does not matter");
         assert_eq!(rotation.order[0], first);
-        rotation.demote("nobody");
+        rotation.demote("10.0.0.9:8300".parse().expect("an address"));
         assert_eq!(rotation.order[0], first);
-        rotation.demote(&first.id);
+        rotation.demote(first.address);
         assert_eq!((rotation.order[0] != first, rotation.order[4] == first), (true, true));
         let second = rotation.order[0].name.clone();
         let rest: Vec<_> = ["a", "b", "c", "d", "e"].into_iter().filter(|name| **name != *second).collect();
@@ -208,14 +218,9 @@ pub(crate) mod tests {
             *firsts.entry(rotation.order[0].name.clone()).or_default() += 1;
         }
         assert!(firsts.len() == 3 && firsts.values().all(|count| *count > 50), "{firsts:?}");
-        let mut shuffled = rotation("x", &["a", "b", "c", "d", "e"]);
-        let before = names(&shuffled).join(" ");
-        let orders: Vec<_> = (0..5)
-            .map(|_| {
-                shuffled.shuffle();
-                names(&shuffled).join(" ")
-            })
-            .collect();
-        assert!(orders.iter().any(|order| *order != before), "{orders:?}");
+        let mut rotation = rotation("x", &["a", "b", "c", "d", "e"]);
+        let before = rotation.order.clone();
+        assert!((0..5).any(|_| rotation.shuffled()[0] != before[0]));
+        assert_eq!(rotation.order, before);
     }
 }

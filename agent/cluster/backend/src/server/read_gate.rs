@@ -73,6 +73,12 @@ impl LocalServer {
         self.awaits_first_state() || self.raft.is_quarantined()
     }
 
+    /// Whether another server may have a usable state while this one has none. Servers that start from a snapshot file
+    /// all wait for the same election.
+    pub(crate) fn leaves_stale_reads_to_others(&self) -> bool {
+        self.is_unusable() && !self.raft.has_only_seed() && self.servers.count() > 1
+    }
+
     /// Whether tokens are resolved by this server's state. Before it is part of a cluster, there is no other.
     pub(crate) fn resolves_tokens(&self) -> bool {
         let Freshness { standing, knows_leader, .. } = self.freshness();

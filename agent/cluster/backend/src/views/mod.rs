@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use agent_runtime::clock;
 use agent_store::query::InstanceHealth;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
@@ -121,5 +123,10 @@ impl Backend {
     /// Lets requests try the other servers first.
     pub fn demote_server(&self, address: SocketAddr) {
         self.servers.demote(address);
+    }
+
+    /// Moves requests from a server whose state is not current to one with a better state, if there is one.
+    pub fn leave_outdated_server(&self, address: SocketAddr) -> BoxFuture<'_, ()> {
+        self.servers.leave_for_better(address).boxed()
     }
 }

@@ -34,7 +34,7 @@ type Dispatched = (RequestKind, BoxFuture<'static, Result<Response, Error>>);
 impl Backend {
     /// Serves the requests of other agents.
     pub fn handler(&self) -> agent_rpc::Handler {
-        let backend = self.clone();
+        let backend = self.clone().for_other_agent();
         Arc::new(move |call| backend.clone().respond(call).boxed())
     }
 
