@@ -6,7 +6,6 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_rpc::Priority;
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use shared_events::{RaftState, Role};
@@ -18,8 +17,6 @@ use super::election::timing::SYNC_MAX;
 use super::membership::changes::{ChangeError, Follower, Reconfiguration};
 use super::membership::peer_directory::Suffrage;
 use super::storage::log::{LogStore, SLOW_AFTER};
-use super::transport::message::{Message, Response};
-use super::transport::request;
 
 /// Between searches for a voter with space.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -175,14 +172,8 @@ async fn hand_over(raft: &Reconfiguration, fault: &str) {
     }
 }
 
-/// Whether the follower takes entries. None: it is no voter, or does not answer. Earlier versions do not know the
-/// message; they stop when their disk is full, so one that answers has space.
+/// Whether the follower takes entries. None: it is no voter, or does not answer.
 async fn has_space(raft: &Reconfiguration, follower: &Follower) -> Option<bool> {
     let id = follower.id.into();
-    let address = raft.peers.address_of(id).filter(|_| raft.peers.suffrage_of(id) == Some(Suffrage::Voter))?;
-    let limit = raft.timing.current().silence();
-    match request::send(&raft.pool, Priority::Urgent, (id, address), Message::HasSpace, limit).await {
-        Ok(response) => Some(matches!(response, Response::HasSpace(true))),
-        Err(error) => error.is_unsupported().then_some(true),
-    }
+    if raft.peers.suffrage_of(id) == Some(Suffrage::Voter) { raft.takes_entries(id).await } else { None }
 }

@@ -182,6 +182,7 @@ impl Raft {
             peers,
             lost_voters,
             timing,
+            contact: observed.contact.clone(),
             campaigns,
             strangers: StrangerLog::default(),
         };

@@ -126,6 +126,7 @@ impl Candidate {
     }
 
     async fn campaign(&mut self, vote: Vote) -> Result<(), RaftError<Config>> {
+        self.wait_for_disk().await;
         self.wait_for_rival(vote).await?;
         let Some(state) = self.still_leaderless(vote).await? else { return Ok(()) };
         let began_at = clock::now();
@@ -145,6 +146,14 @@ impl Candidate {
             }
         }
         Ok(())
+    }
+
+    /// Returns when the disk operation in progress has ended. A server whose disk hangs could not store its vote, and
+    /// the voters would wait for it after granting its pre-vote.
+    async fn wait_for_disk(&self) {
+        let mut busy = self.clients.log.busy_since();
+        let since = *busy.borrow();
+        let _ = busy.wait_for(|current| current.is_none() || *current != since).await;
     }
 
     /// Gives the candidate that has just got this server's pre-vote the time to ask for the vote.

@@ -31,6 +31,8 @@ struct Contact {
     death: Option<(u64, Moment)>,
     /// The term in which this server leads without a quorum: see `check_quorum`.
     stepped_down: Option<u64>,
+    /// The term in which this server began to transfer its leadership. It takes no write in that term again.
+    transferred: Option<u64>,
 }
 
 impl LeaderContact {
@@ -74,8 +76,14 @@ impl LeaderContact {
         self.lock().stepped_down = term;
     }
 
+    pub(crate) fn record_transfer(&self, term: u64) {
+        self.lock().transferred = Some(term);
+    }
+
+    /// Whether this server, as the leader of `term`, lets the others elect.
     pub(crate) fn has_stepped_down(&self, term: u64) -> bool {
-        self.lock().stepped_down == Some(term)
+        let contact = self.lock();
+        contact.stepped_down == Some(term) || contact.transferred == Some(term)
     }
 
     /// The last time at which a leader could commit, as far as this server knows.

@@ -1,11 +1,9 @@
 //! Membership changes and leadership transfers, executed on the leader. `leader` and operators request them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use agent_rpc::{Error, Pool, Priority, Service};
-use bytes::Bytes;
+use agent_rpc::{Pool, Priority};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver as _;
@@ -20,14 +18,17 @@ use uuid::Uuid;
 use super::data_loss::LostVoters;
 use super::peer_directory::PeerDirectory;
 use super::stranger_log::StrangerLog;
+use crate::election::leader_contact::LeaderContact;
 use crate::election::timing::Timing;
 use crate::storage::OpenRaft;
+use crate::transport::message::{Message, Response};
+use crate::transport::request;
 use crate::types::{Config, LogId, Peer, ServerId, consul_index};
 
 /// A change is two entries, each acknowledged by a majority. Slow links and disks add to this and the next limit.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Within this time the new leader is known, or the transfer has failed and the old one still leads.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Within this time a new leader is known: the target, or the winner of an election if the target fails to take over.
+pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why the configuration or the leadership was not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -70,6 +71,7 @@ pub struct Reconfiguration {
     pub(crate) lost_voters: LostVoters,
     pub(crate) strangers: StrangerLog,
     pub(crate) timing: Timing,
+    pub(crate) contact: LeaderContact,
     /// Ends the election timer.
     pub(crate) campaigns: CancellationToken,
 }
@@ -195,6 +197,8 @@ impl Reconfiguration {
             }
             let voters: Vec<ServerId> = before.membership_config.voter_ids().filter(|id| *id != before.id).collect();
             let target = self.successor(&voters, to.map(ServerId::from)).await?;
+            // openraft cannot take a transfer back, so if the target fails, the others need this server's vote.
+            self.contact.record_transfer(before.current_term);
             self.core
                 .trigger()
                 .transfer_leader(target)
@@ -220,8 +224,8 @@ impl Reconfiguration {
         })
     }
 
-    /// `to`, or the one of `voters` with the longest log, if it answers. A transfer to a dead server would leave the
-    /// cluster without a leader for a while.
+    /// `to`, or the one of `voters` with the longest log, if it answers and stores entries. A transfer to another server
+    /// would leave the cluster without a leader for an election timeout.
     async fn successor(&self, voters: &[ServerId], to: Option<ServerId>) -> Result<ServerId, ChangeError> {
         if let Some(id) = to.filter(|id| !voters.contains(id)) {
             return Err(ChangeError::Refused(format!("server {id} is no other voter")));
@@ -231,15 +235,18 @@ impl Reconfiguration {
         let mut followers = self.followers();
         followers.retain(|f| is_candidate(f) && self.answers(f));
         followers.sort_by_key(|f| (self.state.borrow().is_outvoted(&f.id.to_string()), std::cmp::Reverse(f.matched)));
+        let commit = self.state.borrow().commit;
+        let mut fault = "does not answer";
         for follower in followers {
-            let id = ServerId::from(follower.id);
-            let Some(address) = self.peers.address_of(id) else { continue };
-            if self.is_running(address).await {
-                return Ok(id);
+            match self.takes_entries(follower.id.into()).await {
+                // A disk that keeps up with the quorum is merely as slow as the others.
+                Some(false) if follower.matched < commit => fault = "has a disk that is full or hangs",
+                Some(_) => return Ok(follower.id.into()),
+                None => {}
             }
         }
         Err(ChangeError::Refused(to.map_or("no other voter answers".to_owned(), |id| {
-            format!("{} does not answer, and cannot lead", self.peers.name_of(id))
+            format!("{} {fault}, and cannot lead", self.peers.name_of(id))
         })))
     }
 
@@ -254,15 +261,15 @@ impl Reconfiguration {
         let _ = timeout(self.timing.current().silence(), answer).await;
     }
 
-    /// Whether a server answers at `address`. An open connection is no proof: the process may have been killed a moment
-    /// ago.
-    async fn is_running(&self, address: SocketAddr) -> bool {
-        let answer = self
-            .pool
-            .call(address, Priority::Urgent, Service::Raft, Bytes::new(), self.timing.current().silence())
-            .await;
-        // Raft refuses an empty message, which is an answer too.
-        matches!(answer, Ok(_) | Err(Error::Refused { .. }))
+    /// Asks a server whether its disk takes entries. None: it does not answer. Earlier versions do not know the message;
+    /// they stop when their disk is full, so one that answers has space.
+    pub(crate) async fn takes_entries(&self, id: ServerId) -> Option<bool> {
+        let address = self.peers.address_of(id)?;
+        let limit = self.timing.current().silence();
+        match request::send(&self.pool, Priority::Urgent, (id, address), Message::HasSpace, limit).await {
+            Ok(response) => Some(matches!(response, Response::HasSpace(true))),
+            Err(error) => error.is_unsupported().then_some(true),
+        }
     }
 }
 

@@ -12,6 +12,8 @@ use uuid::Uuid;
 use super::client::{RunningServers, leader};
 use super::seams;
 use crate::Raft;
+use crate::membership::changes::{ChangeError, TRANSFER_TIMEOUT};
+use crate::storage::log::SLOW_AFTER;
 
 const LOCK_DELAY: Duration = Duration::from_secs(1);
 
@@ -54,4 +56,28 @@ pub(super) async fn with_slow_followers(running: &RunningServers, pause: Duratio
         return Err(format!("the write returned {result:?} during the pause"));
     }
     writing.await.map(drop).map_err(|error| format!("the write returned {error:?}"))
+}
+
+/// Transfers the leadership to a follower whose disk has hung for the time `after`, and writes. Once the follower knows
+/// that its disk is slow, the leader must refuse.
+pub(super) async fn transfer_to_hanging(running: &RunningServers, after: Duration) -> Result<(), String> {
+    let raft = leader(running).ok_or("no leader")?;
+    let peers = raft.state().borrow().peers.clone();
+    let target = peers.iter().find(|peer| peer.id != raft.id().to_string()).ok_or("no follower")?;
+    seams::hang(&target.node);
+    sleep(after).await;
+    let transfer_and_write = async {
+        let outcome = raft.reconfiguration().transfer_leadership(target.id.parse().ok()).await;
+        let is_refused = matches!(&outcome, Err(ChangeError::Refused(text)) if text.ends_with("cannot lead"));
+        if after > SLOW_AFTER && !is_refused {
+            return Err(format!("the transfer returned {outcome:?}"));
+        }
+        let node = NodeFields { name: "transferred".to_owned(), ..NodeFields::default() };
+        let command: Command = Registration { node, ..Registration::default() }.into();
+        while leader(running).unwrap_or_else(|| raft.clone()).write(command.clone()).await.is_err() {
+            sleep(Duration::from_millis(10)).await;
+        }
+        Ok(())
+    };
+    timeout(TRANSFER_TIMEOUT, transfer_and_write).await.map_err(|_| format!("no write within {TRANSFER_TIMEOUT:?}"))?
 }

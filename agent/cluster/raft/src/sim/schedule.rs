@@ -77,6 +77,8 @@ pub(crate) enum Fault {
     Probe,
     /// The disks of all but the leader pause for this number of milliseconds. A write must succeed after that.
     SlowFollowers(u64),
+    /// A follower's disk hangs, and after this number of milliseconds it is to take the leadership. Writes must resume.
+    TransferToHanging(u64),
     /// Faults that spare a majority. Writes must succeed while they last.
     Lasting(Conditions),
     /// All connections of the leader are reset while it runs on.

@@ -116,6 +116,19 @@ fn a_leader_whose_disk_hangs_hands_over() {
     }
 }
 
+/// Regression: the old leader refused its vote, or the voters waited for the target, and writes stopped for 12 s.
+#[test]
+fn writes_resume_after_a_transfer_to_a_server_whose_disk_hangs() {
+    for after_ms in [0, 30] {
+        check(vec![(2_000, Fault::TransferToHanging(after_ms))]);
+    }
+}
+
+#[test]
+fn a_transfer_to_a_server_that_reports_its_hanging_disk_is_refused() {
+    check(vec![(2_000, Fault::TransferToHanging(1_500))]);
+}
+
 /// Regression: a disk counted as hanging after one second, and the write failed.
 #[test]
 fn a_write_waits_for_followers_whose_disks_are_slow() {

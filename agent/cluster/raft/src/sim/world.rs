@@ -427,6 +427,11 @@ impl World {
                     self.violation(format!("slow followers: {step}"));
                 }
             }
+            Fault::TransferToHanging(after_ms) => {
+                if let Err(step) = probe::transfer_to_hanging(&self.running, Duration::from_millis(*after_ms)).await {
+                    self.violation(format!("a transfer to a hanging disk: {step}\n{}", self.states()));
+                }
+            }
             Fault::Lasting(conditions) => {
                 if let Err(failure) = self.endure(conditions).await {
                     self.violation(format!("{failure}\n{}", self.states()));
