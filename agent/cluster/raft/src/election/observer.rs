@@ -17,7 +17,7 @@ use super::check_quorum::QuorumCheck;
 use super::observations::Observations;
 use super::role_changes::RoleChanges;
 use super::timing::Timing;
-use super::timing_report;
+use super::timing_report::TimingReport;
 use crate::follower_progress::{FollowerChange, PROGRESS_INTERVAL, ProgressReporter};
 use crate::membership::maintenance::Maintenance;
 use crate::types::{Metrics, Peer, ServerId, StoredMembership, consul_index, consul_index_of, raft_peers};
@@ -307,6 +307,7 @@ pub(crate) fn start(
         context,
         followers,
         quorum_check: QuorumCheck::new(clock::now()),
+        timing_report: TimingReport::default(),
         committed_term: None,
         published,
         tasks: tasks.clone(),
@@ -321,6 +322,7 @@ struct ObserverTask {
     context: Context,
     followers: ProgressReporter,
     quorum_check: QuorumCheck,
+    timing_report: TimingReport,
     /// The latest term in which this server led and committed.
     committed_term: Option<u64>,
     published: watch::Sender<RaftState>,
@@ -414,7 +416,7 @@ impl ObserverTask {
         new.differences.clone_from(&self.context.observed.replicas.differences().borrow());
         new.is_excluded = new.leader_id.is_none() && elections.is_excluded(now);
         new.is_disk_slow = *self.context.is_disk_slow.borrow();
-        new.widened_timing = timing_report::update(old.widened_timing.as_deref(), &self.context.observed);
+        new.widened_timing = self.timing_report.update(now, old.widened_timing.as_deref(), &self.context.observed);
         if (old.role, old.term) != (new.role, new.term) {
             self.followers = ProgressReporter::default();
             self.quorum_check = QuorumCheck::new(now);

@@ -1,25 +1,59 @@
 //! Reports widened timeouts in the log, the metrics and the published state. `observer` calls it.
 
+use std::time::Duration;
+
 use shared_events::{SlowestServer, WidenedTiming};
-use shared_time::millis;
+use shared_time::{Moment, millis};
 
 use super::observations::Observations;
 
-/// Returns the value to publish. It stays `reported` while the measurements only jitter, since each change is an event.
-pub(super) fn update(reported: Option<&WidenedTiming>, observed: &Observations) -> Option<Box<WidenedTiming>> {
-    metrics::gauge!("quorate.raft.lease").set(millis(observed.timing.current().lease()) as f64);
-    let current = observed.timing.widened(&observed.peers);
-    match (reported, &current) {
-        (Some(old), Some(new)) if is_similar(old, new) => return Some(Box::new(old.clone())),
-        (None, Some(new)) => tracing::info!(
-            target: "agent.server.raft",
-            { round_trip = %describe(new.round_trip.as_ref()), sync = %describe(new.sync.as_ref()) },
-            "widened the Raft timeouts for a slow link or disk"
-        ),
-        (Some(_), None) => tracing::info!(target: "agent.server.raft", "the Raft timeouts are back to normal"),
-        _ => {}
+/// A link or disk that is slow now and then has one episode in the log, which ends after this long without slowness.
+const EPISODE_GAP: Duration = Duration::from_secs(300);
+
+#[derive(Debug, PartialEq, Eq)]
+enum Line {
+    Widened,
+    Normal,
+}
+
+#[derive(Default)]
+pub(super) struct TimingReport {
+    /// The last time at which the timeouts were wide, while the log's episode lasts.
+    wide_at: Option<Moment>,
+}
+
+impl TimingReport {
+    /// Returns the value to publish. It stays `reported` while the measurements only jitter, since each change is an
+    /// event.
+    pub(super) fn update(
+        &mut self,
+        now: Moment,
+        reported: Option<&WidenedTiming>,
+        observed: &Observations,
+    ) -> Option<Box<WidenedTiming>> {
+        metrics::gauge!("quorate.raft.lease").set(millis(observed.timing.current().lease()) as f64);
+        let current = observed.timing.widened(&observed.peers);
+        match (self.line(now, current.is_some()), &current) {
+            (Some(Line::Widened), Some(new)) => tracing::info!(
+                target: "agent.server.raft",
+                { round_trip = %describe(new.round_trip.as_ref()), sync = %describe(new.sync.as_ref()) },
+                "widened the Raft timeouts for a slow link or disk"
+            ),
+            (Some(Line::Normal), _) => tracing::info!(
+                target: "agent.server.raft", since = ?EPISODE_GAP, "the Raft timeouts are back to normal"
+            ),
+            _ => {}
+        }
+        current.map(|new| Box::new(reported.filter(|old| is_similar(old, &new)).cloned().unwrap_or(new)))
     }
-    current.map(Box::new)
+
+    fn line(&mut self, now: Moment, is_wide: bool) -> Option<Line> {
+        if is_wide {
+            self.wide_at.replace(now).is_none().then_some(Line::Widened)
+        } else {
+            self.wide_at.take_if(|at| now.since(*at) >= EPISODE_GAP).map(|_| Line::Normal)
+        }
+    }
 }
 
 fn is_similar(old: &WidenedTiming, new: &WidenedTiming) -> bool {
@@ -32,4 +66,18 @@ fn is_similar(old: &WidenedTiming, new: &WidenedTiming) -> bool {
 
 fn describe(cause: Option<&SlowestServer>) -> String {
     cause.map_or_else(|| "normal".to_owned(), |cause| format!("{}ms ({})", cause.ms, cause.server))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeouts_that_widen_again_and_again_are_logged_as_one_episode() {
+        let mut report = TimingReport::default();
+        let is_wide = |second: u64| (second < 2_400 && second % 12 >= 6) || second == 3_000;
+        let line = |second| Some((second, report.line(Moment::from_micros(second * 1_000_000), is_wide(second))?));
+        let lines: Vec<_> = (0..3_100).filter_map(line).collect();
+        assert_eq!(lines, [(6, Line::Widened), (2_699, Line::Normal), (3_000, Line::Widened)]);
+    }
 }
