@@ -4,9 +4,11 @@
 //! is sent over TCP. Without any answer by the end of the interval, the member becomes suspect.
 //!
 //! A host whose process was killed refuses connections. After two refusals, and no ack through the indirect probes, the
-//! member fails at once. A host that is down, cut off or suspended refuses nothing, so its suspicion takes the full
+//! member fails at once. A firewall may refuse them too, so refusals count only at a port that has accepted a TCP ping
+//! while its member was alive. A host that is down, cut off or suspended refuses nothing, so its suspicion takes the full
 //! timeout.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Bound;
 use std::time::Duration;
@@ -32,6 +34,10 @@ const INDIRECT_AFTER_PART: u32 = 4;
 const SUCCESSOR_MEMBERS_MIN: usize = 3;
 /// Pause between two TCP pings after the first was refused. A restart that takes longer is reported as a failure.
 const STREAM_PING_RETRY_AFTER: Duration = Duration::from_millis(200);
+/// In larger pools only the successor's port is checked: one member that can prove a death is enough.
+const PORT_CHECK_MEMBERS_MAX: usize = 16;
+/// The check of a port is repeated after a push/pull interval, and dropped after this many.
+const PORT_CHECK_INTERVALS_MAX: u32 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Probe {
@@ -40,6 +46,16 @@ pub(super) struct Probe {
     next: usize,
     /// Whether the last cycle probed the successor.
     last_was_successor: bool,
+    port_checks: BTreeMap<SocketAddr, PortCheck>,
+}
+
+/// The latest TCP ping to a member that had just sent an ack.
+#[derive(Debug)]
+struct PortCheck {
+    seq: u32,
+    sent: Moment,
+    /// The result of the last check that had one.
+    has_accepted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -76,6 +92,16 @@ impl Probe {
 
     pub(super) fn is_idle(&self) -> bool {
         matches!(self.phase, ProbePhase::Idle)
+    }
+
+    fn has_accepted(&self, address: SocketAddr) -> bool {
+        self.port_checks.get(&address).is_some_and(|check| check.has_accepted)
+    }
+
+    fn finish_port_check(&mut self, seq: u32, has_accepted: bool) {
+        if let Some(check) = self.port_checks.values_mut().find(|check| check.seq == seq) {
+            check.has_accepted = has_accepted;
+        }
     }
 
     fn cycle(&self) -> Option<&Cycle> {
@@ -209,10 +235,31 @@ impl Swim {
         self.dial(to, Message::Ping(ping).to_bytes(), limit, DialPurpose::Ping { seq: cycle.seq }, out);
     }
 
-    /// Nothing listens on the member's port. The first time it may be restarting; the second time it has failed.
+    /// Finds out whether the port of a member that is alive accepts connections from this one.
+    fn check_port(&mut self, now: Moment, target: Name, out: &mut Output) {
+        let is_checked = self.live_count() <= PORT_CHECK_MEMBERS_MAX || self.probe.last_was_successor;
+        let member = self.members.get(&target).filter(|it| is_checked && it.versions[1] >= STREAM_PING_PROTOCOL);
+        let Some(address) = member.map(|member| member.address) else { return };
+        let interval = self.config.timing.push_pull_interval;
+        if self.probe.port_checks.get(&address).is_some_and(|check| now.since(check.sent) < interval) {
+            return;
+        }
+        let seq = self.next_seq();
+        let has_accepted = self.probe.has_accepted(address);
+        self.probe.port_checks.retain(|_, check| now.since(check.sent) < interval * PORT_CHECK_INTERVALS_MAX);
+        self.probe.port_checks.insert(address, PortCheck { seq, sent: now, has_accepted });
+        let cycle = Cycle { target, seq, sent: now, deadline: now + self.config.timing.tcp_timeout };
+        self.dial_ping(now, address, &cycle, out);
+    }
+
+    /// If the port has accepted before, nothing listens there now. The first time the member may be restarting; the
+    /// second time it has failed.
     pub(super) fn on_stream_refused(&mut self, now: Moment, seq: u32) {
+        self.probe.finish_port_check(seq, false);
+        let address = self.probe.cycle().and_then(|cycle| self.members.get(&cycle.target)).map(|it| it.address);
+        let has_accepted = address.is_some_and(|address| self.probe.has_accepted(address));
         let ProbePhase::Indirect(indirect) = &mut self.probe.phase else { return };
-        if indirect.cycle.seq != seq {
+        if indirect.cycle.seq != seq || !has_accepted {
             return;
         }
         indirect.refusals += 1;
@@ -287,6 +334,7 @@ impl Swim {
                 self.update_coordinate(now, &cycle.target, round_trip, payload);
             }
             self.schedule_next_probe(now, &cycle);
+            self.check_port(now, cycle.target, out);
         }
     }
 
@@ -298,8 +346,9 @@ impl Swim {
         }
     }
 
-    /// The member answers over TCP, so only its UDP packets are lost.
+    /// The member answers over TCP. In a cycle, that means that only its UDP packets are lost.
     pub(super) fn on_stream_ack(&mut self, seq: u32) {
+        self.probe.finish_port_check(seq, true);
         if let ProbePhase::Indirect(indirect) = &mut self.probe.phase
             && indirect.cycle.seq == seq
         {

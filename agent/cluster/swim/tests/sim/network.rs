@@ -62,6 +62,8 @@ pub(crate) enum StreamOutcome {
 #[derive(Debug, Default)]
 pub(crate) struct Network {
     pub(crate) conditions: NetworkConditions,
+    /// Nodes whose firewall passes packets, and refuses the streams that others open.
+    pub(crate) firewalled: BTreeSet<NodeId>,
     /// Pairs of sender and receiver without a connection.
     cut: BTreeSet<(NodeId, NodeId)>,
 }

@@ -77,7 +77,9 @@ fn without_faults_no_member_fails() {
 #[test]
 fn killed_member_fails_for_all() {
     run_seeds("kill", 20, |seed| {
-        let mut world = converged_pool(16, seed);
+        // In the larger pool, only the predecessor has checked the port. It does so within two probes.
+        let mut world = converged_pool(if seed % 2 == 0 { 16 } else { 24 }, seed);
+        world.run(3 * SECOND);
         world.kill(5);
         let view =
             world.run_while_not(5 * SECOND, POLL_INTERVAL, |world| everyone_sees(world, 5, MemberStatus::Failed));
@@ -85,6 +87,44 @@ fn killed_member_fails_for_all() {
         world.start(5);
         world.join(5, 0);
         ensure_agreement(&mut world, 100 * SECOND);
+    });
+}
+
+/// Pauses node 3 for 2 s, several times.
+#[track_caller]
+fn check_pauses_cause_no_failure(world: &mut World) {
+    for _ in 0..5 {
+        world.pause(3);
+        world.run(2 * SECOND);
+        world.resume(3);
+        world.run(5 * SECOND);
+    }
+    assert_eq!(world.checker.failures, []);
+    ensure_agreement(world, 60 * SECOND);
+}
+
+#[test]
+fn member_whose_firewall_refuses_streams_survives_a_pause_and_fails_when_killed() {
+    run_seeds("firewall", 10, |seed| {
+        let mut world = World::new(4, Timing::lan(), seed);
+        world.network.firewalled.insert(3);
+        (1..4).for_each(|id| world.join(id, 0));
+        ensure_agreement(&mut world, 100 * SECOND);
+        check_pauses_cause_no_failure(&mut world);
+        world.kill(3);
+        let has_failed = |world: &World| everyone_sees(world, 3, MemberStatus::Failed);
+        assert!(world.run_while_not(40 * SECOND, POLL_INTERVAL, has_failed), "{}", views(&world));
+    });
+}
+
+#[test]
+fn refusals_stop_counting_once_a_live_member_refuses_streams() {
+    run_seeds("later firewall", 10, |seed| {
+        let mut world = converged_pool(4, seed);
+        world.run(20 * SECOND);
+        world.network.firewalled.insert(3);
+        world.run(45 * SECOND);
+        check_pauses_cause_no_failure(&mut world);
     });
 }
 

@@ -422,9 +422,7 @@ impl World {
                 if exists {
                     self.ask(id, from, asker, dial, &bytes);
                 } else {
-                    let reason = "connection refused";
-                    let refusal = Event::DialFailed { to: from, generation: asker, dial, reason, refused: true };
-                    self.push(self.now + REFUSED_AFTER, refusal);
+                    self.push(self.now + REFUSED_AFTER, stream_refused(from, asker, dial));
                 }
             }
             Event::DialAnswered { generation: expected, dial, bytes, .. } => {
@@ -508,7 +506,10 @@ impl World {
             }
         }
         for dial in out.dials {
-            if let Some(to) = self.node_at(dial.to) {
+            let to = self.node_at(dial.to);
+            if to.is_some_and(|to| self.network.firewalled.contains(&to)) {
+                self.push(self.now + REFUSED_AFTER, stream_refused(id, generation, dial.id));
+            } else if let Some(to) = to {
                 let request = Event::Request { to, from: id, generation, dial: dial.id, bytes: dial.bytes };
                 match self.network.stream(id, to, &mut self.rng) {
                     StreamOutcome::Delivered(after) => self.push(self.now + after, request),
@@ -539,6 +540,10 @@ impl World {
 
 fn tags() -> BTreeMap<String, String> {
     BTreeMap::from([("role".to_owned(), "node".to_owned())])
+}
+
+fn stream_refused(to: NodeId, generation: u32, dial: DialId) -> Event {
+    Event::DialFailed { to, generation, dial, reason: "connection refused", refused: true }
 }
 
 /// A stream that breaks before the response.
