@@ -22,6 +22,8 @@ use super::initialize::{FormError, Initializer};
 use super::plan::{BootstrapConfig, Founder, Founders, Objection, Step, check_proposal, expected_servers, next_step};
 use crate::GossipServer;
 use crate::election::timing::{ROUND_TRIP_MAX, SYNC_MAX};
+use crate::transport::message::{Message, Response};
+use crate::transport::request;
 
 /// How long a proposal waits while this server makes one itself.
 const TURN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -87,6 +89,8 @@ enum RequestError {
     Call(#[from] agent_rpc::Error),
     #[error(transparent)]
     Decode(#[from] payload::DecodeError),
+    #[error(transparent)]
+    Raft(#[from] request::RequestError),
 }
 
 /// Clones act for the same server.
@@ -225,6 +229,7 @@ impl BootstrapCoordinator {
         if self.initializer.has_state().await {
             return Err(ProposalError::HasState);
         }
+        self.check_founders_are_new(founders).await?;
         self.initializer.agree(founders).await.map_err(ProposalError::WriteAgreement)?;
         let mut agreed = vec![self.own.id.as_u128()];
         let mut missing = Vec::new();
@@ -251,13 +256,42 @@ impl BootstrapCoordinator {
         Err(ProposalError::NotAgreed { agreed: agreed.len(), founders: founders.len(), missing })
     }
 
+    /// Precedes every agreement, because an agreement lets a server without a log vote. If that server was wiped, its
+    /// vote for a founder with state could elect a leader that lacks acknowledged writes.
+    async fn check_founders_are_new(&self, founders: &Founders) -> Result<(), ProposalError> {
+        let others = founders.iter().filter(|(id, _)| **id != self.own.id);
+        let requests = others.map(|(id, founder)| async move { (founder, self.has_state(*id, founder).await) });
+        let mut missing = Vec::new();
+        for (founder, has_state) in futures_util::future::join_all(requests).await {
+            match has_state {
+                Ok(false) => {}
+                Ok(true) => return Err(ProposalError::OtherHasState(founder.name.clone())),
+                Err(error) => missing.push(format!("{}: {error}", founder.name)),
+            }
+        }
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(ProposalError::NotAgreed { agreed: 0, founders: founders.len(), missing })
+    }
+
+    async fn has_state(&self, id: Uuid, founder: &Founder) -> Result<bool, RequestError> {
+        let server = (id.into(), rpc_address(founder)?);
+        match request::send(&self.pool, Priority::Urgent, server, Message::Term, REQUEST_TIMEOUT).await {
+            Ok(response) => Ok(!matches!(response, Response::NoLog)),
+            // An earlier version tells in its answer to the proposal.
+            Err(error) if error.is_unsupported() => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     async fn request_agreement(
         &self,
         founders: &Founders,
         to: &Founder,
         agreed: Vec<u128>,
     ) -> Result<ProposalResponse, RequestError> {
-        let address: SocketAddr = to.address.parse().map_err(|_| RequestError::Address(to.address.clone()))?;
+        let address = rpc_address(to)?;
         let servers = founders.iter().map(|(id, founder)| (id.as_u128(), founder.clone())).collect();
         let proposal =
             Proposal { datacenter: self.own.datacenter.clone(), servers, agreed, snapshot: self.own.snapshot.clone() };
@@ -298,6 +332,10 @@ impl BootstrapCoordinator {
         written.map_err(|error| Refusal::new(RefusalCode::Failed, ProposalError::WriteAgreement(error).to_string()))?;
         Ok(ProposalResponse::Agreed)
     }
+}
+
+fn rpc_address(founder: &Founder) -> Result<SocketAddr, RequestError> {
+    founder.address.parse().map_err(|_| RequestError::Address(founder.address.clone()))
 }
 
 /// Consul: the line is written once the expected number of servers is there, here again for other servers.

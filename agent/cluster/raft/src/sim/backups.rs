@@ -1,4 +1,4 @@
-//! Restores machines from backups: one alone, or all from backups of different ages.
+//! Restores machines from backups, one alone or all from backups of different ages, and wipes them.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::client::leader;
 use super::disk::{CrashDisk, held};
-use super::schedule::MACHINES;
+use super::schedule::{FOUNDERS, MACHINES};
 use super::world::{STEP, World};
 
 /// Time until a machine returns with a restored disk. By then the others have a leader.
@@ -52,11 +52,8 @@ impl World {
     pub(super) async fn restores_all(&mut self, newest: usize) {
         self.heal();
         self.settle().await;
-        let voters = leader(&self.running).map(|raft| raft.state().borrow().peers.clone()).unwrap_or_default();
-        let is_voter = |n: &usize| voters.iter().any(|peer| peer.voter && peer.id == self.machines[*n].id.to_string());
-        let voters: Vec<usize> = (0..MACHINES).filter(is_voter).collect();
-        let running: Vec<usize> = (0..MACHINES).filter(|n| self.machines[*n].on_at.is_some()).collect();
-        if self.is_over() || voters.len() < 3 || running != voters || !voters.contains(&newest) {
+        let voters = self.voters_if_all_run().unwrap_or_default();
+        if self.is_over() || voters.len() < 3 || !voters.contains(&newest) {
             return;
         }
         let backed_up = held(&self.judge).last_applied();
@@ -93,11 +90,47 @@ impl World {
         self.machines[newest].may_diverge = false;
     }
 
-    /// Follows the advice of a server whose log has diverged.
+    /// Leaves one server with the latest writes, which is cut off when the others start. The wiped server must not help
+    /// the one that is `behind` to win.
+    pub(super) async fn wipes(&mut self, wiped: usize, behind: usize) {
+        self.heal();
+        self.settle().await;
+        if self.is_over() || self.voters_if_all_run() != Some((0..FOUNDERS).collect()) {
+            return;
+        }
+        self.stop(behind, false);
+        self.machines[behind].on_at = None;
+        let applied = held(&self.judge).last_applied();
+        self.run_until_applied(applied + OVERTAKEN_BY).await;
+        for n in 0..FOUNDERS {
+            self.stop(n, false);
+        }
+        // Messages already sent must reach the judge before it forgets the server's votes.
+        sleep(ARRIVED_AFTER).await;
+        self.empty(wiped);
+        self.machines[..FOUNDERS].iter_mut().for_each(|machine| machine.on_at = Some(clock::now()));
+        let holder = (0..FOUNDERS).find(|n| ![wiped, behind].contains(n)).expect("a third founder");
+        self.net.cut(self.machines[holder].at, self.machines[behind].at);
+        self.run_for(RESTORED_AFTER).await;
+        self.heal();
+        self.settle().await;
+    }
+
+    /// The voters, unless other machines run or some of them do not.
+    fn voters_if_all_run(&self) -> Option<Vec<usize>> {
+        let peers = leader(&self.running)?.state().borrow().peers.clone();
+        let is_voter = |n: &usize| peers.iter().any(|peer| peer.voter && peer.id == self.machines[*n].id.to_string());
+        let voters: Vec<usize> = (0..MACHINES).filter(is_voter).collect();
+        let running: Vec<usize> = (0..MACHINES).filter(|n| self.machines[*n].on_at.is_some()).collect();
+        (running == voters).then_some(voters)
+    }
+
+    /// Wipes the disk, as a server whose log has diverged advises.
     pub(super) fn empty(&mut self, n: usize) {
-        self.log(format!("s{n} has diverged, and is emptied"));
+        self.log(format!("s{n} is emptied"));
         self.stop(n, false);
         let machine = &mut self.machines[n];
+        machine.old_disk = None;
         (machine.disk, machine.noted, machine.may_diverge) = (CrashDisk::new(self.rng.random()), false, false);
         machine.on_at = Some(clock::now() + RESTORED_AFTER);
         held(&self.judge).forget_votes(machine.id.into());

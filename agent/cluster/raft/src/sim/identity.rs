@@ -10,7 +10,7 @@ use shared_events::Role;
 use tokio::time::sleep;
 
 use super::disk::held;
-use super::schedule::MACHINES;
+use super::schedule::{FOUNDERS, MACHINES};
 use super::world::{Machine, STEP, World};
 use crate::GossipServer;
 use crate::node::Raft;
@@ -27,7 +27,7 @@ impl World {
             name: machine.name.clone(),
             address: machine.at.to_string(),
             datacenter: "dc1".to_owned(),
-            expect: 0,
+            expect: FOUNDERS as u32,
             bootstrap: false,
             snapshot: None,
             may_have_cluster: false,

@@ -65,6 +65,8 @@ pub(crate) enum Fault {
     Restore(usize),
     /// Restores all machines from backups; this one has a newer backup, and starts last.
     RestoreAll(usize),
+    /// The second founder misses writes, all founders stop, and the first returns with an empty disk and its old ID.
+    Wipe(usize, usize),
     /// Starts a second machine with a copy of the disk.
     Copy(usize),
     /// Gives the cluster its ID, as the end of an upgrade does.
@@ -116,6 +118,11 @@ impl Schedule {
             let who = rng.random_range(0..FOUNDERS);
             let at = rng.random_range(FIRST_MS..SPAN_MS / 2);
             faults.extend([(at, Fault::Hang(who)), (at + rng.random_range(3_000..8_000), Fault::Quick(who))]);
+        }
+        if rng.random_ratio(1, 8) {
+            let wiped = rng.random_range(0..FOUNDERS);
+            let behind = (wiped + rng.random_range(1..FOUNDERS)) % FOUNDERS;
+            faults.push((rng.random_range(FIRST_MS..SPAN_MS), Fault::Wipe(wiped, behind)));
         }
         faults.extend(strangers::draw(&mut rng, FIRST_MS..SPAN_MS));
         faults.sort_by_key(|(at, _)| *at);

@@ -26,6 +26,14 @@ fn a_sync_fails_and_later_so_does_the_power() {
     check(vec![(1_500, Fault::SyncFails(2, 5)), (3_500, Fault::Power(vec![2], 2)), (4_000, Fault::SyncFails(1, 9))]);
 }
 
+/// Regression: the wiped server with the lowest ID proposed a new cluster, and its agreement let it vote.
+#[test]
+fn a_wiped_server_elects_no_server_that_lacks_acknowledged_writes() {
+    for (wiped, behind) in [(0, 2), (1, 0)] {
+        check(vec![(1_500, Fault::Wipe(wiped, behind))]);
+    }
+}
+
 #[test]
 fn a_disk_is_full_for_a_while() {
     check(vec![(1_300, Fault::Full(0)), (2_000, Fault::Full(1)), (4_000, Fault::Room(1)), (4_500, Fault::Room(0))]);

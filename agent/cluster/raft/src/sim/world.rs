@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_rpc::Pool;
+use agent_rpc::{Call, Pool, Service};
 use agent_runtime::clock;
 use agent_runtime::tasks::Tasks;
 use agent_store::command::{Command, KvCommand};
@@ -28,6 +28,7 @@ use super::schedule::{Bug, FOUNDERS, Fault, MACHINES, Schedule};
 use super::{probe, seams};
 use crate::bootstrap::agreement::Agreement;
 use crate::bootstrap::plan::{Founder, Founders};
+use crate::bootstrap::{BootstrapConfig, BootstrapCoordinator, JoinTargets};
 use crate::node::Raft;
 use crate::open::{Disks, open_disks};
 use crate::{GossipServer, Notice, OpenError, Options};
@@ -335,7 +336,22 @@ impl World {
         }
         let machine = &mut self.machines[n];
         raft.follow_gossip(self.seen.subscribe(), &tasks);
-        self.net.serve(machine.at, raft.handler(), &machine.disk, &tasks);
+        let config = BootstrapConfig {
+            id: machine.id,
+            name: machine.name.clone(),
+            datacenter: "dc1".to_owned(),
+            expect: FOUNDERS as u32,
+            snapshot: None,
+        };
+        let pool = raft.reconfiguration().pool.clone();
+        let coordinator =
+            BootstrapCoordinator::new(config, raft.initializer(), pool, self.seen.subscribe(), JoinTargets::default());
+        let handlers = [raft.handler(), coordinator.handler()];
+        let handler = move |call: Call| handlers[usize::from(call.service == Service::Bootstrap)](call);
+        self.net.serve(machine.at, Arc::new(handler), &machine.disk, &tasks);
+        if n < FOUNDERS && self.is_emptied[n] {
+            coordinator.start(&tasks);
+        }
         if let Some(server) = held(&self.running).get_mut(n) {
             *server = Some(raft.clone());
         }
@@ -418,6 +434,7 @@ impl World {
             Fault::BackUp(n) => self.backs_up(*n),
             Fault::Restore(n) => self.restores(*n).await,
             Fault::RestoreAll(n) => self.restores_all(*n).await,
+            Fault::Wipe(wiped, behind) => self.wipes(*wiped, *behind).await,
             Fault::Copy(n) => self.copies(*n).await,
             Fault::AssignClusterId => self.assigns_cluster_id(),
             Fault::Stranger(stranger) => self.meets(*stranger),

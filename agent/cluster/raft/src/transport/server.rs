@@ -100,9 +100,16 @@ impl Server {
 
     async fn answer(&self, call: Call) -> HandlerResult {
         let request: Request = payload::decode(&call.payload)?;
-        if request.to != id_bytes(self.id) || self.observed.elections.is_copy() {
-            let copy = if self.observed.elections.is_copy() { "a copy of " } else { "" };
-            return Err(Refusal::new(RefusalCode::WrongServer, format!("this is {copy}server {}", self.id)));
+        if self.observed.elections.is_copy() {
+            return Err(Refusal::new(RefusalCode::WrongServer, format!("this is a copy of server {}", self.id)));
+        }
+        if request.to != id_bytes(self.id) {
+            let text = format!(
+                "this is server {}; if the former server at this address is lost, and nobody can be elected without \
+                 it, recover with raft/peers.json, which raft/peers.info explains",
+                self.id
+            );
+            return Err(Refusal::new(RefusalCode::WrongServer, text));
         }
         let from = call.peer.ip();
         self.check_sender(&request, from)?;
