@@ -31,7 +31,7 @@ use agent_watch::Watches as ConfiguredWatches;
 use shared_events::consul_server::{CLUSTER_TAG, SNAPSHOT_TAG, UNASSIGNED_CLUSTER};
 use shared_events::{AgentEvent, MemberEvent, Pool};
 use tokio::net::TcpListener;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::control::{Control, Request};
 use super::edges::{self, Edges};
@@ -76,6 +76,7 @@ pub(super) struct Running {
     /// The node ID, which is also the Raft ID of a server.
     pub server_id: String,
     pub requests: mpsc::Receiver<Request>,
+    pub refused_dev_joins: watch::Receiver<Option<SocketAddr>>,
     pub agent_events: mpsc::Sender<AgentEvent>,
     pub addresses: edges::Addresses,
     /// The DNS servers, for a reload.
@@ -145,6 +146,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
         api,
         watchers,
         rpc_connections,
+        refused_dev_joins: lan.refused_dev_joins(),
         edges,
         workers,
         engines,
@@ -239,7 +241,7 @@ pub(super) async fn open_raft(
         node_name: config.node_name.clone(),
         address: config.listen.rpc_advertise.to_string(),
         multiplier: config.performance.raft_multiplier,
-        bootstrap: config.elects_itself() && !config.looks_for_dev_cluster(),
+        bootstrap: config.elects_itself() && !config.looks_for_cluster(),
         retention: retention(config),
     };
     let raft = Raft::prepare(options, seed, pool, engines, notices, on_applied).await;

@@ -37,8 +37,10 @@ pub(super) fn follow(
     let following = match raft {
         Some(raft) => {
             let pools: Vec<Gossip> = wan.into_iter().chain([lan]).cloned().collect();
+            // A server that is going to elect itself has no reason to stop beside a Consul server either.
+            let forms_durable_cluster = config.looks_for_cluster() && config.data_dir.is_some();
             // Before the first join, which the task might not precede.
-            if raft.has_log() {
+            if raft.has_log() || forms_durable_cluster {
                 pools.iter().for_each(Gossip::set_has_state);
             }
             follow_state(raft.clone(), pools, file(config)).boxed()
@@ -58,7 +60,7 @@ pub(super) async fn until_announced(config: &Config, lan: &Gossip) {
     let _ = timeout(ASSIGNMENT_TIME_MAX, lan.members().wait_for(|members| members.iter().any(is_announced))).await;
 }
 
-pub(super) fn announced_by(member: &MemberState) -> Option<Uuid> {
+fn announced_by(member: &MemberState) -> Option<Uuid> {
     member.tags.get(CLUSTER_TAG)?.parse().ok()
 }
 

@@ -1,8 +1,9 @@
-//! Lets the HTTP API ask the agent to leave or to reload. The API holds a [`Control`]; the root receives each
+//! Lets the HTTP API ask the agent to leave, to reload, or to merge two `-dev` clusters. The API holds a [`Control`]; the root receives each
 //! [`Request`] and answers after it was carried out.
 
 use tokio::sync::{mpsc, oneshot};
 
+use super::dev_merge::DevMerge;
 use super::error::ReloadError;
 use super::quorum::LeaveImpact;
 
@@ -10,12 +11,17 @@ use super::quorum::LeaveImpact;
 const QUEUE_LENGTH: usize = 8;
 
 /// A request with the channel for its answer.
-#[derive(Debug)]
 pub(super) enum Request {
     /// Leave the cluster and stop. `lose_quorum` permits it even if the other servers lose their quorum.
-    Leave { lose_quorum: bool, answer: oneshot::Sender<Result<(), Refused>> },
+    Leave {
+        lose_quorum: bool,
+        answer: oneshot::Sender<Result<(), Refused>>,
+    },
     /// Reload the configuration, as SIGHUP does.
-    Reload { answer: oneshot::Sender<Result<(), Refused>> },
+    Reload {
+        answer: oneshot::Sender<Result<(), Refused>>,
+    },
+    MergeDevClusters(DevMerge),
 }
 
 /// Why a request was not carried out.
@@ -30,10 +36,17 @@ pub(super) enum Refused {
     LosesQuorum(LeaveImpact),
     #[error(transparent)]
     Reload(#[from] ReloadError),
+    #[error(
+        "neither -dev agent can give up its cluster: each has keys, sessions, queries, ACLs or other nodes; start one \
+         of them again with -join, and without its data"
+    )]
+    BothHoldData,
+    #[error("this -dev server has started over, but could not join the other; its log has the reason")]
+    NotJoined,
 }
 
 /// The handle for sending requests.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct Control {
     requests: mpsc::Sender<Request>,
 }
@@ -52,6 +65,11 @@ impl Control {
     /// Returns after the new configuration was applied.
     pub(super) async fn reload(&self) -> Result<(), Refused> {
         self.send(|answer| Request::Reload { answer }).await
+    }
+
+    /// Returns after this `-dev` server and that at `address` have become one cluster.
+    pub(super) async fn merge_dev_clusters(&self, address: String) -> Result<(), Refused> {
+        self.send(|answer| Request::MergeDevClusters(DevMerge { address, answer: Some(answer) })).await
     }
 
     async fn send(&self, make: impl FnOnce(oneshot::Sender<Result<(), Refused>>) -> Request) -> Result<(), Refused> {

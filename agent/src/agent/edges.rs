@@ -120,7 +120,12 @@ pub(super) fn start(
         user_events,
         control: Box::new(control),
         memory: agent_http::MemoryBudget::default(),
-        node: Node { name: config.node_name.clone(), datacenter: config.datacenter.clone(), is_server: config.server },
+        node: Node {
+            name: config.node_name.clone(),
+            datacenter: config.datacenter.clone(),
+            is_server: config.server,
+            is_dev_server: config.is_dev_server(),
+        },
         requests: RequestOptions {
             always_pretty: config.dev,
             use_cache: config.http.use_cache,
@@ -240,5 +245,9 @@ impl agent_http::context::Control for Control {
 
     fn reload(&self) -> BoxFuture<'_, Result<(), ControlError>> {
         Box::pin(async move { Self::reload(self).await.map_err(ControlError::from) })
+    }
+
+    fn merge_dev_clusters(&self, address: String) -> BoxFuture<'_, Result<(), ControlError>> {
+        Box::pin(async move { Self::merge_dev_clusters(self, address).await.map_err(ControlError::from) })
     }
 }

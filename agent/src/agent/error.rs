@@ -54,6 +54,8 @@ pub(super) enum StartError {
     Definition(#[from] agent_local::DefinitionError),
     #[error("http_config.response_headers: {name:?}: {value:?} is not a valid HTTP header")]
     ResponseHeader { name: String, value: String },
+    #[error("{}", chain(.0))]
+    DataDir(#[from] agent_datadir::Error),
     #[error(transparent)]
     ForeignServer(#[from] agent_gossip::ForeignServerError),
 }

@@ -8,11 +8,12 @@ mod bootstrap_snapshot;
 mod build;
 mod certificates;
 mod cluster_id;
+mod cluster_search;
 mod control;
 mod coordinate_updates;
 mod copied_server;
 mod descriptors;
-mod dev_cluster;
+mod dev_merge;
 mod edges;
 mod error;
 mod federation;
@@ -52,9 +53,12 @@ use agent_tls::Certificates;
 use agent_tls::settings::Tls;
 use shared_events::{AgentEvent, Pool};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio_util::sync::CancellationToken;
 
 use self::build::{Running, build};
+use self::cluster_search::ClusterSearch;
 use self::control::{Refused, Request};
+use self::dev_merge::DevMerge;
 use self::error::{ReloadError, StartError};
 use self::shutdown::Cause;
 use self::start_context::StartContext;
@@ -228,12 +232,11 @@ fn log_start_error(error: &StartError) {
     tracing::error!(target: "agent", %error, "Error starting agent");
 }
 
-async fn try_serve(start: StartContext, seed: Option<Seed>, arguments: &[String]) -> Result<u8, StartError> {
-    let mut signals = Signals::listen()?;
-    let tasks = Tasks::new();
+/// Builds the agent, and lets it join and elect.
+async fn launch(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Result<Running, StartError> {
     // Before anything is bound.
     let watches = watch_definitions(&start.config)?;
-    let mut running = build(&start, seed, &tasks).await?;
+    let mut running = build(start, seed, tasks).await?;
     if start.snapshot.is_some() {
         bootstrap_snapshot::rejoin(&running).await?;
     }
@@ -245,18 +248,29 @@ async fn try_serve(start: StartContext, seed: Option<Seed>, arguments: &[String]
             cluster_id::until_announced(&start.config, &running.lan).await;
         }
     }
-    start_retry_join(&start.config, &running);
-    match running.bootstrap.clone() {
-        Some(bootstrap) if start.config.looks_for_dev_cluster() => {
-            dev_cluster::start(start.node_id, bootstrap, running.lan.clone(), &running.workers);
+    let all_answered = start_retry_join(&start.config, &running);
+    if let (Some(raft), Some(bootstrap)) = (running.raft.clone(), running.bootstrap.clone()) {
+        if !start.config.elects_itself() {
+            bootstrap.start(&running.workers);
+        } else if start.config.looks_for_cluster() && !raft.has_log() {
+            let node_id = running.server_id.clone();
+            let lan = running.lan.clone();
+            let search = ClusterSearch { node_id, is_dev: start.config.dev, raft, bootstrap, lan, all_answered };
+            search.start(&running.workers);
         }
-        Some(bootstrap) if !start.config.elects_itself() => bootstrap.start(&running.workers),
-        _ => {}
     }
     if let (Some(raft), Some(data_dir)) = (&running.raft, &start.config.data_dir) {
         copied_server::stop_when_found(raft.clone(), data_dir.into(), &running.workers);
     }
     start.systemd.start(&running.lan, running.raft.as_ref().map(Raft::state), &running.workers);
+    Ok(running)
+}
+
+async fn try_serve(mut start: StartContext, seed: Option<Seed>, arguments: &[String]) -> Result<u8, StartError> {
+    let mut signals = Signals::listen()?;
+    let tasks = Tasks::new();
+    let mut running = launch(&start, seed, &tasks).await?;
+    let mut was_reloaded = false;
     let mut config = start.config.clone();
     loop {
         let cause = wait(&mut running, &mut signals, &tasks).await;
@@ -266,7 +280,20 @@ async fn try_serve(start: StartContext, seed: Option<Seed>, arguments: &[String]
                 start.logs.print_line(agent_http::metrics_text(&running.api.context).await.trim_end());
                 continue;
             }
+            Next::MergeDevClusters(merge) if dev_merge::may_start_over(&start, &running) => {
+                running = merge.start_over(&mut start, running, &tasks).await?;
+                config = start.config.clone();
+                if was_reloaded && let Err(error) = reload(&mut config, &start, arguments, &mut running).await {
+                    error.log();
+                }
+                continue;
+            }
+            Next::MergeDevClusters(merge) => {
+                merge.ask_peer(&running);
+                continue;
+            }
             Next::Reload(answer) => {
+                was_reloaded = true;
                 let done =
                     async { reload(&mut config, &start, arguments, &mut running).await.inspect_err(ReloadError::log) };
                 let done = start.systemd.reloading(done).await;
@@ -289,27 +316,33 @@ async fn try_serve(start: StartContext, seed: Option<Seed>, arguments: &[String]
     }
 }
 
-/// Starts joining previously known members and those of `retry_join` and `retry_join_wan`.
-fn start_retry_join(config: &Config, running: &Running) {
+/// Starts joining previously known members and those of `retry_join` and `retry_join_wan`. The token is cancelled when
+/// all addresses of `retry_join` have answered.
+fn start_retry_join(config: &Config, running: &Running) -> CancellationToken {
+    let lan_answered = CancellationToken::new();
     let pools =
         [(Pool::Lan, Some(&running.lan), &config.join_lan), (Pool::Wan, running.wan.as_ref(), &config.join_wan)];
     for (pool, gossip, join) in pools {
         let Some(gossip) = gossip else { continue };
-        agent_discovery::rejoin(gossip.clone(), &running.workers);
+        agent_discovery::rejoin(gossip.clone(), config.server, &running.workers);
         if join.retry.is_empty() {
             continue;
         }
         let entries = join.retry.clone();
         let interval_max = join.retry_interval;
         let attempts_max = join.retry_max;
-        let retry_join = RetryJoin { pool, entries, interval_max, attempts_max, is_client: !config.server };
+        let all_answered = if pool == Pool::Lan { lan_answered.clone() } else { CancellationToken::new() };
+        let retry_join =
+            RetryJoin { pool, entries, interval_max, attempts_max, is_client: !config.server, all_answered };
         retry_join.start(gossip.clone(), &running.workers);
     }
+    lan_answered
 }
 
 enum Next {
     PrintMetrics,
     End(Cause),
+    MergeDevClusters(DevMerge),
     Reload(Option<tokio::sync::oneshot::Sender<Result<(), Refused>>>),
 }
 
@@ -330,7 +363,9 @@ async fn wait(running: &mut Running, signals: &mut Signals, tasks: &Tasks) -> Ne
         Some(request) = running.requests.recv() => match request {
             Request::Leave { lose_quorum, answer } => Next::End(Cause::Leave { lose_quorum, answer }),
             Request::Reload { answer } => Next::Reload(Some(answer)),
+            Request::MergeDevClusters(merge) => Next::MergeDevClusters(merge),
         },
+        Some(merge) = DevMerge::requested_by_peer(&mut running.refused_dev_joins) => Next::MergeDevClusters(merge),
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use agent_raft::GossipServer;
 use agent_runtime::tasks::Tasks;
 use shared_events::MemberState;
-use shared_events::consul_server::{CLUSTER_TAG, ConsulServer, IN_MEMORY_TAG, SNAPSHOT_TAG};
+use shared_events::consul_server::{ConsulServer, DEV_TAG, SNAPSHOT_TAG};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -85,9 +85,9 @@ fn as_seen(member: &MemberState) -> Option<GossipServer> {
         address: server.rpc_address(),
         datacenter: server.tags.datacenter.to_owned(),
         expect: server.tags.expect,
-        bootstrap: server.tags.is_bootstrap || member.tags.contains_key(IN_MEMORY_TAG),
+        bootstrap: server.tags.is_bootstrap || member.tags.contains_key(DEV_TAG),
         snapshot: member.tags.get(SNAPSHOT_TAG).cloned(),
-        may_have_cluster: member.tags.get(CLUSTER_TAG).is_none_or(|id| !id.is_empty()),
+        may_have_cluster: server.may_have_cluster(),
     })
 }
 

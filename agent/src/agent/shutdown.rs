@@ -21,6 +21,8 @@ const WATCHERS_END: Duration = Duration::from_secs(3);
 const EDGES_END: Duration = Duration::from_secs(3);
 /// The same on a leader without a quorum, whose waiting writes cannot commit.
 const EDGES_END_WITHOUT_QUORUM: Duration = Duration::from_millis(200);
+/// Time for the HTTP and DNS servers to close their sockets before a restart binds them again.
+const LISTENERS_END: Duration = Duration::from_millis(200);
 const PARTS_END: Duration = Duration::from_secs(5);
 /// Time for the last event to be published after those that still wait.
 const LAST_EVENT_MAX: Duration = Duration::from_secs(1);
@@ -196,21 +198,34 @@ impl Running {
         } else {
             tracing::info!(target: "agent.client", "shutting down client");
         }
-        let workers = self.workers.end(PARTS_END).await;
-        if let Some(raft) = &self.raft {
-            raft.shutdown().await;
-        }
-        let engines = self.engines.end(PARTS_END).await;
-        let server_ended = self.server.end(PARTS_END).await;
-        if !(workers && engines && server_ended) {
-            tracing::warn!(target: "agent", "some tasks did not end in time");
-        }
+        self.stop_engines().await;
         let down = if server { "consul server down" } else { "consul client down" };
         tracing::info!(target: "agent", "{down}");
         tracing::info!(target: "agent", "shutdown complete");
         tracing::info!(target: "agent", code, "Exit code");
         self.stream.end(PARTS_END).await;
         code
+    }
+
+    /// Stops all parts while the process runs on. A request that waits for the restart stays open.
+    pub(super) async fn stop_for_restart(self) {
+        self.watchers.end(WATCHERS_END).await;
+        self.edges.end(LISTENERS_END).await;
+        self.stop_engines().await;
+        self.stream.end(PARTS_END).await;
+    }
+
+    /// Stops the workers, Raft, gossip and the RPC server.
+    async fn stop_engines(&self) {
+        let workers = self.workers.end(PARTS_END).await;
+        if let Some(raft) = &self.raft {
+            raft.shutdown().await;
+        }
+        let engines = self.engines.end(PARTS_END).await;
+        let server = self.server.end(PARTS_END).await;
+        if !(workers && engines && server) {
+            tracing::warn!(target: "agent", "some tasks did not end in time");
+        }
     }
 
     /// Shuts down. If a request to leave is refused, it is answered and the agent is returned to run on.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use agent_config::{API_VERSION, Config, VERSION};
-use shared_events::consul_server::{CLUSTER_TAG, IN_MEMORY_TAG};
+use shared_events::consul_server::{CLUSTER_TAG, DEV_TAG};
 
 /// The tags for the LAN pool, or for the WAN pool if `wan` is true.
 pub(super) fn tags(config: &Config, node_id: uuid::Uuid, wan: bool) -> BTreeMap<String, String> {
@@ -28,8 +28,8 @@ pub(super) fn tags(config: &Config, node_id: uuid::Uuid, wan: bool) -> BTreeMap<
         tags.insert("ft_si", "1".to_owned());
         tags.insert("state", agent_store::FORMAT.to_string());
         tags.insert(CLUSTER_TAG, String::new());
-        if config.data_dir.is_none() {
-            tags.insert(IN_MEMORY_TAG, "1".to_owned());
+        if config.dev {
+            tags.insert(DEV_TAG, "1".to_owned());
         }
         if config.tls.rpc.cert_file.is_some() {
             tags.insert("use_tls", "1".to_owned());

@@ -37,7 +37,7 @@ fn a_killed_agent_goes_back_to_its_pool_by_itself() {
     eventually("its attempt", || pool.said(attempt), |count| *count > 0);
     [0, 2].into_iter().for_each(|other| pool.at(other).signal(Signal::CONT));
     pool.all_see(&[]);
-    assert_eq!(pool.said(attempt), 1);
+    eventually("its success", || pool.said("Re-joined to previously known node"), |count| *count == 1);
     // The server rejoins too, and continues its Lamport time.
     pool.at(0).stop(Signal::KILL);
     pool.at(0).start_again();

@@ -3,23 +3,26 @@
 use std::fs;
 
 use rustix::process::Signal;
+use serde_json::{Value, json};
 use shared_events::consul_server::STRANGER_MESSAGE;
 use tempfile::TempDir;
 
 use crate::cluster::Cluster;
-use crate::recovery::{has, kill, write};
+use crate::identity::copy;
+use crate::recovery::{has, id, kill, write};
 use crate::support::pool::seen_by;
 use crate::support::real_consul::{RealConsul, program};
-use crate::support::{Agent, eventually, scratch};
+use crate::support::{Agent, eventually, own_address, run_alone, scratch};
 use crate::tls::succeeds;
 
-/// Starts an agent, with a data directory unless it has `-dev`.
+/// Starts an agent. It has a data directory unless it has `-dev`, or if `-data-dir` asks for one.
 fn start(flags: &str) -> (Agent, TempDir) {
     let dir = scratch();
     let data = format!("-data-dir={}", dir.path().join("data").display());
     let mut flags: Vec<&str> = flags.split(' ').collect();
     flags.push(r#"-hcl=autopilot { server_stabilization_time = "1s" }"#);
-    if !flags.contains(&"-dev") {
+    if !flags.contains(&"-dev") || flags.contains(&"-data-dir") {
+        flags.retain(|flag| *flag != "-data-dir");
         flags.push(&data);
     }
     (Agent::start(dir.path(), &flags), dir)
@@ -28,6 +31,10 @@ fn start(flags: &str) -> (Agent, TempDir) {
 #[track_caller]
 fn cluster_id(dir: &TempDir) -> String {
     eventually("the cluster ID", || fs::read_to_string(dir.path().join("data/cluster-id")), Result::is_ok).unwrap()
+}
+
+fn join_status(at: &Agent, to: &Agent) -> u16 {
+    at.put(&format!("/v1/agent/join/{}", to.address), "").status
 }
 
 #[track_caller]
@@ -50,6 +57,114 @@ fn check_three_servers_elect(first: &str, others: &str) {
 fn dev_agents_that_join_the_first_form_one_cluster() {
     check_three_servers_elect("-dev", "-dev");
     check_three_servers_elect("-dev -bootstrap-expect=1", "-dev");
+    check_three_servers_elect("-dev -data-dir", "-dev -data-dir");
+}
+
+#[test]
+fn running_dev_agents_become_one_cluster_unless_both_hold_data() {
+    // The response to a join has to outlast a restart of the HTTP server.
+    let _alone = run_alone();
+    for flags in ["-dev", "-dev -data-dir"] {
+        let [(a, _a), (b, _b), (c, _c), (d, _d)] =
+            ["a", "b", "c", "d"].map(|name| start(&format!("-node={name} {flags}")));
+        write(&a, "first", 1);
+        write(&d, "other", 1);
+        for (agent, service) in [(&b, r#"{"Name": "at-b"}"#), (&c, r#"{"Name": "at-c"}"#)] {
+            agent.wait_for_leader();
+            assert_eq!(agent.put("/v1/agent/service/register", service).status, 200);
+        }
+        assert_eq!([join_status(&b, &a), join_status(&a, &c), join_status(&d, &a)], [200, 200, 500], "{flags}");
+        for agent in [&a, &b, &c] {
+            has(agent, "first", 1, "");
+            let services = || agent.get("/v1/catalog/services").body;
+            eventually("the services of both", services, |list| list.contains("at-b") && list.contains("at-c"));
+        }
+        has(&d, "other", 1, "");
+    }
+}
+
+#[test]
+fn a_wiped_server_with_bootstrap_returns_to_its_cluster() {
+    let second_address = own_address();
+    let (mut first, dir) = start(&format!("-node=a -server -bootstrap -retry-join={second_address}"));
+    let join = format!("-server -join={}", first.address);
+    let second_dir = scratch();
+    let data = format!("-data-dir={}", second_dir.path().join("data").display());
+    let flags: Vec<&str> = join.split(' ').chain(["-node=b", &data]).collect();
+    let second = Agent::launch_at(second_address, None, second_dir.path(), &flags);
+    let (third, _third_dir) = start(&format!("-node=c {join}"));
+    write(&first, "before", 3);
+    let voters = || third.get("/v1/operator/raft/configuration").body.matches(r#""Voter":true"#).count();
+    eventually("three voters", voters, |count| *count == 3);
+    first.stop(Signal::KILL);
+    fs::remove_dir_all(dir.path().join("data")).unwrap();
+    first.start_again();
+    has(&first, "before", 3, "&stale");
+    assert_eq!(cluster_id(&dir), cluster_id(&second_dir), "{}", second.log());
+}
+
+#[test]
+fn a_client_moves_to_a_restored_server_with_one_join_when_its_own_is_silent() {
+    let (old, _old_dir) = start("-node=a -server -bootstrap");
+    let (client, _client_dir) = start(&format!("-node=client -join={}", old.address));
+    write(&client, "old", 1);
+    let (new, _new_dir) = start("-node=a -server -bootstrap");
+    write(&new, "new", 1);
+    let refusal = new.put(&format!("/v1/agent/join/{}", client.address), "");
+    assert!(refusal.status == 500 && refusal.body.contains("stop all servers of the old one"), "{}", refusal.body);
+    old.signal(Signal::STOP);
+    assert_eq!(join_status(&new, &client), 200);
+    has(&client, "new", 1, "");
+    old.signal(Signal::CONT);
+    write(&client, "later", 1);
+    has(&new, "later", 1, "");
+}
+
+#[test]
+fn a_client_that_is_pointed_at_another_cluster_joins_it() {
+    let (first, _first_dir) = start("-node=a -server -bootstrap");
+    let (second, _second_dir) = start("-node=b -server -bootstrap");
+    write(&second, "second", 1);
+    let (mut client, dir) = start(&format!("-node=client -join={}", first.address));
+    cluster_id(&dir);
+    client.stop(Signal::TERM);
+    let data = format!("-data-dir={}", dir.path().join("data").display());
+    let join = format!("-retry-join={}", second.address);
+    let client = Agent::start(dir.path(), &["-node=client", &data, &join, "-retry-max=2", "-retry-interval=1s"]);
+    has(&client, "second", 1, "");
+}
+
+#[test]
+fn copies_that_are_recovered_at_new_addresses_are_a_cluster_of_their_own() {
+    let mut cluster = Cluster::launch(&[3, 3, 3]);
+    cluster.wait_for_voters(cluster.leader(None), 3);
+    write(&cluster.servers[0], "before", 3);
+    let production_id = cluster_id(&cluster.dirs[0]);
+    kill(&mut cluster, &[0, 1, 2]);
+    let copies = [0, 1].map(|at| (scratch(), own_address(), id(&cluster, at)));
+    let peer = |(_, address, id): &(_, String, String)| json!({"id": id.trim(), "address": format!("{address}:8300")});
+    let peers = Value::from_iter(copies.iter().map(peer)).to_string();
+    for ((dir, ..), original) in copies.iter().zip(&cluster.dirs) {
+        copy(&original.path().join("data"), &dir.path().join("data"));
+        fs::remove_file(dir.path().join("data/cluster-id")).ok();
+        fs::write(dir.path().join("data/raft/peers.json"), &peers).unwrap();
+    }
+    cluster.servers.iter_mut().for_each(Agent::start_again);
+    let staging = copies.iter().enumerate().map(|(at, (dir, address, _))| {
+        let data = format!("-data-dir={}", dir.path().join("data").display());
+        Agent::launch_at(address.clone(), None, dir.path(), &["-server", &format!("-node=staging{at}"), &data])
+    });
+    let staging: Vec<Agent> = staging.collect();
+    write(&staging[0], "staging", 5);
+    assert_eq!(cluster_id(&copies[0].0), cluster_id(&copies[1].0));
+    assert_ne!(cluster_id(&copies[0].0), production_id);
+    for at in 0..3 {
+        cluster.servers[at].stop(Signal::TERM);
+        cluster.servers[at].start_again();
+        write(&cluster.servers[at], &format!("round-{at}"), 1);
+        assert_eq!(cluster.servers[at].get("/v1/kv/staging/0?consistent").status, 404);
+    }
+    has(&staging[1], "before", 3, "");
 }
 
 #[test]
@@ -72,10 +187,14 @@ fn servers_and_clients_shut_strangers_out_and_both_sides_keep_their_keys() {
     cluster.dirs.iter().for_each(|dir| assert_eq!(cluster_id(dir), cluster_id(&client_dir)));
     for target in [server, &client] {
         for (name, flags) in [("laptop", "-dev"), ("other", "-server -bootstrap"), ("n1", "-dev")] {
-            let (stranger, _dir) = start(&format!("-node={name} {flags} -join={}", target.address));
-            wait_until_shut_out(target, &name.replace("n1", &format!("n1@{}", stranger.address)));
+            // A new server that is told to join at its start becomes a member.
+            let join = if flags == "-dev" { format!(" -join={}", target.address) } else { String::new() };
+            let (stranger, _dir) = start(&format!("-node={name} {flags}{join}"));
+            stranger.wait_for_leader();
             write(&stranger, "theirs", 1);
-            assert_eq!(target.put(&format!("/v1/agent/join/{}", stranger.address), "").status, 500);
+            assert_eq!(join_status(&stranger, target), 500);
+            wait_until_shut_out(target, &name.replace("n1", &format!("n1@{}", stranger.address)));
+            assert_eq!(join_status(target, &stranger), 500);
             assert_eq!(seen_by(&stranger).len(), 1);
         }
     }
@@ -107,7 +226,7 @@ fn a_stranger_in_the_place_of_a_server_gets_no_request() {
 }
 
 #[test]
-fn the_id_outlasts_a_restore_and_a_recovery_and_new_servers_get_their_own() {
+fn the_id_outlasts_a_restore_and_a_recovery_in_place_and_new_servers_get_their_own() {
     let (source, source_dir) = start("-node=a -server -bootstrap");
     write(&source, "saved", 1);
     let source_id = cluster_id(&source_dir);

@@ -53,6 +53,11 @@ impl<'a> ConsulServer<'a> {
         matches!(self.member.status, MemberStatus::Alive | MemberStatus::Suspect)
     }
 
+    /// False if it announces that it has no Raft state. Consul and versions before 0.4.0 do not tell.
+    pub fn may_have_cluster(&self) -> bool {
+        self.member.tags.get(CLUSTER_TAG).is_none_or(|id| !id.is_empty())
+    }
+
     /// Its status in Consul's API, which shows a suspect as alive.
     pub fn serf_status(&self) -> &'static str {
         match self.member.status {
@@ -100,7 +105,7 @@ impl<'a> ServerTags<'a> {
 }
 
 /// Tags that Quorate adds to Consul's. Consul's API does not show them.
-pub const ADDED_TAGS: [&str; 5] = ["impl", "state", SNAPSHOT_TAG, CLUSTER_TAG, IN_MEMORY_TAG];
+pub const ADDED_TAGS: [&str; 5] = ["impl", "state", SNAPSHOT_TAG, CLUSTER_TAG, DEV_TAG];
 
 /// The ID of a server's cluster. It is empty on a new server, and missing on servers before 0.4.0.
 pub const CLUSTER_TAG: &str = "cluster";
@@ -108,8 +113,8 @@ pub const CLUSTER_TAG: &str = "cluster";
 /// The value of [`CLUSTER_TAG`] on a server that has started with state, but without an ID.
 pub const UNASSIGNED_CLUSTER: &str = "unassigned";
 
-/// Marks a server without a data directory.
-pub const IN_MEMORY_TAG: &str = "in_memory";
+/// Marks a `-dev` server. Before 0.5.0 only one without a data directory had it.
+pub const DEV_TAG: &str = "in_memory";
 
 /// The message that gossip and Raft log about a server of another cluster. The doctor looks for it.
 pub const STRANGER_MESSAGE: &str = "shut out a server of another cluster";

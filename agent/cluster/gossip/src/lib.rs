@@ -7,6 +7,7 @@ mod coordinates;
 mod decrypt_failures;
 mod detached;
 mod driver;
+mod join;
 pub mod keyring;
 pub mod keyring_file;
 #[cfg(test)]
@@ -14,7 +15,6 @@ mod keyring_tests;
 pub mod keys;
 mod log_lines;
 mod ping;
-mod preflight;
 mod rejoin;
 mod request;
 mod resolve;
@@ -44,13 +44,13 @@ use agent_swim::{ForceLeaveRefusal, Output, Stats, Swim};
 pub use coordinates::Distances;
 use driver::{Driver, DriverParts};
 use futures_util::future::BoxFuture;
+pub use join::JoinOutcome;
 use keyring::Keyring;
 use keys::KeyOperations;
 use log_lines::Scope;
 pub use ping::PingError;
-use preflight::JoinError;
 use rand::{RngCore, TryRngCore};
-pub use rejoin::ForeignServerError;
+pub use rejoin::{ForeignServerError, Rejoined};
 use request::Request;
 use serf_events::SerfEventSender;
 pub use serf_events::{FireError, NEW_LEADER, SerfEvent};
@@ -119,31 +119,6 @@ pub enum ForceLeaveOutcome {
     StillAlive,
 }
 
-/// Result of a join with several addresses.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct JoinOutcome {
-    pub contacted: usize,
-    /// One error for each failed address, with Consul's text.
-    pub errors: Vec<String>,
-    /// Set when a HashiCorp server of the same datacenter was found. This server has no state, and must stop.
-    pub foreign_server: Option<String>,
-    /// An address belongs to another cluster, which is no reason for this server to stop.
-    pub has_met_stranger: bool,
-}
-
-impl JoinOutcome {
-    /// All errors in one text, as Consul prints them; none when there are none.
-    pub fn error_text(&self) -> Option<String> {
-        let head = match self.errors.len() {
-            0 => return None,
-            1 => "1 error occurred:".to_owned(),
-            count => format!("{count} errors occurred:"),
-        };
-        let lines: String = self.errors.iter().map(|error| format!("\t* {error}\n")).collect();
-        Some(format!("{head}\n{lines}\n"))
-    }
-}
-
 /// Handle to a pool that this agent is a member of.
 #[derive(Clone)]
 pub struct Gossip {
@@ -155,8 +130,7 @@ pub struct Gossip {
     members: watch::Receiver<Arc<Vec<MemberState>>>,
     stats: watch::Receiver<Stats>,
     name: String,
-    advertised: SocketAddr,
-    admission: Option<AdmissionPolicy>,
+    refused_dev_joins: watch::Receiver<Option<SocketAddr>>,
     has_state: Arc<AtomicBool>,
     snapshot_writer: Option<snapshot::Handle>,
     previous_nodes: Arc<Vec<PreviousNode>>,
@@ -194,7 +168,9 @@ impl Gossip {
                 .snapshot
                 .map(|options| snapshot::start(options, snapshot, scope, members.clone(), stats.clone(), tasks));
             let has_state = Arc::<AtomicBool>::default();
+            let (dev_joins, refused_dev_joins) = watch::channel(None);
             let parts = DriverParts {
+                dev_joins,
                 has_state: Arc::clone(&has_state),
                 swim,
                 initial_output,
@@ -214,7 +190,6 @@ impl Gossip {
             let pool = options.pool;
             let name = options.name;
             let local = bound;
-            let admission = options.admission;
             Ok(Self {
                 pool,
                 scope,
@@ -224,8 +199,7 @@ impl Gossip {
                 members,
                 stats,
                 name,
-                advertised,
-                admission,
+                refused_dev_joins,
                 has_state,
                 snapshot_writer,
                 previous_nodes,
@@ -257,79 +231,6 @@ impl Gossip {
     /// Health, Lamport times, queue lengths and counters.
     pub fn stats(&self) -> Stats {
         *self.stats.borrow()
-    }
-
-    /// Joins `host`, `host:port` or `[v6]:port`; without a port, the pool's own is used.
-    /// Consul: the agent's log lines.
-    pub fn join(&self, addresses: Vec<String>) -> BoxFuture<'_, JoinOutcome> {
-        Box::pin(async move {
-            let list = format!("[{}]", addresses.join(", "));
-            match self.pool {
-                Pool::Lan => tracing::info!(target: "agent", lan_addresses = %list, "(LAN) joining"),
-                Pool::Wan => tracing::info!(target: "agent", wan_addresses = %list, "(WAN) joining"),
-            }
-            // In parallel, so that one address without an answer does not delay the others.
-            let attempts = addresses.iter().map(|address| self.join_one(address));
-            let mut joined = JoinOutcome::default();
-            for outcome in futures_util::future::join_all(attempts).await {
-                joined.contacted += outcome.contacted;
-                joined.errors.extend(outcome.errors);
-                joined.foreign_server = joined.foreign_server.or(outcome.foreign_server);
-                joined.has_met_stranger |= outcome.has_met_stranger;
-            }
-            let number_of_nodes = joined.contacted;
-            match (self.pool, joined.contacted, joined.error_text()) {
-                (Pool::Lan, 0, Some(error)) => {
-                    tracing::warn!(target: "agent", number_of_nodes, error = %error, "(LAN) couldn't join");
-                }
-                (Pool::Wan, 0, Some(error)) => {
-                    tracing::warn!(target: "agent", number_of_nodes, error = %error, "(WAN) couldn't join");
-                }
-                (Pool::Lan, ..) => tracing::info!(target: "agent", number_of_nodes, "(LAN) joined"),
-                (Pool::Wan, ..) => tracing::info!(target: "agent", number_of_nodes, "(WAN) joined"),
-            }
-            joined
-        })
-    }
-
-    async fn join_one(&self, text: &str) -> JoinOutcome {
-        let mut joined = JoinOutcome::default();
-        let resolved = match resolve::resolve(text, self.local.port()).await {
-            Ok(resolved) => resolved,
-            Err(error) => {
-                let error = format!("Failed to resolve {text}: {error}");
-                log_lines::resolve_failed(self.scope, &error);
-                joined.errors.push(error);
-                return joined;
-            }
-        };
-        for to in resolved {
-            match self.join_address(to).await {
-                Ok(()) => joined.contacted += 1,
-                Err(error) => {
-                    if let JoinError::ForeignServer(rejection) = &error {
-                        joined.foreign_server = Some(rejection.to_string());
-                    }
-                    joined.has_met_stranger |= matches!(error, JoinError::Stranger(_));
-                    let reason = error.to_string();
-                    let error = format!("Failed to join {}: {reason}", to.ip());
-                    log_lines::join_failed(self.scope, &error);
-                    joined.errors.push(error);
-                }
-            }
-        }
-        joined
-    }
-
-    /// Joins one address after a preflight check.
-    async fn join_address(&self, to: SocketAddr) -> Result<(), JoinError> {
-        self.preflight(to).await?;
-        let (reply, outcome) = oneshot::channel();
-        let sent = self.requests.send(Request::Join { to, reply }).await;
-        match (sent, outcome.await) {
-            (Ok(()), Ok(outcome)) => outcome.map_err(|error| JoinError::Unreachable(error.to_string())),
-            _ => Err(JoinError::Unreachable("the agent is stopping".to_owned())),
-        }
     }
 
     /// Leaves the pool and returns when the leave has spread, or after [`LEAVE_TIMEOUT`].
@@ -388,7 +289,7 @@ fn new_swim(options: &Options, advertised: SocketAddr, clocks: Clocks) -> (Swim,
         swim.set_admission_policy(policy.clone());
     }
     if let Some(id) = options.cluster_id.clone() {
-        swim.restore_cluster(clock::now(), id);
+        swim.restore_cluster(id);
     }
     swim.restore_clocks(clocks.member, clocks.event, clocks.query);
     (swim, output)

@@ -123,8 +123,8 @@ fn log_event(scope: Scope, event: &LogEvent) {
         LogEvent::Reconnecting { name, address } => {
             line!(scope, serf, info, "serf: attempting reconnect to {name} {address}");
         }
-        LogEvent::Stranger { name, address, cluster } => {
-            line!(scope, serf, warn, server = %name, %address, reason = %cluster, "{STRANGER_MESSAGE}");
+        LogEvent::Stranger { name, address, reason } => {
+            line!(scope, serf, warn, server = %name, %address, %reason, "{STRANGER_MESSAGE}");
         }
         LogEvent::Rejected { name, reason } => rejected(scope, name, reason),
         LogEvent::AddressRejected { name, address } => {
@@ -191,7 +191,7 @@ fn event_or_query(scope: Scope, event: &LogEvent) {
     }
 }
 
-pub(super) fn rejected(scope: Scope, name: &str, reason: &str) {
+fn rejected(scope: Scope, name: &str, reason: &str) {
     line!(scope, memberlist, warn, "memberlist: ignoring alive message for '{name}': {reason}");
 }
 

@@ -18,6 +18,8 @@ use super::traffic::Traffic;
 
 /// The most packets of one UDP ping.
 const UDP_ATTEMPTS: u32 = 5;
+/// As long as a probe interval.
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 pub enum PingError {
@@ -38,6 +40,17 @@ impl Gossip {
     /// The name of this agent in the pool.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Whether the member answers a TCP ping now.
+    pub(super) async fn answers_ping(&self, name: &str) -> bool {
+        let address = {
+            let members = self.members.borrow();
+            let member = members.iter().find(|member| member.name == name);
+            member.and_then(|member| Some(SocketAddr::new(member.address.parse().ok()?, member.port)))
+        };
+        let Some(to) = address else { return false };
+        self.ping_tcp(name, to, PING_TIMEOUT).await.is_ok()
     }
 
     /// Pings from the pool's own socket, so that a firewall treats the packets like those of probes. Repeats the ping

@@ -1,13 +1,18 @@
 //! Rejoins a pool after a restart, with the members from the snapshot. `discovery` decides when to try again.
 
+use std::time::Duration;
+
+use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::stream::FuturesUnordered;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{SeedableRng, TryRngCore};
 use shared_events::MemberStatus;
 use shared_go::addr::host_port;
+use tokio::time::timeout;
 
-use super::preflight::JoinError;
+use super::join::JoinError;
 use super::snapshot_format::PreviousNode;
 use super::{Gossip, log_lines};
 
@@ -15,6 +20,17 @@ use super::{Gossip, log_lines};
 const ATTEMPTS_MAX: usize = 64;
 /// With seven servers, at least four of these are clients.
 const PARALLEL_JOINS: usize = 10;
+/// A member that has not answered by then does not delay the next one.
+const STAGGER: Duration = Duration::from_millis(250);
+
+/// The result of a rejoin. Of several members, the later variant counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rejoined {
+    Nobody,
+    /// The members that answer belong to another cluster.
+    OnlyStrangers,
+    Pool,
+}
 
 /// The pool has a HashiCorp server of the same datacenter, which this server must not join.
 #[derive(Debug, thiserror::Error)]
@@ -33,16 +49,24 @@ impl Gossip {
         self.members.borrow().iter().any(|member| member.name != self.name && is_live(member.status))
     }
 
-    /// Tries the members in random order until one answers, and returns whether one did. The order is random because
-    /// after a power cut all members do this at the same time.
-    pub async fn rejoin(&self) -> Result<bool, ForeignServerError> {
-        for node in self.shuffled_previous_nodes() {
-            if self.rejoin_node(node).await? {
-                return Ok(true);
+    /// Tries the members in random order until one is joined. The order is random because after a power cut all members
+    /// do this at the same time.
+    pub async fn rejoin(&self) -> Result<Rejoined, ForeignServerError> {
+        let mut nodes = self.shuffled_previous_nodes().into_iter();
+        let mut attempts = FuturesUnordered::new();
+        let mut best = Rejoined::Nobody;
+        while best != Rejoined::Pool {
+            attempts.extend(nodes.next().map(|node| self.rejoin_node(node)));
+            match timeout(STAGGER, attempts.next()).await {
+                Ok(Some(rejoined)) => best = best.max(rejoined?),
+                Ok(None) => {
+                    log_lines::not_rejoined(self.scope);
+                    break;
+                }
+                Err(_) => {}
             }
         }
-        log_lines::not_rejoined(self.scope);
-        Ok(false)
+        Ok(best)
     }
 
     /// Joins more members than a datacenter has servers. Servers that start together could otherwise meet only each
@@ -66,21 +90,20 @@ impl Gossip {
         order
     }
 
-    /// Returns whether the member answered.
-    async fn rejoin_node(&self, node: &PreviousNode) -> Result<bool, ForeignServerError> {
+    async fn rejoin_node(&self, node: &PreviousNode) -> Result<Rejoined, ForeignServerError> {
         // Cannot fail: the snapshot's parser has checked the address.
-        let Ok(to) = node.address.parse() else { return Ok(false) };
+        let Ok(to) = node.address.parse() else { return Ok(Rejoined::Nobody) };
         log_lines::rejoining(self.scope, node);
-        match self.join_address(to).await {
-            Ok(()) => {
-                log_lines::rejoined(self.scope, node);
-                Ok(true)
-            }
-            Err(JoinError::ForeignServer(rejection)) => Err(ForeignServerError(rejection.to_string())),
-            Err(reason) => {
-                log_lines::join_failed(self.scope, &format!("Failed to join {}: {reason}", to.ip()));
-                Ok(false)
-            }
-        }
+        let Err(error) = self.join_address(to, false).await else {
+            log_lines::rejoined(self.scope, node);
+            return Ok(Rejoined::Pool);
+        };
+        let rejoined = match &error {
+            JoinError::ForeignServer(rejection) => return Err(ForeignServerError(rejection.to_string())),
+            JoinError::Stranger { .. } => Rejoined::OnlyStrangers,
+            JoinError::Unreachable(_) => Rejoined::Nobody,
+        };
+        log_lines::join_failed(self.scope, &format!("Failed to join {}: {error}", to.ip()));
+        Ok(rejoined)
     }
 }

@@ -13,8 +13,7 @@ type Reply<T> = oneshot::Sender<T>;
 
 #[derive(Debug)]
 pub(super) enum Request {
-    Join { to: SocketAddr, reply: Reply<Result<(), agent_swim::PushPullError>> },
-    CheckJoin { to: SocketAddr, state: Vec<u8>, reply: Reply<Result<(), agent_swim::PushPullError>> },
+    Join { to: SocketAddr, is_by_operator: bool, reply: Reply<Result<(), agent_swim::PushPullError>> },
     Ping { name: String, reply: Reply<()> },
     AnnounceCluster(String),
     ForceLeave { name: String, prune: bool, unresponsive: bool, reply: Reply<Result<(), ForceLeaveRefusal>> },
@@ -62,13 +61,9 @@ impl PendingReplies {
         self.last_id += 1;
         let id = self.last_id;
         Some(match request {
-            Request::Join { to, reply } => {
+            Request::Join { to, is_by_operator, reply } => {
                 self.joins.insert(id, reply);
-                Operation::Join { id, to }
-            }
-            Request::CheckJoin { to, state, reply } => {
-                self.joins.insert(id, reply);
-                Operation::CheckJoin { id, to, state }
+                Operation::Join { id, to, is_by_operator }
             }
             Request::Ping { name, reply } => {
                 // No notice ends an unanswered ping.

@@ -1,7 +1,7 @@
 //! Decides which nodes may be members: Consul's rules for merging pools, and the rule that the living servers of a
 //! datacenter are of one kind, HashiCorp's or ours.
 //!
-//! The state machine applies the policy before it adds or updates a member, `gossip::preflight` before the agent joins.
+//! The state machine applies the policy before it adds or updates a member, and `join` before the agent joins.
 //! A rejected member is reported once a minute and counted each time.
 
 use std::collections::BTreeMap;
@@ -14,8 +14,9 @@ use shared_go::network::Network;
 use shared_time::Moment;
 
 use super::codec::{Alive, State};
+use super::liveness_check::Liveness;
 use super::member::{Member, to_tags};
-use super::strangers::Cluster;
+use super::strangers::{Cluster, Stranger};
 use super::{LogEvent, Notice, Output, Swim};
 
 /// Limit on remembered reports.
@@ -57,13 +58,27 @@ pub enum Rejection {
          servers of Quorate need a datacenter of their own (-datacenter), or start this one as a client"
     )]
     ForeignServer { name: String, datacenter: String },
-    #[error("Member '{name}' is a server of another cluster, and two clusters never merge: {cluster}")]
-    OtherCluster { name: String, cluster: Cluster },
+    #[error("Member '{}' is a server of another cluster, and two clusters never merge: {}", .0.server.name, .0)]
+    OtherCluster(Box<Stranger>),
+    /// The only server of the pool runs, and this server is a copy of it.
+    #[error(
+        "Member '{name}' runs with this server's node ID, so this data directory is a copy of that one: to move the \
+         server, stop '{name}' and run the command join; to run both, recover this one with raft/peers.json"
+    )]
+    Original { name: String },
 }
 
 /// The occasion of a push/pull.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Exchange {
+    /// The response of the agent at `to`.
+    OwnPreflight {
+        to: SocketAddr,
+        is_by_operator: bool,
+    },
+    TheirPreflight {
+        is_by_operator: bool,
+    },
     OwnJoin,
     TheirJoin,
     AntiEntropy,
@@ -123,7 +138,7 @@ pub(super) struct AdmissionControl {
 }
 
 impl AdmissionControl {
-    pub(super) fn is_reported(&self, now: Moment, name: &str) -> bool {
+    fn is_reported(&self, now: Moment, name: &str) -> bool {
         self.reported.get(name).is_some_and(|at| now.since(*at) < REPORT_INTERVAL)
     }
 }
@@ -149,8 +164,8 @@ impl Swim {
             return true;
         }
         let tags = to_tags(alive.meta);
-        match policy.check(alive.node, &tags).and_then(|()| self.check_cluster(now, alive, &tags)) {
-            Ok(()) => true,
+        match policy.check(alive.node, &tags) {
+            Ok(()) => self.admits_cluster(now, alive, out),
             Err(rejection) => {
                 self.reject(now, alive, &rejection, out);
                 false
@@ -174,15 +189,15 @@ impl Swim {
         now: Moment,
         members: &[(Alive<'_>, State)],
         exchange: Exchange,
+        liveness: Option<&Liveness>,
         out: &mut Output,
     ) -> Result<(), Rejection> {
-        let outcome = match self.check_pool(now, members, None, out) {
-            Err(rejection @ Rejection::OtherCluster { .. }) => return Err(rejection),
-            // Before our own join, `gossip::preflight` has found that HashiCorp's servers have stopped.
-            Err(rejection) if exchange == Exchange::TheirJoin => Err(rejection),
-            // Consul: the merge delegate checks joins. Other push/pulls are checked member by member.
-            _ if exchange == Exchange::AntiEntropy => Ok(()),
-            _ => self.admission.policy.as_ref().map_or(Ok(()), |policy| policy.check_all(members)),
+        self.check_pool(now, members, exchange, liveness, out)?;
+        // Consul: the merge delegate checks joins. Other push/pulls are checked member by member.
+        let is_join = matches!(exchange, Exchange::OwnJoin | Exchange::TheirJoin);
+        let outcome = match &self.admission.policy {
+            Some(policy) if is_join => policy.check_all(members),
+            _ => Ok(()),
         };
         if let Err(rejection) = &outcome {
             let name = rejection.name();
@@ -196,9 +211,9 @@ impl Swim {
     pub(super) fn reject(&mut self, now: Moment, alive: &Alive<'_>, rejection: &Rejection, out: &mut Output) {
         self.counters.members_rejected += 1;
         let stranger = match rejection {
-            Rejection::OtherCluster { cluster, .. } => Some(cluster.clone()),
+            Rejection::OtherCluster(stranger) => Some(stranger.to_string()),
             // Until this server has a cluster, gossip may still list the servers that it replaces.
-            Rejection::ForeignServer { .. } if self.clusters.own.is_some() => Some(Cluster::Consul),
+            Rejection::ForeignServer { .. } if self.clusters.own.is_some() => Some(Cluster::Consul.to_string()),
             _ => None,
         };
         self.counters.strangers_refused += u64::from(stranger.is_some());
@@ -219,11 +234,11 @@ impl Swim {
         let reason_text = reason.clone();
         out.notices.push(Notice::Log(match (rejection, stranger) {
             // The name alone would send an operator to our own server.
-            (_, Some(cluster)) if is_namesake => {
+            (_, Some(reason)) if is_namesake => {
                 let name = format!("{}@{}", alive.node, alive.address.ip()).into();
-                LogEvent::Stranger { name, address: alive.address, cluster }
+                LogEvent::Stranger { name, address: alive.address, reason }
             }
-            (_, Some(cluster)) => LogEvent::Stranger { name, address: alive.address, cluster },
+            (_, Some(reason)) => LogEvent::Stranger { name, address: alive.address, reason },
             (Rejection::ForbiddenAddress { address, .. }, _) => LogEvent::AddressRejected { name, address: *address },
             _ => LogEvent::Rejected { name, reason: reason_text },
         }));
@@ -240,9 +255,10 @@ impl Rejection {
             | Self::WrongDatacenter { name, .. }
             | Self::WrongSegment { name, .. }
             | Self::NotAServer { name }
+            | Self::Original { name }
             | Self::ForbiddenAddress { name, .. }
-            | Self::OtherCluster { name, .. }
             | Self::ForeignServer { name, .. } => name,
+            Self::OtherCluster(stranger) => &stranger.server.name,
         }
     }
 }
@@ -292,7 +308,7 @@ mod tests {
             let mut swim = swim(&[]);
             let mut out = Output::default();
             assert_eq!(
-                swim.check_merge(START, &[(theirs, state)], Exchange::TheirJoin, &mut out).is_err(),
+                swim.check_merge(START, &[(theirs, state)], Exchange::TheirJoin, None, &mut out).is_err(),
                 is_refused,
                 "{state:?}"
             );

@@ -20,6 +20,8 @@ pub(super) enum Timer {
     LeaveIntent(Name),
     /// A ping that we sent for another member was not answered.
     IndirectPing(u32),
+    /// The liveness check with this number ends.
+    LivenessCheck(u32),
     /// Turn dead members into tombstones, and remove old ones.
     Reap,
     /// Try to reconnect to a failed member.

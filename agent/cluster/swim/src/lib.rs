@@ -7,6 +7,7 @@
 pub mod admission;
 mod awareness;
 mod broadcast;
+mod cluster_choice;
 pub mod codec;
 #[cfg(test)]
 mod codec_tests;
@@ -19,11 +20,13 @@ mod dissemination;
 mod indirect_probe;
 mod intent;
 mod internal_query;
+mod join;
 pub mod key_query;
 mod lamport;
 mod leave;
 #[cfg(test)]
 mod limit_tests;
+mod liveness_check;
 pub mod member;
 pub mod msgpack;
 pub mod name;
@@ -39,6 +42,7 @@ mod query_tests;
 mod reap;
 mod serf_codec;
 mod serf_event_codec;
+mod stranger_review;
 pub mod strangers;
 #[cfg(test)]
 mod strangers_tests;
@@ -60,6 +64,7 @@ use std::time::Duration;
 use codec::Alive;
 use deadlines::{Deadlines, Timer};
 use imbl::{OrdMap, Vector};
+use join::Join;
 use key_query::KeyAction;
 use member::Member;
 use name::Name;
@@ -135,10 +140,8 @@ pub enum Input<'a> {
 /// An operation that the local agent requests.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Operation {
-    /// Push/pull with the member at that address. Ends in [`Notice::JoinEnded`].
-    Join { id: OperationId, to: SocketAddr },
-    /// Checks the push/pull `state` of the member at that address, and merges nothing. Ends in [`Notice::JoinEnded`].
-    CheckJoin { id: OperationId, to: SocketAddr, state: Vec<u8> },
+    /// Push/pull with the member at that address, after a preflight. Ends in [`Notice::JoinEnded`].
+    Join { id: OperationId, to: SocketAddr, is_by_operator: bool },
     /// Sends one UDP ping to a member. An ack brings [`Notice::PingAnswered`]; the caller has the time limit.
     Ping { id: OperationId, name: String },
     /// Sets the cluster ID of this server. Has no reply.
@@ -232,6 +235,10 @@ pub enum Notice {
         responses: usize,
         /// The other node has our node ID, too.
         is_copy: bool,
+    },
+    /// An operator's join at the `-dev` server of another cluster has this server as its target.
+    DevJoinRefused {
+        from: SocketAddr,
     },
     /// Our leave has spread; the driver may stop.
     Left,
@@ -338,7 +345,8 @@ pub enum LogEvent {
     Stranger {
         name: Name,
         address: SocketAddr,
-        cluster: strangers::Cluster,
+        /// With the next step.
+        reason: String,
     },
     /// The admission policy keeps this member out of the pool.
     Rejected {
@@ -414,6 +422,9 @@ pub struct Swim {
     me: Name,
     admission: admission::AdmissionControl,
     clusters: strangers::Clusters,
+    cluster_choice: cluster_choice::ClusterChoice,
+    last_review: stranger_review::LastReview,
+    liveness_checks: liveness_check::LivenessChecks,
     /// The origin of the current input.
     source: Source,
     /// All members that serf lists, ourselves included.
@@ -489,6 +500,9 @@ impl Swim {
             me: Name::from(config.name.as_str()),
             admission: admission::AdmissionControl::default(),
             clusters: strangers::Clusters::default(),
+            cluster_choice: cluster_choice::ClusterChoice::default(),
+            last_review: stranger_review::LastReview::default(),
+            liveness_checks: liveness_check::LivenessChecks::default(),
             source: Source::Own,
             members: OrdMap::new(),
             probe_order: Vector::new(),
@@ -545,11 +559,12 @@ impl Swim {
         match input {
             Input::Wake => {}
             Input::Packet { from, bytes } => self.on_packet(now, from, bytes, out),
-            Input::StreamRequest { stream, from, bytes } => self.on_stream_request(now, stream, from, bytes, out),
+            Input::StreamRequest { stream, from, bytes } => self.on_stream_request(now, stream, from, bytes, None, out),
             Input::DialAnswered { dial, bytes } => self.on_dial_response(now, dial, bytes, out),
             Input::DialFailed { dial, reason, refused } => self.on_dial_failure(now, dial, reason, refused, out),
-            Input::Operation(Operation::Join { id, to }) => self.start_join(id, to, out),
-            Input::Operation(Operation::CheckJoin { id, to, state }) => self.check_join(now, id, to, &state, out),
+            Input::Operation(Operation::Join { id, to, is_by_operator }) => {
+                self.start_join(Join { id, to, is_by_operator }, out);
+            }
             Input::Operation(Operation::AnnounceCluster(id)) => self.announce_cluster(id, out),
             Input::Operation(Operation::SetCoordinate { name, coordinate }) => self.set_coordinate(&name, coordinate),
             Input::Operation(Operation::Ping { id, name }) => self.send_test_ping(id, &name, out),
@@ -638,6 +653,7 @@ impl Swim {
                 Timer::Suspicion(name) => self.suspicion_timed_out(now, &name, out),
                 Timer::LeaveIntent(name) => self.leave_intent_expired(&name, out),
                 Timer::IndirectPing(seq) => self.indirect_ping_expired(seq, out),
+                Timer::LivenessCheck(id) => self.finish_liveness_check(now, id, out),
                 Timer::Reap => self.reap(now, out),
                 Timer::Reconnect => self.reconnect(out),
                 Timer::Leave => self.advance_leave(now, out),

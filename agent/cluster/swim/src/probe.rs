@@ -322,6 +322,7 @@ impl Swim {
         if !ours {
             self.forward_ack(seq, out);
             self.finish_test_ping(seq, out);
+            self.liveness_checks.on_udp_ack(seq);
             return;
         }
         if let ProbePhase::Direct(cycle) | ProbePhase::Indirect(IndirectCycle { cycle, .. }) =

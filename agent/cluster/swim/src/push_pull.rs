@@ -13,6 +13,9 @@ use shared_time::Moment;
 use super::admission::{Exchange, Rejection};
 use super::codec::{Accusation, Message, State};
 use super::deadlines::Timer;
+use super::join::{self, Join};
+use super::liveness_check::{Deferred, Liveness};
+use super::member::to_meta;
 use super::name::Name;
 use super::serf_codec::{Intent, SerfState};
 use super::stream::{self, PushPull, StreamMessage};
@@ -24,6 +27,7 @@ const DIALS_MAX: usize = 256;
 /// The reason for an open stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DialPurpose {
+    Preflight(Join),
     Join {
         id: OperationId,
     },
@@ -33,6 +37,9 @@ pub(super) enum DialPurpose {
     Reconnect,
     /// TCP fallback of a probe.
     Ping {
+        seq: u32,
+    },
+    LivenessCheck {
         seq: u32,
     },
 }
@@ -47,6 +54,9 @@ pub enum PushPullError {
     Stream(String),
     #[error("remote error: {0}")]
     Remote(String),
+    /// The peer's text. It is a client of another cluster.
+    #[error("remote error: {0}")]
+    Preflight(String),
     #[error("the response is not a push/pull state")]
     Malformed,
     #[error(transparent)]
@@ -56,24 +66,9 @@ pub enum PushPullError {
 }
 
 impl Swim {
-    pub(super) fn start_join(&mut self, id: OperationId, to: SocketAddr, out: &mut Output) {
-        if !self.dial_push_pull(to, true, DialPurpose::Join { id }, out) {
-            let outcome = Err(PushPullError::Busy);
-            out.notices.push(Notice::JoinEnded { id, outcome });
-        }
-    }
-
-    pub(super) fn check_join(&mut self, now: Moment, id: OperationId, to: SocketAddr, state: &[u8], out: &mut Output) {
-        let outcome = match StreamMessage::read(state) {
-            Ok(StreamMessage::PushPull(theirs)) => self.check_pool(now, &theirs.members, Some(to), out),
-            // The join itself reports other responses.
-            _ => Ok(()),
-        };
-        out.notices.push(Notice::JoinEnded { id, outcome: outcome.map_err(PushPullError::from) });
-    }
-
     pub(super) fn start_push_pull(&mut self, now: Moment, out: &mut Output) {
         self.deadlines.arm(Timer::PushPull, now + self.config.timing.push_pull_interval_for(self.live_count()));
+        self.last_review.forget();
         let Some(name) = self.random_members(1, |member| member.state == State::Alive).pop() else { return };
         let Some(member) = self.members.get(&name) else { return };
         let with = member.address;
@@ -111,7 +106,7 @@ impl Swim {
         true
     }
 
-    fn local_state(&self, join: bool) -> Vec<u8> {
+    pub(super) fn local_state(&self, join: bool) -> Vec<u8> {
         let known: Vec<_> = self
             .members
             .values()
@@ -138,20 +133,34 @@ impl Swim {
         }
     }
 
-    /// Answers a message on a stream that a peer opened.
+    /// Answers a message on a stream that a peer opened. `liveness` is set when the message has waited for a check.
     pub(super) fn on_stream_request(
         &mut self,
         now: Moment,
         stream: StreamId,
         from: SocketAddr,
         bytes: &[u8],
+        liveness: Option<&Liveness>,
         out: &mut Output,
     ) {
         let reply = match StreamMessage::read(bytes) {
-            Ok(StreamMessage::PushPull(theirs)) => self.answer_push_pull(now, from, &theirs, out),
+            Ok(StreamMessage::PushPull(theirs)) => {
+                let exchange = join::classify_request(&theirs);
+                let disputed = self.disputed_servers(&theirs.members, exchange);
+                if liveness.is_none() && self.may_check_liveness(&disputed) {
+                    let deferred = Deferred::StreamRequest { stream, from, bytes: bytes.to_vec() };
+                    return self.check_liveness(now, disputed, deferred, out);
+                }
+                let outcome = self.check_merge(now, &theirs.members, exchange, liveness, out);
+                match exchange {
+                    Exchange::TheirPreflight { is_by_operator } => self.answer_preflight(outcome, is_by_operator, out),
+                    _ => self.answer_push_pull(now, from, &theirs, outcome, out),
+                }
+            }
             Ok(StreamMessage::Bare(Message::Ping(ping))) => {
                 if ping.node.is_empty() || ping.node == &*self.me {
-                    Message::Ack { seq: ping.seq, payload: &[] }.to_bytes()
+                    // memberlist ignores the payload of this ack. A liveness check reads it.
+                    Message::Ack { seq: ping.seq, payload: &to_meta(&self.config.tags) }.to_bytes()
                 } else {
                     Vec::new()
                 }
@@ -168,12 +177,17 @@ impl Swim {
         out.replies.push(Reply { stream, bytes: reply });
     }
 
-    /// Merges the peer's state and returns ours.
-    fn answer_push_pull(&mut self, now: Moment, from: SocketAddr, theirs: &PushPull<'_>, out: &mut Output) -> Vec<u8> {
-        let exchange = if theirs.join { Exchange::TheirJoin } else { Exchange::AntiEntropy };
-        let outcome = self.check_merge(now, &theirs.members, exchange, out);
-        if let Err(stranger @ (Rejection::ForeignServer { .. } | Rejection::OtherCluster { .. })) = &outcome {
-            // A joiner would treat our servers as its own. A preflight needs our state for its own check.
+    /// Merges the peer's state if the `outcome` of its check permits that, and returns ours.
+    fn answer_push_pull(
+        &mut self,
+        now: Moment,
+        from: SocketAddr,
+        theirs: &PushPull<'_>,
+        outcome: Result<(), Rejection>,
+        out: &mut Output,
+    ) -> Vec<u8> {
+        if let Err(stranger @ (Rejection::ForeignServer { .. } | Rejection::OtherCluster(_))) = &outcome {
+            // A joiner would treat our servers as its own.
             return if theirs.join { stream::error(&stranger.to_string()) } else { self.local_state(false) };
         }
         // Consul: a rejected peer gets our state nevertheless, and finds the reason by its own checks.
@@ -188,19 +202,24 @@ impl Swim {
     /// Handles the response on a stream that we opened.
     pub(super) fn on_dial_response(&mut self, now: Moment, dial: DialId, bytes: &[u8], out: &mut Output) {
         let Some(purpose) = self.dials.remove(&dial) else { return };
-        if let DialPurpose::Ping { seq } = purpose {
-            if let Ok(StreamMessage::Bare(Message::Ack { seq: acked, .. })) = StreamMessage::read(bytes)
-                && acked == seq
-            {
-                self.on_stream_ack(seq);
+        match purpose {
+            DialPurpose::Ping { seq } => {
+                if ack_payload(bytes, seq).is_some() {
+                    self.on_stream_ack(seq);
+                }
             }
-            return;
+            DialPurpose::LivenessCheck { seq } => self.on_liveness_response(now, seq, ack_payload(bytes, seq), out),
+            DialPurpose::Preflight(join) => self.on_preflight_response(now, join, bytes, None, out),
+            _ => self.on_push_pull_response(now, purpose, bytes, out),
         }
+    }
+
+    fn on_push_pull_response(&mut self, now: Moment, purpose: DialPurpose, bytes: &[u8], out: &mut Output) {
         let outcome = match StreamMessage::read(bytes) {
             Ok(StreamMessage::PushPull(theirs)) => {
                 let is_join = matches!(purpose, DialPurpose::Join { .. });
                 let exchange = if is_join { Exchange::OwnJoin } else { Exchange::AntiEntropy };
-                let outcome = self.check_merge(now, &theirs.members, exchange, out);
+                let outcome = self.check_merge(now, &theirs.members, exchange, None, out);
                 outcome.map_err(PushPullError::from).and_then(|()| self.merge(now, &theirs, is_join, out))
             }
             Ok(StreamMessage::Error(text)) => Err(PushPullError::Remote(text.to_string())),
@@ -222,14 +241,15 @@ impl Swim {
     ) {
         match self.dials.remove(&dial) {
             Some(DialPurpose::Ping { seq }) if refused => self.on_stream_refused(now, seq),
+            Some(DialPurpose::LivenessCheck { seq }) => self.on_liveness_response(now, seq, None, out),
             Some(purpose) => self.finish_dial(purpose, Err(PushPullError::Stream(reason)), out),
             None => {}
         }
     }
 
-    fn finish_dial(&mut self, purpose: DialPurpose, outcome: Result<(), PushPullError>, out: &mut Output) {
+    pub(super) fn finish_dial(&mut self, purpose: DialPurpose, outcome: Result<(), PushPullError>, out: &mut Output) {
         match (purpose, outcome) {
-            (DialPurpose::Join { id }, outcome) => {
+            (DialPurpose::Join { id } | DialPurpose::Preflight(Join { id, .. }), outcome) => {
                 if outcome.is_ok() {
                     self.announce_join();
                 }
@@ -238,7 +258,7 @@ impl Swim {
             (DialPurpose::PushPull { with }, Err(reason)) => {
                 out.notices.push(Notice::Log(LogEvent::PushPullFailed { with, reason: reason.to_string() }));
             }
-            (DialPurpose::PushPull { .. } | DialPurpose::Reconnect | DialPurpose::Ping { .. }, _) => {}
+            _ => {}
         }
     }
 
@@ -282,6 +302,11 @@ impl Swim {
         self.query_clock.witness(state.query_ltime.saturating_sub(1));
         let left: BTreeSet<&Name> = state.left.iter().collect();
         for &name in &left {
+            // The peer's list may be days old, and a member that has returned since would never learn that it has to
+            // refute it. If the peer knows of a later leave, its state has just made the member left here.
+            if !self.members.get(name).is_some_and(|member| member.is_dead_or_left() || member.name == self.me) {
+                continue;
+            }
             let ltime = state.status_ltimes.get(name).copied().unwrap_or(0);
             self.on_leave_intent(now, &Intent { is_leave: true, ltime, node: name, prune: false }, out);
         }
@@ -290,5 +315,13 @@ impl Swim {
                 self.on_join_intent(now, &Intent { is_leave: false, ltime: *ltime, node: name, prune: false }, out);
             }
         }
+    }
+}
+
+/// The payload of the ack for `seq`, if the bytes are that ack.
+fn ack_payload(bytes: &[u8], seq: u32) -> Option<&[u8]> {
+    match StreamMessage::read(bytes) {
+        Ok(StreamMessage::Bare(Message::Ack { seq: acked, payload })) if acked == seq => Some(payload),
+        _ => None,
     }
 }

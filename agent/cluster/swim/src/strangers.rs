@@ -1,34 +1,23 @@
 //! Keeps strangers out of the pool: the servers of another cluster that has the same name of a datacenter.
 //!
-//! A server belongs to the cluster in its own tag. A client belongs to that of the servers that it knows, and turns to
-//! another one only when all of them are gone, as after a migration or a restore on new servers.
-//!
-//! A stranger is not added, and the state of its pool is not merged. A listed member that turns out to be one is hidden
-//! from the rest of the agent. It stays in the protocol, so that its next change is noticed.
+//! A server belongs to the cluster in its own tag; `cluster_choice` decides for a client. A stranger is not added, and
+//! the state of its pool is not merged. `stranger_review` handles a listed member that turns out to be one. A join is
+//! refused, and a client moves, only after a liveness check.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::SocketAddr;
-use std::time::Duration;
 
-use shared_events::consul_server::{CLUSTER_TAG, IN_MEMORY_TAG, ServerTags, UNASSIGNED_CLUSTER};
-use shared_events::{MemberEvent, MemberStatus, Provenance};
+use shared_events::consul_server::{CLUSTER_TAG, DEV_TAG, ServerTags, UNASSIGNED_CLUSTER};
+use shared_events::{MemberEvent, MemberStatus};
 use shared_time::Moment;
 
-use super::admission::Rejection;
+use super::admission::{Exchange, Rejection};
 use super::codec::{Alive, State};
+use super::liveness_check::Liveness;
 use super::member::{Member, to_meta, to_tags};
 use super::name::Name;
 use super::{Output, Swim};
-
-/// After its start, a client waits this long for the cluster of its last run before it accepts another.
-const START_GRACE: Duration = Duration::from_secs(3);
-/// Gossip may list a replaced or upgraded server for this long. A cluster that lives beside ours for longer is neither
-/// its predecessor nor its successor.
-const OVERLAP_MAX: Duration = Duration::from_secs(10);
-/// A client whose servers have failed refuses such a cluster for this long.
-const QUARANTINE: Duration = Duration::from_secs(600);
-/// Limit on remembered clusters.
-const OVERLAPS_MAX: usize = 64;
 
 /// The cluster that a server announces. Of two with as many servers, a client prefers the later variant.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,8 +30,35 @@ pub enum Cluster {
     Id(String),
 }
 
-impl std::fmt::Display for Cluster {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+/// A server of this datacenter that has a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Server {
+    pub name: Name,
+    pub address: SocketAddr,
+    pub node_id: String,
+    pub cluster: Cluster,
+    pub is_dev: bool,
+}
+
+/// A refused server. Its text has the reason and the next step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stranger {
+    pub server: Server,
+    /// It is a rival of this client's cluster, of which no server runs.
+    is_refused_in_outage: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Clusters {
+    pub(super) own: Option<Cluster>,
+    /// This client has started or moved, and has listed no server of its cluster since.
+    pub(super) awaits_own_servers: bool,
+    /// The other listed servers of this datacenter. Those that wait for their cluster have none.
+    pub(super) servers: BTreeMap<Name, Option<Server>>,
+}
+
+impl fmt::Display for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::EarlierVersion => {
                 f.write_str("it runs an earlier version without a cluster ID; if it belongs here, upgrade it")
@@ -54,28 +70,24 @@ impl std::fmt::Display for Cluster {
     }
 }
 
-/// The first and the last sighting of another cluster while ours was alive.
-#[derive(Clone, Copy, Debug)]
-struct Overlap {
-    first: Moment,
-    last: Moment,
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Clusters {
-    pub(super) own: Option<Cluster>,
-    /// The end of [`START_GRACE`].
-    expected_until: Moment,
-    /// The other listed servers of this datacenter. Those that wait for their cluster have none.
-    servers: BTreeMap<Name, Option<Cluster>>,
-    overlaps: BTreeMap<Cluster, Overlap>,
+impl fmt::Display for Stranger {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let next_step = if self.is_refused_in_outage {
+            "this client waits for its own servers; if they are gone for good, run the command join on this client, \
+             or force-leave them with -prune"
+        } else {
+            "to replace one cluster by the other, stop all servers of the old one and run the command join; to add a \
+             server to the other cluster, move its data directory aside"
+        };
+        write!(f, "{}; {next_step}", self.server.cluster)
+    }
 }
 
 impl Swim {
-    /// Sets the cluster that this agent belonged to before its start.
-    pub fn restore_cluster(&mut self, now: Moment, id: String) {
+    /// Sets the cluster that this agent belonged to before its start. Call it after the admission policy is set.
+    pub fn restore_cluster(&mut self, id: String) {
         self.clusters.own = Some(Cluster::Id(id));
-        self.clusters.expected_until = now + START_GRACE;
+        self.clusters.awaits_own_servers = !self.is_server();
     }
 
     /// Announces the cluster ID of this server.
@@ -91,62 +103,63 @@ impl Swim {
         self.notify_member(&self.me, self.provenance(Some(&self.me)), MemberEvent::Updated, out);
     }
 
-    /// Refuses a stranger, unless it has the name and address of a listed member, whose record it must replace.
-    pub(super) fn check_cluster(
-        &mut self,
-        now: Moment,
-        alive: &Alive<'_>,
-        tags: &BTreeMap<String, String>,
-    ) -> Result<(), Rejection> {
-        let cluster = self.cluster_of(tags);
-        if let Some(cluster) = cluster.filter(|cluster| self.is_foreign(now, cluster) && !self.is_listed(alive)) {
-            self.note_overlap(now, &cluster);
-            return Err(self.rejection(alive.node, cluster));
+    /// Leaves a stranger out, unless it has the name and address of a listed member, whose record it must replace.
+    pub(super) fn admits_cluster(&mut self, now: Moment, alive: &Alive<'_>, out: &mut Output) -> bool {
+        let Some(server) = self.server_of(alive) else { return true };
+        if !self.is_stranger(&server) || self.is_listed(&server) {
+            return true;
         }
-        Ok(())
+        // A candidate may be the successor. The review reports it if it is not.
+        if !self.add_candidate(now, alive, &server) {
+            self.reject(now, alive, &self.rejection(server, None), out);
+        }
+        false
     }
 
-    /// Refuses the state of another cluster's pool: it has living strangers, and no server of our cluster. If the
-    /// `sender` is known, it must not be a stranger itself.
+    /// The servers whose liveness decides about a join with this state. Empty if nothing has to be asked.
+    pub(super) fn disputed_servers(&self, members: &[(Alive<'_>, State)], exchange: Exchange) -> Vec<Server> {
+        let is_decided_here = match exchange {
+            Exchange::OwnPreflight { .. } | Exchange::TheirJoin => true,
+            Exchange::TheirPreflight { .. } => !self.is_server(),
+            Exchange::OwnJoin | Exchange::AntiEntropy => false,
+        };
+        if !is_decided_here {
+            return Vec::new();
+        }
+        self.with_own_servers(self.strangers_in(members, exchange).into_iter().map(|(_, server)| server).collect())
+    }
+
+    /// Refuses the state of another cluster's pool. With the `liveness` of the disputed servers, a client may move to
+    /// that cluster instead, and a server overlooks the strangers that are gone.
     pub(super) fn check_pool(
         &mut self,
         now: Moment,
         members: &[(Alive<'_>, State)],
-        sender: Option<SocketAddr>,
+        exchange: Exchange,
+        liveness: Option<&Liveness>,
         out: &mut Output,
     ) -> Result<(), Rejection> {
-        if self.admission.policy.is_none() {
-            return Ok(());
-        }
-        let mut has_own_server = false;
-        let mut has_predecessor = false;
-        let mut strangers = Vec::new();
-        for (alive, state) in members {
-            let tags = to_tags(alive.meta);
-            let Some(cluster) = self.cluster_of(&tags) else { continue };
-            let is_living = matches!(state, State::Alive | State::Suspect);
-            // It may join us. If we joined it, its clients would take our cluster for theirs.
-            let may_be_member = cluster == Cluster::Unassigned && sender.is_none();
-            if self.may_join(&cluster, &tags) {
-                has_own_server = true;
-            } else if alive.node == &*self.me && alive.address == self.config.address {
-                has_predecessor |= is_living && cluster != Cluster::Consul;
-            } else if is_living && !may_be_member && (self.is_server() || self.is_foreign(now, &cluster)) {
-                strangers.push((alive, cluster));
-            }
+        if let Some(liveness) = liveness {
+            let is_by_operator = match exchange {
+                Exchange::OwnPreflight { is_by_operator, .. } => is_by_operator,
+                // The user of a laptop does not decide for the clients of a cluster.
+                Exchange::TheirPreflight { is_by_operator } => {
+                    is_by_operator && !liveness.running.iter().any(|server| server.is_dev)
+                }
+                _ => false,
+            };
+            self.choose_cluster(now, liveness, is_by_operator, out);
         }
         let mut outcome = Ok(());
-        for (alive, cluster) in strangers {
-            let rejection = self.rejection(alive.node, cluster.clone());
-            let is_consul = matches!(rejection, Rejection::ForeignServer { .. });
-            // A pool that takes a server for its predecessor sends it requests until it has the new record.
-            let replaces_record = !is_consul && (has_predecessor || self.is_listed(alive));
-            let is_ours = has_own_server && sender != Some(alive.address);
-            if replaces_record || is_ours {
+        for (alive, server) in self.strangers_in(members, exchange) {
+            let is_gone = liveness.is_some_and(|liveness| liveness.gone.contains(&server));
+            let is_sender = matches!(exchange, Exchange::OwnPreflight { to, .. } if to == server.address);
+            if self.is_server() && is_gone && !is_sender {
                 continue;
             }
-            if !is_consul {
-                self.note_overlap(now, &cluster);
+            let is_candidate = self.add_candidate(now, alive, &server);
+            let rejection = self.rejection(server, liveness);
+            if liveness.is_some() || !is_candidate {
                 self.reject(now, alive, &rejection, out);
             }
             outcome = Err(rejection);
@@ -154,73 +167,64 @@ impl Swim {
         outcome
     }
 
-    /// Follows each change of a member's tags.
-    pub(super) fn index_server(&mut self, name: &Name) {
-        let is_checked = self.admission.policy.is_some() && *name != self.me;
-        let Some(member) = self.members.get(name).filter(|_| is_checked) else { return };
-        let cluster = self.cluster_of(&to_tags(&member.meta));
-        if cluster.is_some() || self.clusters.servers.contains_key(name) {
-            self.clusters.servers.insert(Name::clone(name), cluster);
+    /// The living strangers that make a state that of another cluster's pool: it has no server of our cluster, or one
+    /// of them has sent it.
+    fn strangers_in<'a>(&self, members: &'a [(Alive<'a>, State)], exchange: Exchange) -> Vec<(&'a Alive<'a>, Server)> {
+        // The preflight has found that they are gone.
+        if self.admission.policy.is_none() || (self.is_server() && exchange == Exchange::OwnJoin) {
+            return Vec::new();
         }
-    }
-
-    /// Follows each input: lets a client choose its cluster, and hides the listed strangers.
-    pub(super) fn review_servers(&mut self, now: Moment, out: &mut Output) {
-        self.clusters.servers.retain(|name, _| self.members.contains_key(name));
-        if !self.is_own_cluster_alive(now) {
-            self.choose_cluster(now);
+        let sender = if let Exchange::OwnPreflight { to, .. } = exchange { Some(to) } else { None };
+        let is_preflight = sender.is_some() || matches!(exchange, Exchange::TheirPreflight { .. });
+        let mut has_own_server = false;
+        let mut has_predecessor = false;
+        let mut strangers = Vec::new();
+        let mut originals = Vec::new();
+        for (alive, state) in members {
+            let Some(server) = self.server_of(alive) else { continue };
+            let is_living = matches!(state, State::Alive | State::Suspect);
+            // It may join us. If we joined it, its clients would take our cluster for theirs.
+            let may_be_member = server.cluster == Cluster::Unassigned && sender.is_none();
+            if is_living && sender.is_some() && self.may_be_original(&server) {
+                originals.push((alive, server));
+            } else if self.may_join(&server) {
+                // A pool that has moved on still lists the former servers of a client.
+                has_own_server |= is_living || self.is_server();
+            } else if alive.node == &*self.me && alive.address == self.config.address {
+                has_predecessor |= is_living && server.cluster != Cluster::Consul;
+            } else if is_living && !may_be_member && (self.is_server() || self.is_stranger(&server)) {
+                strangers.push((alive, server));
+            }
         }
-        let is_doubtful =
-            |member: &Member, cluster: &Option<Cluster>| member.is_hidden || *cluster != self.clusters.own;
-        let doubtful = self.living_servers().filter(|(member, cluster)| is_doubtful(member, cluster));
-        let doubtful: Vec<_> = doubtful.map(|(member, cluster)| (member.clone(), cluster.clone())).collect();
-        for (member, cluster) in doubtful {
-            let Some(cluster) = cluster.filter(|cluster| self.is_foreign(now, cluster)) else {
-                self.show(&member.name, out);
-                continue;
+        // Among several servers, Raft finds a copy. The copy of an only server would lead, and share its clients.
+        if !has_own_server {
+            strangers.append(&mut originals);
+        }
+        strangers.retain(|(_, server)| {
+            let is_ours = has_own_server && sender != Some(server.address);
+            let is_merged = if self.is_server() && server.cluster == Cluster::Consul {
+                // The admission policy leaves it out. Its clients may be ours.
+                exchange == Exchange::AntiEntropy
+            } else {
+                // A pool that takes a server for its predecessor sends it requests until it has the new record.
+                !is_preflight && (has_predecessor || self.is_listed(server))
             };
-            self.note_overlap(now, &cluster);
-            let is_lasting = self.has_overlapped(now, &cluster);
-            // The cluster ID may arrive before the news of the last server's upgrade.
-            if !is_lasting && cluster == Cluster::EarlierVersion {
-                continue;
-            }
-            let is_certain = is_lasting || self.is_server();
-            let rejection = self.rejection(&member.name, cluster);
-            self.hide(&member.name, &rejection, out);
-            if is_certain && !self.admission.is_reported(now, &member.name) {
-                self.reject(now, &member.to_alive(), &rejection, out);
-            }
-        }
+            !is_ours && !is_merged
+        });
+        strangers
     }
 
-    fn choose_cluster(&mut self, now: Moment) {
-        let clusters = || self.living_servers().filter_map(|(_, cluster)| cluster.as_ref());
-        let eligible =
-            clusters().filter(|it| matches!(it, Cluster::Consul | Cluster::Id(_)) && !self.is_foreign(now, it));
-        let largest = eligible.max_by_key(|it| (clusters().filter(|other| other == it).count(), *it)).cloned();
-        if largest.is_some() {
-            self.clusters.own = largest;
-        }
-    }
-
-    fn hide(&mut self, name: &Name, rejection: &Rejection, out: &mut Output) {
-        let provenance = Provenance { reason: Some(rejection.to_string()), ..self.provenance(None) };
-        self.notify_member(name, provenance, MemberEvent::Reaped, out);
-        if let Some(member) = self.members.get_mut(name) {
-            out.members_changed |= !std::mem::replace(&mut member.is_hidden, true);
-        }
-    }
-
-    fn show(&mut self, name: &Name, out: &mut Output) {
-        if self.members.get_mut(name).is_some_and(|member| std::mem::take(&mut member.is_hidden)) {
-            out.members_changed = true;
-            self.notify_member(name, self.provenance(None), MemberEvent::Joined, out);
+    /// Follows each change of a member's address or tags.
+    pub(super) fn index_server(&mut self, name: &Name) {
+        let Some(member) = self.members.get(name) else { return };
+        let server = self.server_of(&member.to_alive());
+        if *name != self.me && (server.is_some() || self.clusters.servers.contains_key(name)) {
+            self.clusters.servers.insert(Name::clone(name), server);
         }
     }
 
     /// None for clients, for servers of other datacenters, and for those that wait for their cluster.
-    fn cluster_of(&self, tags: &BTreeMap<String, String>) -> Option<Cluster> {
+    pub(super) fn cluster_of(&self, tags: &BTreeMap<String, String>) -> Option<Cluster> {
         let policy = self.admission.policy.as_ref()?;
         let server = ServerTags::parse(tags).filter(|server| server.datacenter == policy.datacenter)?;
         match tags.get(CLUSTER_TAG) {
@@ -231,70 +235,105 @@ impl Swim {
         }
     }
 
-    /// Whether the server with these tags is of our cluster, or of one that this agent may become part of.
-    fn may_join(&self, cluster: &Cluster, tags: &BTreeMap<String, String>) -> bool {
+    pub(super) fn server_of(&self, alive: &Alive<'_>) -> Option<Server> {
+        // Without a policy, as in the simulation of large pools, no tags need to be decoded.
+        self.admission.policy.as_ref()?;
+        let tags = to_tags(alive.meta);
+        let cluster = self.cluster_of(&tags)?;
+        Some(Server {
+            name: alive.node.into(),
+            address: alive.address,
+            node_id: tags.get("id").cloned().unwrap_or_default(),
+            cluster,
+            is_dev: tags.contains_key(DEV_TAG),
+        })
+    }
+
+    /// Whether the server is of our cluster, or of one that this agent may become part of.
+    fn may_join(&self, server: &Server) -> bool {
         match &self.clusters.own {
-            Some(own) => own == cluster,
-            // As a voter, a server in memory would put the quorum of a durable cluster at risk.
-            None if self.config.tags.contains_key(IN_MEMORY_TAG) => tags.contains_key(IN_MEMORY_TAG),
-            None => *cluster != Cluster::Consul,
+            Some(own) => *own == server.cluster,
+            // As a voter, a laptop would put the quorum of a durable cluster at risk.
+            None if self.config.tags.contains_key(DEV_TAG) => server.is_dev,
+            None => server.cluster != Cluster::Consul,
         }
     }
 
-    fn is_foreign(&self, now: Moment, cluster: &Cluster) -> bool {
-        let is_other = *cluster != Cluster::Unassigned && self.clusters.own.as_ref().is_some_and(|own| own != cluster);
-        let may_return = || self.own_servers().any(|member| member.status == MemberStatus::Failed);
-        is_other && (self.is_own_cluster_alive(now) || (may_return() && self.has_overlapped(now, cluster)))
+    /// Whether this server's data directory is a copy of that server's, if that one runs.
+    fn may_be_original(&self, server: &Server) -> bool {
+        let has_own_id = self.admission.policy.as_ref().is_some_and(|policy| policy.node_id == server.node_id);
+        self.is_server() && self.is_own(server) && has_own_id && server.address != self.config.address
     }
 
-    fn is_own_cluster_alive(&self, now: Moment) -> bool {
-        self.is_server() || now < self.clusters.expected_until || self.own_servers().any(|it| !it.is_dead_or_left())
+    /// Whether a server of another cluster takes over the name of a former server, which is dead or hidden.
+    pub(super) fn is_successor_of(&self, member: &Member, alive: &Alive<'_>) -> bool {
+        let Some(Some(former)) = self.clusters.servers.get(&member.name) else { return false };
+        let is_out = member.is_hidden || member.is_dead_or_left();
+        is_out && self.server_of(alive).is_some_and(|server| server.cluster != former.cluster)
     }
 
-    fn note_overlap(&mut self, now: Moment, cluster: &Cluster) {
-        if !self.is_own_cluster_alive(now) {
-            return;
+    pub(super) fn is_stranger(&self, server: &Server) -> bool {
+        self.is_other(server) && self.may_own_cluster_run()
+    }
+
+    pub(super) fn is_other(&self, server: &Server) -> bool {
+        server.cluster != Cluster::Unassigned && self.clusters.own.is_some() && !self.is_own(server)
+    }
+
+    /// Only a liveness check can rule that out. Former servers with the same names can make gossip fail all of ours.
+    pub(super) fn may_own_cluster_run(&self) -> bool {
+        self.is_server() || self.clusters.awaits_own_servers || self.own_servers().next().is_some()
+    }
+
+    /// Adds the servers that a client has to ask before it moves to one of the `strangers`.
+    pub(super) fn with_own_servers(&self, mut strangers: Vec<Server>) -> Vec<Server> {
+        if !strangers.is_empty() && !self.is_server() {
+            strangers.extend(self.remaining_own_servers().cloned());
         }
-        let overlaps = &mut self.clusters.overlaps;
-        overlaps.retain(|_, overlap| now.since(overlap.last) < QUARANTINE);
-        if overlaps.len() < OVERLAPS_MAX || overlaps.contains_key(cluster) {
-            overlaps.entry(cluster.clone()).or_insert(Overlap { first: now, last: now }).last = now;
-        }
+        strangers
     }
 
-    fn has_overlapped(&self, now: Moment, cluster: &Cluster) -> bool {
-        let overlap = self.clusters.overlaps.get(cluster);
-        overlap.is_some_and(|it| it.last.since(it.first) >= OVERLAP_MAX && now.since(it.last) < QUARANTINE)
-    }
-
-    fn rejection(&self, name: &str, cluster: Cluster) -> Rejection {
-        let name = name.to_owned();
+    pub(super) fn rejection(&self, server: Server, liveness: Option<&Liveness>) -> Rejection {
         match &self.admission.policy {
-            Some(policy) if policy.server && cluster == Cluster::Consul => {
-                Rejection::ForeignServer { name, datacenter: policy.datacenter.clone() }
+            Some(policy) if policy.server && server.cluster == Cluster::Consul => {
+                Rejection::ForeignServer { name: server.name.to_string(), datacenter: policy.datacenter.clone() }
             }
-            _ => Rejection::OtherCluster { name, cluster },
+            _ if self.is_own(&server) => Rejection::Original { name: server.name.to_string() },
+            _ => {
+                let is_gone = |own: &Server| liveness.is_some_and(|liveness| liveness.gone.contains(own));
+                let is_refused_in_outage = self.is_rival(&server) && self.remaining_own_servers().all(is_gone);
+                let is_refused_in_outage = is_refused_in_outage && !self.is_server();
+                Rejection::OtherCluster(Box::new(Stranger { server, is_refused_in_outage }))
+            }
         }
     }
 
-    fn is_server(&self) -> bool {
+    pub(super) fn is_server(&self) -> bool {
         self.admission.policy.as_ref().is_some_and(|policy| policy.server)
     }
 
-    fn is_listed(&self, alive: &Alive<'_>) -> bool {
-        self.members.get(alive.node).is_some_and(|member| member.address == alive.address)
+    pub(super) fn is_own(&self, server: &Server) -> bool {
+        self.clusters.own.as_ref() == Some(&server.cluster)
     }
 
-    fn servers(&self) -> impl Iterator<Item = (&Member, &Option<Cluster>)> {
-        self.clusters.servers.iter().filter_map(|(name, cluster)| Some((self.members.get(name)?, cluster)))
+    pub(super) fn is_listed(&self, server: &Server) -> bool {
+        self.members.get(&server.name).is_some_and(|member| member.address == server.address)
     }
 
-    fn living_servers(&self) -> impl Iterator<Item = (&Member, &Option<Cluster>)> {
+    fn servers(&self) -> impl Iterator<Item = (&Member, &Server)> {
+        self.clusters.servers.iter().filter_map(|(name, server)| Some((self.members.get(name)?, server.as_ref()?)))
+    }
+
+    pub(super) fn living_servers(&self) -> impl Iterator<Item = (&Member, &Server)> {
         self.servers().filter(|(member, _)| !member.is_dead_or_left())
     }
 
-    fn own_servers(&self) -> impl Iterator<Item = &Member> {
-        let is_own = |cluster: &Option<Cluster>| cluster.is_some() && *cluster == self.clusters.own;
-        self.servers().filter(move |(_, cluster)| is_own(cluster)).map(|(member, _)| member)
+    pub(super) fn own_servers(&self) -> impl Iterator<Item = (&Member, &Server)> {
+        self.servers().filter(|(_, server)| self.is_own(server))
+    }
+
+    /// The servers of our cluster that have not left, including failed ones.
+    pub(super) fn remaining_own_servers(&self) -> impl Iterator<Item = &Server> {
+        self.own_servers().filter(|(member, _)| member.status != MemberStatus::Left).map(|(_, server)| server)
     }
 }

@@ -395,7 +395,10 @@ fn node_listed_at_another_address_for_a_minute_starts_a_vote() {
 #[test]
 fn member_that_is_dead_to_a_peer_becomes_suspect() {
     let mut subject = Subject::among(&["a", "b"]);
-    let dial = subject.handle(Input::Operation(Operation::Join { id: 1, to: address(3) })).dials.remove(0);
+    let dial = subject
+        .handle(Input::Operation(Operation::Join { id: 1, to: address(3), is_by_operator: false }))
+        .dials
+        .remove(0);
     let entry = |node, last, incarnation, state| {
         (Alive { incarnation, node, address: address(last), meta: b"\xff\x80", versions: VERSIONS }, state)
     };

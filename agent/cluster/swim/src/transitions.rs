@@ -13,9 +13,11 @@ use super::deadlines::Timer;
 use super::intent::LEAVE_INTENT_TIMEOUT;
 use super::member::{Member, to_tags};
 use super::name::Name;
+use super::packet::pack;
 use super::provenance::{self, PreviousState};
+use super::serf_codec::Intent;
 use super::suspicion::{self, Suspicion};
-use super::{LogEvent, Notice, Output, Swim, protocol_versions};
+use super::{LogEvent, Notice, Output, Packet, Swim, protocol_versions};
 
 /// Limit on listed members.
 const MEMBERS_MAX: usize = 1 << 17;
@@ -62,6 +64,13 @@ impl Swim {
         };
         let name = Name::clone(&member.name);
         match self.classify_alive(now, member, alive) {
+            // The member may have restarted with its first incarnation. Nobody probes it, so it would not learn until a
+            // push/pull that it has to refute its end.
+            AliveOutcome::Stale if member.is_dead_or_left() => {
+                let accusation = Accusation { incarnation: member.incarnation, node: &name, from: &self.me };
+                let bytes = pack(&[Message::Suspect(accusation).to_bytes()], false);
+                out.packets.push(Packet { to: member.address, bytes });
+            }
             AliveOutcome::Stale => {}
             AliveOutcome::Conflict => {
                 self.on_name_conflict(now, &name, alive, out);
@@ -81,6 +90,7 @@ impl Swim {
             let long_dead = member.state == State::Dead
                 && now.since(member.state_changed) >= self.config.timing.dead_node_reclaim_time;
             return match member.state {
+                _ if self.is_successor_of(member, alive) => AliveOutcome::Accept,
                 State::Left => AliveOutcome::Accept,
                 State::Dead if long_dead => AliveOutcome::Accept,
                 // The node has refuted its death at the old address: a late message from there cannot have this
@@ -119,6 +129,8 @@ impl Swim {
         let name = Name::clone(&member.name);
         if member.status == MemberStatus::Leaving {
             self.deadlines.arm(Timer::LeaveIntent(Name::clone(&name)), now + LEAVE_INTENT_TIMEOUT);
+            // The intent may be from before a restart. Then the member refutes it.
+            self.broadcast_intent(&Intent { is_leave: true, ltime: member.status_ltime, node: &name, prune: false });
         }
         self.members.insert(Name::clone(&name), member);
         self.index_server(&name);

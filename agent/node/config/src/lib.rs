@@ -249,8 +249,12 @@ impl Config {
         self.server && (self.bootstrap || self.dev)
     }
 
-    /// Whether this `-dev` server first looks for the cluster of the `-dev` agents that it is told to join.
-    pub fn looks_for_dev_cluster(&self) -> bool {
-        self.elects_itself() && !self.bootstrap && self.data_dir.is_none() && !self.join_lan.retry.is_empty()
+    /// Whether this server, if it has no state, looks for a cluster at its join addresses before it elects itself.
+    pub fn looks_for_cluster(&self) -> bool {
+        self.elects_itself() && self.bootstrap_snapshot.is_none() && !self.join_lan.retry.is_empty()
+    }
+
+    pub fn is_dev_server(&self) -> bool {
+        self.server && self.dev
     }
 }

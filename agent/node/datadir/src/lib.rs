@@ -127,6 +127,12 @@ impl DataDir {
     }
 }
 
+/// Moves the Raft data of a stopped server to `raft/set-aside`, so that it starts as a new server.
+pub fn set_raft_data_aside(path: &Path) -> Result<(), Error> {
+    let raft = RaftDir::of(path);
+    raft.set_own_aside(&raft.new_own_folder()).map_err(|source| unusable(path, "set its Raft data aside", source))
+}
+
 /// Keeps later starts from opening the directory, and returns their error.
 pub fn mark_as_copy(path: &Path) -> Error {
     let error = Error::Copy { path: path.to_path_buf() };

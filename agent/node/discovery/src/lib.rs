@@ -15,6 +15,7 @@ use agent_runtime::tasks::Tasks;
 use shared_events::consul_server::ConsulServer;
 use shared_events::{MemberState, Pool};
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
 use self::backoff::{Backoff, NextAttempt};
 use self::providers::Finder;
@@ -44,6 +45,8 @@ pub struct RetryJoin {
     /// 0: no limit.
     pub attempts_max: u32,
     pub is_client: bool,
+    /// Cancelled after an attempt in which an agent of any cluster has answered at each address.
+    pub all_answered: CancellationToken,
 }
 
 impl RetryJoin {
@@ -102,6 +105,9 @@ impl RetryJoin {
             let joined = if has_no_addresses { JoinOutcome::default() } else { gossip.join(addresses).await };
             if joined.foreign_server.is_some() {
                 return Err(JoinError::ForeignServer(joined));
+            }
+            if !has_no_addresses && !joined.has_unreachable {
+                self.all_answered.cancel();
             }
             if joined.contacted > 0 && !completed {
                 completed = true;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use agent_gossip::{ForeignServerError, Gossip};
+use agent_gossip::{ForeignServerError, Gossip, Rejoined};
 use agent_runtime::tasks::Tasks;
 
 use super::backoff::{Backoff, NextAttempt};
@@ -15,23 +15,35 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const ATTEMPTS_MAX: u32 = 20;
 
 /// Does nothing when the snapshot lists no other member.
-pub fn rejoin(gossip: Gossip, tasks: &Tasks) {
+pub fn rejoin(gossip: Gossip, is_server: bool, tasks: &Tasks) {
     if !gossip.has_previous_nodes() {
         return;
     }
     let token = tasks.token();
     let failing = tasks.clone();
     tasks.spawn("rejoin", async move {
-        if let Some(Err(foreign_server)) = token.run_until_cancelled(retry(&gossip)).await {
+        if let Some(Err(foreign_server)) = token.run_until_cancelled(retry(&gossip, is_server)).await {
             failing.fail(foreign_server.to_string());
         }
     });
 }
 
-async fn retry(gossip: &Gossip) -> Result<(), ForeignServerError> {
+async fn retry(gossip: &Gossip, is_server: bool) -> Result<(), ForeignServerError> {
     let mut backoff = Backoff::new(PAUSE_MAX, ATTEMPTS_MAX);
     // A member may have joined this agent, or `retry_join` may have found the pool.
-    while !gossip.has_live_peers() && !gossip.rejoin().await? {
+    while !gossip.has_live_peers() {
+        match gossip.rejoin().await? {
+            Rejoined::Pool => break,
+            // A copy of a server has its original's list. It must not wait for an outage of that cluster.
+            Rejoined::OnlyStrangers if is_server => {
+                tracing::warn!(
+                    target: "agent.server",
+                    "the members of this server's last run belong to another cluster, so it does not try them again"
+                );
+                break;
+            }
+            Rejoined::OnlyStrangers | Rejoined::Nobody => {}
+        }
         match backoff.next() {
             NextAttempt::GiveUp => break,
             NextAttempt::Pause(pause) => tokio::time::sleep(pause).await,

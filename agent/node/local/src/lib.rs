@@ -147,6 +147,12 @@ impl Local {
         Ok(())
     }
 
+    /// The registrations that a restart of the agent would lose, as changes that repeat them.
+    pub fn unpersisted(&self) -> Vec<Change> {
+        let registry = self.registry();
+        if registry.is_persistent() { Vec::new() } else { registry.requested() }
+    }
+
     /// Replaces the definitions of files. An error changes nothing.
     pub fn reload(&self, services: &[ServiceDefinition], checks: &[Check]) -> Result<(), DefinitionError> {
         self.registry().define(services, checks, &record::Registrations::default())?;

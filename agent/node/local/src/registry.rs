@@ -22,6 +22,7 @@ use shared_time::Moment;
 use tracing::{debug, error, info, warn};
 
 use super::events::check_info;
+use super::group_commit::Change;
 use super::journal::Journal;
 use super::record::{self, RecordRef, Registrations};
 use super::shared_state::SharedState;
@@ -119,6 +120,17 @@ impl Registry {
             let describe = |it: &ServiceFields| format!("{}@{}", it.name, host_port(&it.address, it.port));
             info!(target: "agent", service = %new.id, old = %describe(old), new = %describe(new), "{REPLACED_SERVICE_MESSAGE}");
         }
+    }
+
+    /// The requests that register again what requests have registered.
+    pub(super) fn requested(&self) -> Vec<Change> {
+        let services = self.services.values().filter(|service| service.source == Source::Request);
+        let services = services.map(|service| Change::RegisterService {
+            service: Box::new(ServiceDefinition { checks: Vec::new(), ..service.definition.clone() }),
+            replace_existing_checks: false,
+        });
+        let checks = self.checks.values().filter(|check| check.source == Source::Request);
+        services.chain(checks.map(|check| Change::RegisterCheck(Box::new(check.definition.clone())))).collect()
     }
 
     pub(super) fn has_check(&self, id: &str) -> bool {

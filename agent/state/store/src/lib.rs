@@ -217,9 +217,14 @@ impl Store {
         self.format.0
     }
 
-    /// Never changes once it is assigned. It belongs to the servers: no archive has it, and a restore keeps it.
+    /// No command changes it once it is assigned. It belongs to the servers: no archive has it, and a restore keeps it.
     pub fn cluster_id(&self) -> Option<Uuid> {
         self.cluster_id
+    }
+
+    /// Changes an assigned ID outside the log, for an outage recovery. Every server must derive the same one.
+    pub fn replace_cluster_id(&mut self, derive: impl FnOnce(Uuid) -> Uuid) {
+        self.cluster_id = self.cluster_id.map(derive);
     }
 
     /// The time of the last entry.

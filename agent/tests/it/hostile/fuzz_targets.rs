@@ -308,7 +308,7 @@ pub(crate) fn member(bytes: &[u8]) {
             3 => Input::DialAnswered { dial, bytes: payload },
             4 => Input::DialFailed { dial, reason: "connection reset".to_owned(), refused: high_bit },
             5 => Input::Operation(Operation::ForceLeave { id: 1, name, prune: high_bit, unresponsive: false }),
-            6 => Input::Operation(Operation::Join { id: 2, to: from }),
+            6 => Input::Operation(Operation::Join { id: 2, to: from, is_by_operator: false }),
             _ => Input::Wake,
         };
         let mut out = Output::default();

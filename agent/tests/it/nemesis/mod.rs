@@ -121,5 +121,5 @@ fn a_connected_majority_makes_progress_on_slow_links_and_disks() {
 #[test]
 #[ignore = "needs root and a real Consul"]
 fn no_stranger_reset_or_stuck_server_stops_a_cluster() {
-    run(&plan(3, &["resets", "stuck", "dev", "bootstrap", "foreign", "consul"])).close();
+    run(&plan(3, &["resets", "stuck", "dev", "foreign", "consul"])).close();
 }

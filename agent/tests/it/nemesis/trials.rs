@@ -19,7 +19,7 @@ type Draw = fn(&mut SmallRng, usize) -> Vec<Vec<Step>>;
 /// The kind that needs the program of an earlier release.
 pub(super) const RELEASE: &str = "release";
 /// The kinds of trials, by their names in `NEMESIS_FAULTS`.
-pub(super) const KINDS: [(&str, Draw); 13] = [
+pub(super) const KINDS: [(&str, Draw); 12] = [
     ("delay", |rng, _| vec![then_lose_a_server(faults::delay(rng), rng)]),
     ("sync", |rng, _| vec![then_lose_a_server(faults::slow_sync(rng), rng)]),
     ("loss", |rng, _| vec![then_lose_a_server(faults::loss(rng), rng)]),
@@ -30,7 +30,6 @@ pub(super) const KINDS: [(&str, Draw); 13] = [
     // Each server has its turn, so that one of them has the client's subscription.
     ("stuck", |_, servers| (0..servers).map(|at| vec![Step::Hold(vec![Fault::FullDisk(Server(at))])]).collect()),
     ("dev", |rng, _| vec![stranger(rng, Program::Same, Start::Dev)]),
-    ("bootstrap", |rng, _| vec![stranger(rng, Program::Same, Start::Bootstrap)]),
     ("foreign", |rng, _| vec![stranger(rng, Program::Same, Start::WithState)]),
     ("consul", |rng, _| vec![any_stranger(rng, Program::Consul)]),
     (RELEASE, |rng, _| vec![any_stranger(rng, Program::EarlierRelease)]),

@@ -47,6 +47,7 @@ pub struct Node {
     pub name: String,
     pub datacenter: String,
     pub is_server: bool,
+    pub is_dev_server: bool,
 }
 
 /// The settings for requests to any endpoint.
@@ -130,6 +131,9 @@ pub trait Control: Send + Sync {
 
     /// Reloads the configuration.
     fn reload(&self) -> BoxFuture<'_, Result<(), ControlError>>;
+
+    /// Makes one cluster of this `-dev` server's and that of the `-dev` agent at `address`.
+    fn merge_dev_clusters(&self, address: String) -> BoxFuture<'_, Result<(), ControlError>>;
 }
 
 impl Context {

@@ -44,6 +44,10 @@ impl Control for StubControl {
     fn reload(&self) -> BoxFuture<'_, Result<(), ControlError>> {
         std::future::ready(Ok(())).boxed()
     }
+
+    fn merge_dev_clusters(&self, _address: String) -> BoxFuture<'_, Result<(), ControlError>> {
+        std::future::ready(Err("this is no -dev server".into())).boxed()
+    }
 }
 
 struct CheckRunner(Checks);
@@ -255,7 +259,7 @@ impl TestServer {
             user_events,
             control: Box::new(StubControl),
             memory: MemoryBudget::default(),
-            node: Node { name: "one".to_owned(), datacenter: "dc1".to_owned(), is_server: true },
+            node: Node { name: "one".to_owned(), datacenter: "dc1".to_owned(), is_server: true, is_dev_server: false },
             requests: RequestOptions {
                 always_pretty: false,
                 use_cache: true,

@@ -9,7 +9,7 @@ mod peers_file;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -20,8 +20,10 @@ use agent_runtime::atomic_file;
 use agent_runtime::tasks::Tasks;
 use openraft::RaftLogReader as _;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
+use sha2::{Digest, Sha256};
 use shared_events::{RaftPeer, RaftState};
 use tokio::sync::watch;
+use uuid::Uuid;
 
 use self::peers_file::ListedServer;
 use crate::OpenError;
@@ -88,9 +90,13 @@ impl Recovery {
             return Err(refuse(&self.dir, "this server's Raft log is empty, so there is nothing to recover"));
         };
         let old_peers = raft_peers(&old);
-        let listed = peers_file::parse(&self.text, uuid::Uuid::from_u128(id.0), &old_peers);
+        let listed = peers_file::parse(&self.text, Uuid::from_u128(id.0), &old_peers);
         let listed = listed.map_err(|why| refuse(&self.dir, &why))?;
         let membership = to_membership(&listed, id, name, &old_peers).map_err(|why| refuse(&self.dir, &why))?;
+        if has_only_new_addresses(&listed, &old_peers) {
+            tracing::info!(target: "agent.server", "peers.json has only new addresses, so these servers become a cluster of their own");
+            machine.replace_cluster_id(|old| derived_cluster_id(old, &listed));
+        }
         machine.replace_membership(StoredMembership::new(Some(last), membership)).await.map_err(io)?;
         // Entries of the old configuration must not be replicated into the new one.
         log.purge_now(last).await.map_err(io)?;
@@ -103,6 +109,23 @@ impl Recovery {
         tracing::info!(target: "agent.server", "deleted peers.json file after successful recovery");
         Ok(())
     }
+}
+
+/// Such servers may be copies, whose originals still run. A server at its old address has replaced its original.
+fn has_only_new_addresses(listed: &[ListedServer], old: &[RaftPeer]) -> bool {
+    listed.iter().all(|server| old.iter().all(|peer| peer.address != server.address))
+}
+
+/// The same on all servers whose files list the same servers, in any order. Other versions must compute it alike.
+fn derived_cluster_id(old: Uuid, listed: &[ListedServer]) -> Uuid {
+    let addresses: BTreeSet<&str> = listed.iter().map(|server| server.address.as_str()).collect();
+    let mut hash = Sha256::new_with_prefix(old);
+    for address in addresses {
+        hash.update(format!("{address}\n"));
+    }
+    let mut bytes = [0; 16];
+    bytes.copy_from_slice(&hash.finalize()[..16]);
+    uuid::Builder::from_random_bytes(bytes).into_uuid()
 }
 
 fn refuse(dir: &Path, why: &(impl std::fmt::Display + ?Sized)) -> OpenError {

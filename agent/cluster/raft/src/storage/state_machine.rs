@@ -121,6 +121,11 @@ impl StateMachine {
         }
     }
 
+    /// Takes effect with the next snapshot.
+    pub(crate) fn replace_cluster_id(&mut self, derive: impl FnOnce(uuid::Uuid) -> uuid::Uuid) {
+        self.store.replace_cluster_id(derive);
+    }
+
     /// Replaces the configuration by writing a new snapshot; it is on disk when this returns.
     pub(crate) async fn replace_membership(&mut self, membership: StoredMembership) -> io::Result<()> {
         self.membership = membership;

@@ -3,14 +3,17 @@
 //!
 //! `world` owns the nodes and the clock, `network` delays and loses messages, `invariants` checks every step,
 //! `injected_bug` tests the checker, and `schedule` is a list of faults. `chaos` runs random schedules, `scenarios`
-//! planned ones, `large` pools of thousands, and `lifeguard` measures.
+//! planned ones, `large` pools of thousands, and `lifeguard` measures. `datacenter` runs the nodes as servers and
+//! clients, and `operators` draws what people do to them.
 
 mod chaos;
+mod datacenter;
 mod injected_bug;
 mod invariants;
 mod large;
 mod lifeguard;
 mod network;
+mod operators;
 mod scenarios;
 mod schedule;
 mod world;

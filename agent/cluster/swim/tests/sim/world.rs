@@ -5,9 +5,13 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use agent_swim::admission::AdmissionPolicy;
 use agent_swim::codec::{Alive, State};
 use agent_swim::timing::Timing;
-use agent_swim::{Config, DialId, Input, Notice, Operation, Output, Swim, VERSIONS, member, stream};
+use agent_swim::{
+    Config, DialId, Input, Notice, Operation, OperationId, Output, PushPullError, StreamId, Swim, VERSIONS, member,
+    stream,
+};
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
 use shared_events::{MemberStatus, Pool};
@@ -108,8 +112,27 @@ enum Suspension {
     MessagesBlocked,
 }
 
+/// The settings that make a node a server or a client.
+#[derive(Clone, Debug)]
+pub(crate) struct Agent {
+    pub(crate) name: String,
+    pub(crate) tags: BTreeMap<String, String>,
+    /// None for Consul, which admits the servers of any cluster.
+    pub(crate) policy: Option<AdmissionPolicy>,
+    pub(crate) cluster_id: Option<String>,
+}
+
+/// The dial that waits for the response on a stream.
+struct OpenStream {
+    from: NodeId,
+    generation: u32,
+    dial: DialId,
+}
+
 #[derive(Default)]
 struct Node {
+    agent: Option<Agent>,
+    open_streams: BTreeMap<StreamId, OpenStream>,
     /// None after the process has ended.
     instance: Option<Instance>,
     /// Counts restarts, so that events for an earlier process do not reach a later one.
@@ -131,6 +154,8 @@ pub(crate) struct World {
     pub(crate) packets_sent: u64,
     pub(crate) bytes_sent: u64,
     pub(crate) steps: u64,
+    /// The outcomes of operators' joins.
+    pub(crate) joins: BTreeMap<OperationId, Result<(), PushPullError>>,
     /// Keeps the latest events as text.
     pub(crate) keeps_log: bool,
     log: VecDeque<String>,
@@ -147,7 +172,8 @@ pub(crate) fn name(id: NodeId) -> String {
 }
 
 impl World {
-    fn empty(members: usize, timing: Timing, seed: u64) -> Self {
+    /// No node runs.
+    pub(crate) fn empty(members: usize, timing: Timing, seed: u64) -> Self {
         let node = |id| Node { name: name(id), ..Node::default() };
         Self {
             now: Moment::from_micros(1),
@@ -156,6 +182,7 @@ impl World {
             packets_sent: 0,
             bytes_sent: 0,
             steps: 0,
+            joins: BTreeMap::new(),
             keeps_log: false,
             log: VecDeque::new(),
             timing,
@@ -209,7 +236,7 @@ impl World {
             pool: Pool::Lan,
             name: self.nodes[id].name.clone(),
             address: self.address(id),
-            tags: tags(),
+            tags: self.nodes[id].agent.as_ref().map_or_else(tags, |agent| agent.tags.clone()),
             timing: self.timing.clone(),
             coordinates: true,
             encryption_bytes: 0,
@@ -271,15 +298,27 @@ impl World {
         let node = &mut self.nodes[id];
         *node = Node {
             name: std::mem::take(&mut node.name),
+            agent: node.agent.take(),
             generation: node.generation + 1,
             moves: node.moves,
             ..Node::default()
         };
         let mut out = Output::default();
-        let swim = Swim::new(self.config(id), self.now, seed, &mut out);
+        let mut swim = Swim::new(self.config(id), self.now, seed, &mut out);
+        if let Some(Agent { policy: Some(policy), cluster_id, .. }) = self.nodes[id].agent.clone() {
+            swim.set_admission_policy(policy);
+            cluster_id.into_iter().for_each(|id| swim.restore_cluster(id));
+        }
         self.nodes[id].instance = Some(Instance::new(swim, self.bug));
         self.checker.forget_node(id);
         self.process_output(id, InputSummary::default(), out);
+    }
+
+    /// The invariants do not apply to an agent, which hides and replaces members.
+    pub(crate) fn start_agent(&mut self, id: NodeId, agent: Agent) {
+        self.nodes[id].name.clone_from(&agent.name);
+        self.nodes[id].agent = Some(agent);
+        self.start(id);
     }
 
     /// Gives a new address to a node that does not run.
@@ -316,7 +355,15 @@ impl World {
 
     pub(crate) fn join(&mut self, id: NodeId, to: NodeId) {
         let to = self.address(to);
-        self.handle(id, Input::Operation(Operation::Join { id: 0, to }));
+        self.handle(id, Input::Operation(Operation::Join { id: 0, to, is_by_operator: false }));
+    }
+
+    /// Returns the key of its outcome in `joins`.
+    pub(crate) fn join_by_operator(&mut self, id: NodeId, to: NodeId) -> OperationId {
+        let operation = self.steps + 1;
+        let to = self.address(to);
+        self.handle(id, Input::Operation(Operation::Join { id: operation, to, is_by_operator: true }));
+        operation
     }
 
     pub(crate) fn leave(&mut self, id: NodeId) {
@@ -438,40 +485,51 @@ impl World {
         }
     }
 
-    /// Delivers a message on a stream, and sends the response back.
+    /// Delivers a message on a stream. Its response may come with a later input.
     fn ask(&mut self, id: NodeId, from: NodeId, generation: u32, dial: DialId, bytes: &[u8]) {
         let plain = stream::decompress_message(bytes.to_vec()).expect("our own bytes");
-        let input = Input::StreamRequest { stream: dial, from: self.address(from), bytes: &plain };
-        for reply in self.handle(id, input) {
-            let bytes = stream::decompress_message(reply).expect("our own bytes");
-            match self.network.stream(id, from, &mut self.rng) {
-                StreamOutcome::Delivered(after) => {
-                    self.push(self.now + after, Event::DialAnswered { to: from, generation, dial, bytes })
-                }
-                StreamOutcome::Reset(after) => self.push(self.now + after, stream_reset(from, generation, dial)),
-                StreamOutcome::Lost => {}
+        let stream = self.steps;
+        self.nodes[id].open_streams.insert(stream, OpenStream { from, generation, dial });
+        self.handle(id, Input::StreamRequest { stream, from: self.address(from), bytes: &plain });
+    }
+
+    fn respond(&mut self, id: NodeId, reply: agent_swim::Reply) {
+        let Some(OpenStream { from, generation, dial }) = self.nodes[id].open_streams.remove(&reply.stream) else {
+            return;
+        };
+        if reply.bytes.is_empty() {
+            return;
+        }
+        let bytes = stream::decompress_message(reply.bytes).expect("our own bytes");
+        match self.network.stream(id, from, &mut self.rng) {
+            StreamOutcome::Delivered(after) => {
+                self.push(self.now + after, Event::DialAnswered { to: from, generation, dial, bytes })
             }
+            StreamOutcome::Reset(after) => self.push(self.now + after, stream_reset(from, generation, dial)),
+            StreamOutcome::Lost => {}
         }
     }
 
-    fn handle(&mut self, id: NodeId, input: Input<'_>) -> Vec<Vec<u8>> {
+    fn handle(&mut self, id: NodeId, input: Input<'_>) {
         let mut out = Output::default();
-        let Some(instance) = &mut self.nodes[id].instance else { return Vec::new() };
+        let Some(instance) = &mut self.nodes[id].instance else { return };
         let summary = InputSummary::of(&input);
         instance.handle(self.now, input, &mut out);
         self.steps += 1;
-        self.process_output(id, summary, out)
+        self.process_output(id, summary, out);
     }
 
-    /// Checks and sends the output. Returns the responses on open streams.
-    fn process_output(&mut self, id: NodeId, summary: InputSummary, mut out: Output) -> Vec<Vec<u8>> {
+    /// Checks and sends the output.
+    fn process_output(&mut self, id: NodeId, summary: InputSummary, mut out: Output) {
         let node = &self.nodes[id];
-        if let Some(instance) = &node.instance {
+        if let (Some(instance), None) = (&node.instance, &node.agent) {
             self.checker.check_step(id, self.now, &node.name, instance, summary, &out);
         }
         for notice in &out.notices {
-            if let Notice::Member(event) = notice {
-                self.log_line(|| super::schedule::describe(id, event));
+            match notice {
+                Notice::Member(event) => self.log_line(|| super::schedule::describe(id, event)),
+                Notice::JoinEnded { id, outcome } => drop(self.joins.insert(*id, outcome.clone())),
+                _ => {}
             }
         }
         let is_blocked = self.nodes[id].suspension == Suspension::MessagesBlocked;
@@ -487,7 +545,7 @@ impl World {
             self.nodes[id].left = true;
         }
         self.schedule(id);
-        replies.into_iter().map(|reply| reply.bytes).filter(|bytes| !bytes.is_empty()).collect()
+        replies.into_iter().for_each(|reply| self.respond(id, reply));
     }
 
     fn send(&mut self, id: NodeId, out: Output) {

@@ -249,14 +249,22 @@ pub(super) async fn join(request: ApiRequest) -> Result<Response, ErrorResponse>
     let joined = if request.params.non_empty("wan").is_some() {
         let wan = request.context.wan.as_ref().ok_or(Error::NotInWanPool)?;
         tracing::info!(target: "agent", wan_addresses = %format_args!("[{address}]"), "(WAN) joining");
-        let joined = wan.join(vec![address]).await;
+        let joined = wan.join_by_operator(address).await;
         if joined.contacted > 0 {
             tracing::info!(target: "agent", number_of_nodes = joined.contacted, "(WAN) joined");
         }
         joined
     } else {
         tracing::info!(target: "agent", lan_addresses = %format_args!("[{address}]"), "(LAN) joining");
-        let joined = request.context.lan.join(vec![address]).await;
+        let Context { lan, node, control, .. } = &*request.context;
+        // An operator's join would make another -dev server start over. The root decides which of the two does.
+        let joining =
+            if node.is_dev_server { lan.join(vec![address.clone()]) } else { lan.join_by_operator(address.clone()) };
+        let joined = joining.await;
+        if node.is_dev_server && joined.has_met_dev_cluster {
+            control.merge_dev_clusters(address).await.map_err(|error| Error::Control(error.to_string()))?;
+            return Ok(response::empty());
+        }
         if joined.contacted > 0 {
             tracing::info!(target: "agent", number_of_nodes = joined.contacted, "(LAN) joined");
         }

@@ -1,0 +1,159 @@
+//! Joins addresses that a user or the configuration names, with Consul's log lines and error texts.
+
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
+
+use agent_swim::PushPullError;
+use agent_swim::admission::Rejection;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join_all};
+use shared_events::Pool;
+use tokio::sync::{oneshot, watch};
+
+use super::request::Request;
+use super::{Gossip, log_lines, resolve};
+
+/// Result of a join with several addresses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct JoinOutcome {
+    pub contacted: usize,
+    /// One error for each failed address, with Consul's text.
+    pub errors: Vec<String>,
+    /// Set when a HashiCorp server of the same datacenter was found. This server has no state, and must stop.
+    pub foreign_server: Option<String>,
+    /// An address has no agent that answers.
+    pub has_unreachable: bool,
+    /// An address belongs to another cluster, which is no reason for this server to stop.
+    pub has_met_stranger: bool,
+    /// That cluster is one of `-dev` agents.
+    pub has_met_dev_cluster: bool,
+}
+
+impl JoinOutcome {
+    /// All errors in one text, as Consul prints them; none when there are none.
+    pub fn error_text(&self) -> Option<String> {
+        let head = match self.errors.len() {
+            0 => return None,
+            1 => "1 error occurred:".to_owned(),
+            count => format!("{count} errors occurred:"),
+        };
+        let lines: String = self.errors.iter().map(|error| format!("\t* {error}\n")).collect();
+        Some(format!("{head}\n{lines}\n"))
+    }
+}
+
+/// The address was not joined.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum JoinError {
+    /// No answer, or not from a gossip port. The text is Go's.
+    #[error("{0}")]
+    Unreachable(String),
+    /// This server has no state, and must stop.
+    #[error("{0}")]
+    ForeignServer(Rejection),
+    /// The pool is that of another cluster.
+    #[error("{text}")]
+    Stranger { text: String, is_dev: bool },
+}
+
+impl Gossip {
+    /// Joins `host`, `host:port` or `[v6]:port`; without a port, the pool's own is used.
+    pub fn join(&self, addresses: Vec<String>) -> BoxFuture<'_, JoinOutcome> {
+        self.join_hosts(addresses, false).boxed()
+    }
+
+    /// The same for an operator's request, which also moves a client that waits for its own servers.
+    pub fn join_by_operator(&self, address: String) -> BoxFuture<'_, JoinOutcome> {
+        self.join_hosts(vec![address], true).boxed()
+    }
+
+    /// The gossip address of the last `-dev` server of another cluster that an operator has told to join this server.
+    pub fn refused_dev_joins(&self) -> watch::Receiver<Option<SocketAddr>> {
+        self.refused_dev_joins.clone()
+    }
+
+    async fn join_hosts(&self, hosts: Vec<String>, is_by_operator: bool) -> JoinOutcome {
+        let list = format!("[{}]", hosts.join(", "));
+        match self.pool {
+            Pool::Lan => tracing::info!(target: "agent", lan_addresses = %list, "(LAN) joining"),
+            Pool::Wan => tracing::info!(target: "agent", wan_addresses = %list, "(WAN) joining"),
+        }
+        // In parallel, so that one address without an answer does not delay the others.
+        let attempts = hosts.iter().map(|host| self.join_host(host, is_by_operator));
+        let mut joined = JoinOutcome::default();
+        for outcome in join_all(attempts).await {
+            joined.contacted += outcome.contacted;
+            joined.errors.extend(outcome.errors);
+            joined.foreign_server = joined.foreign_server.or(outcome.foreign_server);
+            joined.has_unreachable |= outcome.has_unreachable;
+            joined.has_met_stranger |= outcome.has_met_stranger;
+            joined.has_met_dev_cluster |= outcome.has_met_dev_cluster;
+        }
+        let number_of_nodes = joined.contacted;
+        match (self.pool, joined.contacted, joined.error_text()) {
+            (Pool::Lan, 0, Some(error)) => {
+                tracing::warn!(target: "agent", number_of_nodes, error = %error, "(LAN) couldn't join");
+            }
+            (Pool::Wan, 0, Some(error)) => {
+                tracing::warn!(target: "agent", number_of_nodes, error = %error, "(WAN) couldn't join");
+            }
+            (Pool::Lan, ..) => tracing::info!(target: "agent", number_of_nodes, "(LAN) joined"),
+            (Pool::Wan, ..) => tracing::info!(target: "agent", number_of_nodes, "(WAN) joined"),
+        }
+        joined
+    }
+
+    async fn join_host(&self, host: &str, is_by_operator: bool) -> JoinOutcome {
+        let mut joined = JoinOutcome::default();
+        let resolved = match resolve::resolve(host, self.local.port()).await {
+            Ok(resolved) => resolved,
+            Err(error) => {
+                let error = format!("Failed to resolve {host}: {error}");
+                log_lines::resolve_failed(self.scope, &error);
+                joined.errors.push(error);
+                joined.has_unreachable = true;
+                return joined;
+            }
+        };
+        for to in resolved {
+            let Err(error) = self.join_address(to, is_by_operator).await else {
+                joined.contacted += 1;
+                continue;
+            };
+            match &error {
+                JoinError::Unreachable(_) => joined.has_unreachable = true,
+                JoinError::ForeignServer(rejection) => joined.foreign_server = Some(rejection.to_string()),
+                JoinError::Stranger { is_dev, .. } => {
+                    joined.has_met_stranger = true;
+                    joined.has_met_dev_cluster |= is_dev;
+                }
+            }
+            let error = format!("Failed to join {}: {error}", to.ip());
+            log_lines::join_failed(self.scope, &error);
+            joined.errors.push(error);
+        }
+        joined
+    }
+
+    pub(super) async fn join_address(&self, to: SocketAddr, is_by_operator: bool) -> Result<(), JoinError> {
+        let (reply, outcome) = oneshot::channel();
+        // If the pool's task has ended, the reply is dropped.
+        let _ = self.requests.send(Request::Join { to, is_by_operator, reply }).await;
+        let outcome = outcome.await.map_err(|_| JoinError::Unreachable("the agent is stopping".to_owned()))?;
+        outcome.map_err(|error| {
+            let text = error.to_string();
+            let has_state = self.has_state.load(Ordering::Relaxed);
+            match error {
+                PushPullError::Rejected(rejection @ Rejection::ForeignServer { .. }) if !has_state => {
+                    JoinError::ForeignServer(rejection)
+                }
+                PushPullError::Rejected(Rejection::OtherCluster(stranger)) => {
+                    JoinError::Stranger { text, is_dev: stranger.server.is_dev }
+                }
+                PushPullError::Rejected(Rejection::ForeignServer { .. } | Rejection::Original { .. })
+                | PushPullError::Preflight(_) => JoinError::Stranger { text, is_dev: false },
+                _ => JoinError::Unreachable(text),
+            }
+        })
+    }
+}

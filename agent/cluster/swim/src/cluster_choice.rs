@@ -1,0 +1,136 @@
+//! Decides which cluster a client belongs to. operations.md has the rule as a table.
+//!
+//! A client moves to another cluster only while no server of its own answers, as after a migration or a restore on new
+//! servers. A *rival* is a cluster that has run beside a majority of the client's servers, or a `-dev` agent. It is no
+//! successor, so an outage must not hand the client over to it: only an operator's join does.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use shared_events::Source;
+use shared_time::Moment;
+
+use super::codec::Alive;
+use super::liveness_check::Liveness;
+use super::member::Member;
+use super::name::Name;
+use super::push_pull::DialPurpose;
+use super::strangers::{Cluster, Server};
+use super::{Output, Swim};
+
+/// Limit on remembered rivals, and on candidates. A further one replaces one of them.
+const REMEMBERED_MAX: usize = 16;
+
+#[derive(Debug, Default)]
+pub(super) struct ClusterChoice {
+    rivals: BTreeSet<Cluster>,
+    pub(super) candidates: BTreeMap<Name, Candidate>,
+}
+
+/// A refused server that is no rival. The client moves to it when the last of its own servers stops.
+#[derive(Debug)]
+pub(super) struct Candidate {
+    pub(super) server: Server,
+    pub(super) record: Member,
+    /// The record came by gossip, so the server is in the pool already.
+    is_in_pool: bool,
+}
+
+impl Swim {
+    /// A rival counts while a server of the own cluster is listed, even one that has left: it may only be restarting.
+    /// A cluster of `-dev` agents has nothing to lose.
+    pub(super) fn is_rival(&self, other: &Server) -> bool {
+        let is_no_successor = other.is_dev || self.cluster_choice.rivals.contains(&other.cluster);
+        is_no_successor && self.own_servers().any(|(_, own)| !own.is_dev)
+    }
+
+    /// Returns false if this agent would never move to the server.
+    pub(super) fn add_candidate(&mut self, now: Moment, alive: &Alive<'_>, server: &Server) -> bool {
+        if self.is_server() || self.is_rival(server) {
+            return false;
+        }
+        let candidates = &mut self.cluster_choice.candidates;
+        if candidates.len() >= REMEMBERED_MAX && !candidates.contains_key(&server.name) {
+            candidates.pop_first();
+            self.counters.refused += 1;
+        }
+        let record = Member::new(alive, now);
+        let candidate = Candidate { server: server.clone(), record, is_in_pool: self.source == Source::Gossip };
+        candidates.insert(Name::clone(&server.name), candidate);
+        true
+    }
+
+    /// A client that lists no server of its own, because it is new or all were replaced, takes the listed ones at once.
+    pub(super) fn adopt_listed_cluster(&mut self, now: Moment, out: &mut Output) {
+        if self.may_own_cluster_run() {
+            return;
+        }
+        let eligible = self.living_servers().filter(|(member, server)| !self.is_kept_out(member, server));
+        if let Some(cluster) = largest_cluster(eligible.map(|(_, server)| server)) {
+            self.move_to(now, cluster, out);
+        }
+    }
+
+    /// Follows a liveness check of the client's own servers and of others.
+    pub(super) fn choose_cluster(&mut self, now: Moment, liveness: &Liveness, is_by_operator: bool, out: &mut Output) {
+        if self.is_server() {
+            return;
+        }
+        let (own, others): (Vec<_>, Vec<_>) = liveness.running.iter().partition(|server| self.is_own(server));
+        if own.len() > self.remaining_own_servers().count() / 2 {
+            others.iter().for_each(|other| self.add_rival(&other.cluster));
+        }
+        // A server may have been listed since the check began.
+        let are_own_gone = self.remaining_own_servers().all(|server| liveness.gone.contains(server));
+        if !own.is_empty() || !are_own_gone {
+            return;
+        }
+        let eligible = others.into_iter().filter(|other| is_by_operator || !self.is_rival(other));
+        if let Some(cluster) = largest_cluster(eligible) {
+            self.move_to(now, cluster, out);
+        }
+    }
+
+    /// Forgets the candidates that are gone.
+    pub(super) fn drop_candidates(&mut self, liveness: &Liveness) {
+        self.cluster_choice.candidates.retain(|_, candidate| !liveness.gone.contains(&candidate.server));
+    }
+
+    fn move_to(&mut self, now: Moment, cluster: Cluster, out: &mut Output) {
+        self.cluster_choice.rivals.remove(&cluster);
+        self.clusters.own = Some(cluster);
+        // The next review clears this if one is listed.
+        self.clusters.awaits_own_servers = true;
+        // The new servers refuse a state that has the old ones.
+        self.hide_strangers(out);
+        let candidates = std::mem::take(&mut self.cluster_choice.candidates);
+        for Candidate { server, record, is_in_pool } in candidates.into_values() {
+            if !self.is_own(&server) {
+                continue;
+            }
+            if is_in_pool {
+                self.on_alive(now, &record.to_alive(), out);
+            } else {
+                self.dial_push_pull(server.address, true, DialPurpose::Reconnect, out);
+            }
+        }
+    }
+
+    fn add_rival(&mut self, cluster: &Cluster) {
+        let ClusterChoice { rivals, candidates } = &mut self.cluster_choice;
+        if rivals.len() >= REMEMBERED_MAX && !rivals.contains(cluster) {
+            rivals.pop_first();
+            self.counters.refused += 1;
+        }
+        rivals.insert(cluster.clone());
+        candidates.retain(|_, candidate| candidate.server.cluster != *cluster);
+    }
+}
+
+/// The cluster with the most of these servers. A client does not belong to servers that have no cluster ID.
+fn largest_cluster<'a>(servers: impl Iterator<Item = &'a Server>) -> Option<Cluster> {
+    let mut sizes = BTreeMap::<&Cluster, usize>::new();
+    for server in servers.filter(|server| matches!(server.cluster, Cluster::Consul | Cluster::Id(_))) {
+        *sizes.entry(&server.cluster).or_default() += 1;
+    }
+    sizes.into_iter().max_by_key(|(cluster, size)| (*size, *cluster)).map(|(cluster, _)| cluster.clone())
+}

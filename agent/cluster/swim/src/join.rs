@@ -1,0 +1,113 @@
+//! Joins the pool of another agent, in two push/pulls.
+//!
+//! The first, the *preflight*, merges nothing on either side. It lets both sides find out whether they belong to the
+//! same cluster, because Consul's clients would accept the servers of two. Its state is the sender as a suspect of
+//! incarnation 0, on which no pool acts.
+
+use std::net::SocketAddr;
+
+use shared_time::Moment;
+
+use super::admission::{Exchange, Rejection};
+use super::codec::{Alive, State};
+use super::liveness_check::{Deferred, Liveness};
+use super::member::{to_meta, to_tags};
+use super::push_pull::DialPurpose;
+use super::stream::{self, PushPull, StreamMessage};
+use super::{Notice, OperationId, Output, PushPullError, Swim, VERSIONS};
+
+/// Marks the preflight of an operator's join. No member has this tag.
+const OPERATOR_TAG: &str = "by_operator";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Join {
+    pub(super) id: OperationId,
+    pub(super) to: SocketAddr,
+    /// Somebody has asked for this join now. `retry_join` and a rejoin may be repeated for days.
+    pub(super) is_by_operator: bool,
+}
+
+/// The occasion of a push/pull that a peer has opened.
+pub(super) fn classify_request(theirs: &PushPull<'_>) -> Exchange {
+    match &theirs.members[..] {
+        _ if theirs.join => Exchange::TheirJoin,
+        [(sender, State::Suspect)] if sender.incarnation == 0 => {
+            Exchange::TheirPreflight { is_by_operator: to_tags(sender.meta).contains_key(OPERATOR_TAG) }
+        }
+        _ => Exchange::AntiEntropy,
+    }
+}
+
+impl Swim {
+    pub(super) fn start_join(&mut self, join: Join, out: &mut Output) {
+        if self.admission.policy.is_none() || join.to == self.config.address {
+            return self.send_join(join, out);
+        }
+        let mut tags = self.config.tags.clone();
+        if join.is_by_operator {
+            tags.insert(OPERATOR_TAG.to_owned(), String::new());
+        }
+        let meta = to_meta(&tags);
+        let own =
+            Alive { incarnation: 0, node: &self.me, address: self.config.address, meta: &meta, versions: VERSIONS };
+        let bytes = stream::push_pull(false, std::iter::once((own, State::Suspect)), &[]);
+        let purpose = DialPurpose::Preflight(join);
+        if !self.dial(join.to, bytes, self.config.timing.tcp_timeout, purpose, out) {
+            self.finish_dial(purpose, Err(PushPullError::Busy), out);
+        }
+    }
+
+    /// `liveness` is set when the response has waited for a check.
+    pub(super) fn on_preflight_response(
+        &mut self,
+        now: Moment,
+        join: Join,
+        bytes: &[u8],
+        liveness: Option<&Liveness>,
+        out: &mut Output,
+    ) {
+        let outcome = match StreamMessage::read(bytes) {
+            Ok(StreamMessage::PushPull(theirs)) => {
+                let exchange = Exchange::OwnPreflight { to: join.to, is_by_operator: join.is_by_operator };
+                let disputed = self.disputed_servers(&theirs.members, exchange);
+                if liveness.is_none() && self.may_check_liveness(&disputed) {
+                    let deferred = Deferred::PreflightResponse { join, bytes: bytes.to_vec() };
+                    return self.check_liveness(now, disputed, deferred, out);
+                }
+                self.check_merge(now, &theirs.members, exchange, liveness, out).map_err(PushPullError::from)
+            }
+            Ok(StreamMessage::Error(text)) => Err(PushPullError::Preflight(text.to_owned())),
+            // The join itself reports other responses.
+            _ => Ok(()),
+        };
+        match outcome {
+            Ok(()) => self.send_join(join, out),
+            Err(_) => self.finish_dial(DialPurpose::Preflight(join), outcome, out),
+        }
+    }
+
+    /// Returns the response to a peer's preflight, whose check had this `outcome`.
+    pub(super) fn answer_preflight(
+        &self,
+        outcome: Result<(), Rejection>,
+        is_by_operator: bool,
+        out: &mut Output,
+    ) -> Vec<u8> {
+        match &outcome {
+            // The state would not show a client's verdict: it may have no living server.
+            Err(rejection) if !self.is_server() => return stream::error(&rejection.to_string()),
+            Err(Rejection::OtherCluster(stranger)) if is_by_operator && stranger.server.is_dev => {
+                out.notices.push(Notice::DevJoinRefused { from: stranger.server.address });
+            }
+            _ => {}
+        }
+        self.local_state(false)
+    }
+
+    fn send_join(&mut self, join: Join, out: &mut Output) {
+        let purpose = DialPurpose::Join { id: join.id };
+        if !self.dial_push_pull(join.to, true, purpose, out) {
+            self.finish_dial(purpose, Err(PushPullError::Busy), out);
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! Asks servers whether they run now. Gossip lists a server as alive for up to half a minute after its end, which is no
+//! reason to refuse its successor.
+//!
+//! Each server gets a ping over TCP. A Quorate agent puts its tags into the ack, so a successor with the same name and
+//! address does not answer for its predecessor. A listed server is also pinged over UDP, for firewalls that pass only
+//! that; any other would send the gossip of its own pool with the ack.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use shared_events::Source;
+use shared_time::Moment;
+
+use super::codec::{Message, Ping, PingSource};
+use super::deadlines::Timer;
+use super::join::Join;
+use super::member::to_tags;
+use super::packet::pack;
+use super::push_pull::DialPurpose;
+use super::strangers::Server;
+use super::{Output, Packet, StreamId, Swim};
+
+/// More than two round trips of the slowest link that Raft supports.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// A firewall rejects a connection sooner than the ack over UDP arrives.
+const UDP_GRACE: Duration = Duration::from_millis(100);
+/// Beyond this number of checks at a time, gossip's status decides.
+const CHECKS_MAX: usize = 16;
+/// Far more than two clusters have servers.
+const SERVERS_MAX: usize = 64;
+
+/// The input that is handled when a check ends.
+#[derive(Debug)]
+pub(super) enum Deferred {
+    StreamRequest {
+        stream: StreamId,
+        from: SocketAddr,
+        bytes: Vec<u8>,
+    },
+    PreflightResponse {
+        join: Join,
+        bytes: Vec<u8>,
+    },
+    /// No input: the listed servers have changed.
+    Review,
+}
+
+/// The result of a check.
+#[derive(Debug, Default)]
+pub(super) struct Liveness {
+    pub(super) running: Vec<Server>,
+    pub(super) gone: Vec<Server>,
+}
+
+/// The running checks, by a sequence number.
+#[derive(Debug, Default)]
+pub(super) struct LivenessChecks(BTreeMap<u32, Check>);
+
+#[derive(Debug)]
+struct Check {
+    pings: Vec<ServerPing>,
+    deferred: Deferred,
+}
+
+#[derive(Debug)]
+struct ServerPing {
+    server: Server,
+    seq: u32,
+    has_udp_ack: bool,
+    tcp: TcpPing,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TcpPing {
+    Pending,
+    Failed,
+    Acked,
+    /// The agent with this name and address is no server of the listed cluster any more.
+    Replaced,
+}
+
+impl ServerPing {
+    fn is_answered(&self) -> bool {
+        match self.tcp {
+            TcpPing::Acked => true,
+            TcpPing::Replaced => false,
+            TcpPing::Pending | TcpPing::Failed => self.has_udp_ack,
+        }
+    }
+}
+
+impl LivenessChecks {
+    pub(super) fn has_review(&self) -> bool {
+        self.0.values().any(|check| matches!(check.deferred, Deferred::Review))
+    }
+
+    pub(super) fn on_udp_ack(&mut self, seq: u32) {
+        if let Some((_, ping)) = self.ping(seq) {
+            ping.has_udp_ack = true;
+        }
+    }
+
+    /// Returns the number of its check, too.
+    fn ping(&mut self, seq: u32) -> Option<(u32, &mut ServerPing)> {
+        self.0.iter_mut().find_map(|(id, check)| Some((*id, check.pings.iter_mut().find(|ping| ping.seq == seq)?)))
+    }
+}
+
+impl Swim {
+    /// Whether a check of these servers has something to ask, and is within the limits.
+    pub(super) fn may_check_liveness(&mut self, servers: &[Server]) -> bool {
+        if servers.is_empty() {
+            return false;
+        }
+        let is_within_limits = self.liveness_checks.0.len() < CHECKS_MAX && servers.len() <= SERVERS_MAX;
+        self.counters.refused += u64::from(!is_within_limits);
+        is_within_limits
+    }
+
+    pub(super) fn check_liveness(&mut self, now: Moment, servers: Vec<Server>, deferred: Deferred, out: &mut Output) {
+        let id = self.next_seq();
+        let pings = servers.into_iter().map(|server| self.ping_server(server, out)).collect();
+        self.liveness_checks.0.insert(id, Check { pings, deferred });
+        self.deadlines.arm(Timer::LivenessCheck(id), now + ANSWER_TIMEOUT);
+    }
+
+    fn ping_server(&mut self, server: Server, out: &mut Output) -> ServerPing {
+        let seq = self.next_seq();
+        let source = Some(PingSource { address: self.config.address, node: &self.me });
+        let ping = Message::Ping(Ping { seq, node: &server.name, source }).to_bytes();
+        if self.is_listed(&server) {
+            out.packets.push(Packet { to: server.address, bytes: pack(std::slice::from_ref(&ping), false) });
+        }
+        let is_dialed = self.dial(server.address, ping, ANSWER_TIMEOUT, DialPurpose::LivenessCheck { seq }, out);
+        ServerPing { server, seq, has_udp_ack: false, tcp: if is_dialed { TcpPing::Pending } else { TcpPing::Failed } }
+    }
+
+    /// Handles the end of a ping over TCP. `ack` has the payload of its ack, which is empty from Consul and from
+    /// versions before 0.5.0.
+    pub(super) fn on_liveness_response(&mut self, now: Moment, seq: u32, ack: Option<&[u8]>, out: &mut Output) {
+        let announced = ack.and_then(|meta| self.cluster_of(&to_tags(meta)));
+        let Some((id, ping)) = self.liveness_checks.ping(seq) else { return };
+        ping.tcp = match ack {
+            None => TcpPing::Failed,
+            Some([]) => TcpPing::Acked,
+            Some(_) if announced.as_ref() == Some(&ping.server.cluster) => TcpPing::Acked,
+            Some(_) => TcpPing::Replaced,
+        };
+        let Some(check) = self.liveness_checks.0.get(&id) else { return };
+        let has = |outcome| check.pings.iter().any(|ping| ping.tcp == outcome);
+        // A client that lists none of its servers yet gives its other joins the whole time to find one.
+        if has(TcpPing::Pending) || self.clusters.awaits_own_servers {
+            return;
+        }
+        if has(TcpPing::Failed) {
+            self.deadlines.arm(Timer::LivenessCheck(id), now + UDP_GRACE);
+        } else {
+            self.finish_liveness_check(now, id, out);
+        }
+    }
+
+    pub(super) fn finish_liveness_check(&mut self, now: Moment, id: u32, out: &mut Output) {
+        self.deadlines.disarm(&Timer::LivenessCheck(id));
+        let Some(Check { pings, deferred }) = self.liveness_checks.0.remove(&id) else { return };
+        let mut liveness = Liveness::default();
+        for ping in pings {
+            let list = if ping.is_answered() { &mut liveness.running } else { &mut liveness.gone };
+            list.push(ping.server);
+        }
+        self.source = Source::PushPull;
+        match deferred {
+            Deferred::StreamRequest { stream, from, bytes } => {
+                self.on_stream_request(now, stream, from, &bytes, Some(&liveness), out);
+            }
+            Deferred::PreflightResponse { join, bytes } => {
+                self.on_preflight_response(now, join, &bytes, Some(&liveness), out);
+            }
+            Deferred::Review => self.finish_review(now, &liveness, out),
+        }
+        self.source = Source::Own;
+    }
+}
