@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from lab.shrinking import without_spans
 
-from .model import PRIMARY, SECONDARY, Step, Steps, World, hosts_of, is_valid, parse
+from .model import PRIMARY, SECONDARY, Step, Steps, World, after, hosts_of, is_valid, parse
 
 # The weight of each pause between two steps, in seconds.
 PAUSES = {0: 70, 1: 10, 4: 9, 15: 7, 45: 3, 150: 1}
@@ -259,7 +259,12 @@ def candidates(steps: Steps) -> Iterator[Steps]:
         yield (first, *fewer, last)
 
 
+def members_down(steps: Steps) -> int:
+    return sum(not it.is_reachable for it in after(steps).members())
+
+
 def simpler(steps: Steps) -> Iterator[Steps]:
-    """The first step and the last one stay."""
+    """The first step and the last one stay. No further member is left down, which would fail for its own reason."""
     if len(steps) > 1:
-        yield from dict.fromkeys(it for it in candidates(steps) if it != steps and is_valid(it))
+        valid = (it for it in candidates(steps) if it != steps and is_valid(it))
+        yield from dict.fromkeys(it for it in valid if members_down(it) <= members_down(steps))
