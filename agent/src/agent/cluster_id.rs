@@ -11,7 +11,7 @@ use agent_runtime::atomic_file;
 use agent_runtime::tasks::Tasks;
 use futures_util::FutureExt;
 use shared_events::MemberState;
-use shared_events::consul_server::{CLUSTER_TAG, ConsulServer};
+use shared_events::consul_server::{CLUSTER_TAG, ConsulServer, DEV_TAG};
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -94,10 +94,13 @@ async fn follow_servers(lan: Gossip, connections: agent_rpc::Pool, file: Option<
     loop {
         let current = members.borrow_and_update().clone();
         let servers = current.iter().filter_map(ConsulServer::from_member).filter(ConsulServer::is_alive);
-        let announced = servers.map(|server| announced_by(server.member)).max();
-        if let Some(id) = announced.filter(|_| announced != recorded) {
+        let announced = servers.map(|it| (announced_by(it.member), it.member.tags.contains_key(DEV_TAG))).max();
+        if let Some((id, is_dev)) = announced
+            && announced != recorded
+        {
             connections.set_cluster_id(id);
-            record(file.clone(), id).await;
+            // After its restart, a client has no reason to wait for a `-dev` cluster.
+            record(file.clone(), if is_dev { None } else { id }).await;
             recorded = announced;
         }
         if members.changed().await.is_err() {

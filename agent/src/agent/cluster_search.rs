@@ -65,27 +65,20 @@ impl ClusterSearch {
             }
         };
         let _ = tokio::time::timeout(SEARCH_TIME, is_conclusive).await;
-        let mut members = self.lan.members();
-        if let Some(server) = self.awaited_server(&members.borrow()) {
-            tracing::info!(target: "agent.server", server, "this server has no Raft state, and waits to be added to the cluster of another");
+        if self.is_dev {
+            // Fails only when the agent stops.
+            let _ = self.lan.members().wait_for(|members| !members.iter().any(|it| self.precedes_this_dev(it))).await;
+        } else if let Some(server) = self.bootstrap.find_server_with_state().await {
+            tracing::info!(target: "agent.server", server, "another server has Raft state: this one waits to be added by its leader");
+            // The other server may stop for a recovery, and an empty cluster would then get its clients.
+            std::future::pending::<()>().await;
         }
-        // Fails only when the agent stops.
-        let _ = members.wait_for(|members| self.awaited_server(members).is_none()).await;
     }
 
-    /// The name of a living server that has a cluster. Of several `-dev` servers that search, the one with the lowest ID
-    /// forms it.
-    fn awaited_server<'a>(&self, members: &'a [MemberState]) -> Option<&'a str> {
-        let servers = members.iter().filter_map(ConsulServer::from_member);
-        let mut others = servers.filter(|server| server.is_alive() && server.member.name != self.lan.name());
-        let awaited = others.find(|server| {
-            if self.is_dev {
-                server.member.tags.contains_key(DEV_TAG)
-                    && (server.may_have_cluster() || server.tags.id < &*self.node_id)
-            } else {
-                server.may_have_cluster()
-            }
-        });
-        awaited.map(|server| &*server.member.name)
+    /// Whether the member is a living `-dev` server that has a cluster, or that forms it because its ID is lower.
+    fn precedes_this_dev(&self, member: &MemberState) -> bool {
+        let Some(server) = ConsulServer::from_member(member) else { return false };
+        let is_other_dev = server.is_alive() && member.tags.contains_key(DEV_TAG) && member.name != self.lan.name();
+        is_other_dev && (server.may_have_cluster() || server.tags.id < &*self.node_id)
     }
 }

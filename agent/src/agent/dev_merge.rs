@@ -84,9 +84,10 @@ pub(super) fn may_start_over(start: &StartContext, running: &Running) -> bool {
     let Some(raft) = &running.raft else { return false };
     let store = raft.store();
     let has_records = store.key_count() > 0 || !store.sessions().is_empty() || !store.prepared_queries().is_empty();
+    let was_restored = store.restore_index() > 0;
     let has_other_nodes = store.node_dump().len() > 1 || raft.state().borrow().peers.len() > 1;
     let may_have_tokens = start.config.acl.enabled;
-    start.config.dev && !has_records && !has_other_nodes && !may_have_tokens
+    start.config.dev && !has_records && !was_restored && !has_other_nodes && !may_have_tokens
 }
 
 async fn until_peer_joins(lan: &Gossip, address: String) -> bool {

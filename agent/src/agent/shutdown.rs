@@ -97,14 +97,19 @@ impl Running {
         })
     }
 
-    /// Leaves the Raft configuration and both gossip pools.
-    pub(super) async fn leave(&self, config: &Config) {
+    /// Leaves the Raft configuration and both gossip pools. `rejoins`: the next start joins the members again.
+    async fn leave(&self, config: &Config, rejoins: bool) {
         match self.raft {
             Some(_) => tracing::info!(target: "agent.server", "server starting leave"),
             None => tracing::info!(target: "agent.client", "client starting leave"),
         }
         self.local.stop_sync().await;
         self.leave_raft().await;
+        if !rejoins {
+            for pool in self.wan.iter().chain([&self.lan]) {
+                pool.forget_members().await;
+            }
+        }
         if let Some(wan) = &self.wan {
             wan.leave().await;
         }
@@ -209,8 +214,9 @@ impl Running {
 
     /// Stops all parts while the process runs on. A request that waits for the restart stays open.
     pub(super) async fn stop_for_restart(self) {
-        self.watchers.end(WATCHERS_END).await;
+        // First, so that no write is acknowledged after the decision to give the state up.
         self.edges.end(LISTENERS_END).await;
+        self.watchers.end(WATCHERS_END).await;
         self.stop_engines().await;
         self.stream.end(PARTS_END).await;
     }
@@ -240,7 +246,9 @@ impl Running {
                     Decision::Leave(why) => {
                         tracing::info!(target: "agent", "Gracefully shutting down agent...");
                         tracing::info!(target: "agent", "leaving the cluster: {why}");
-                        self.leave(config).await;
+                        // Consul: by default a server does not leave at an interrupt, so it keeps its members.
+                        let rejoins = config.server && interrupt && config.skip_leave_on_interrupt.is_none();
+                        self.leave(config, rejoins).await;
                         tracing::info!(target: "agent", "Graceful exit completed");
                         Ok(self.stop(0, name, true).await)
                     }
@@ -259,7 +267,7 @@ impl Running {
                     return Err(Box::new(self));
                 }
                 self.systemd.stopping();
-                self.leave(config).await;
+                self.leave(config, false).await;
                 let _ = answer.send(Ok(()));
                 Ok(self.stop(0, "leave", true).await)
             }

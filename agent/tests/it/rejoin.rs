@@ -187,3 +187,30 @@ fn a_client_gets_its_only_server_back_after_that_has_left() {
         }
     }
 }
+
+#[test]
+fn servers_that_were_all_interrupted_rejoin_each_other_and_the_other_datacenter() {
+    let dirs = [scratch(), scratch(), scratch()];
+    let start = |at: usize, flags: &[&str]| {
+        let data = format!("-data-dir={}/data", dirs[at].path().display());
+        Agent::start(dirs[at].path(), &[&["-server", &format!("-node=n{at}"), &data], flags].concat())
+    };
+    let mut servers = [start(0, &["-datacenter=fra", "-bootstrap"]), start(1, &["-datacenter=fra"])];
+    let remote = start(2, &["-datacenter=sin", "-bootstrap"]);
+    assert_eq!(servers[1].put(&format!("/v1/agent/join/{}", servers[0].address), "").status, 200);
+    assert_eq!(servers[0].put(&format!("/v1/agent/join/{}?wan=1", remote.address), "").status, 200);
+    for dir in &dirs[..2] {
+        let file = || std::fs::read_to_string(dir.path().join("data/serf/remote.snapshot")).unwrap_or_default();
+        eventually("the file names all", file, |text| {
+            ["n0.fra", "n1.fra", "n2.sin"].iter().all(|it| text.contains(it))
+        });
+    }
+    for server in servers.iter_mut().rev() {
+        assert_eq!(server.stop(Signal::INT).code, Some(0));
+    }
+    servers.iter_mut().for_each(Agent::start_again);
+    for server in &servers {
+        sees(server, 2);
+        eventually("a write in sin", || server.put("/v1/kv/a?dc=sin", ""), |answer| answer.status == 200);
+    }
+}

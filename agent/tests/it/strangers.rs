@@ -63,7 +63,7 @@ fn dev_agents_that_join_the_first_form_one_cluster() {
 #[test]
 fn running_dev_agents_become_one_cluster_unless_both_hold_data() {
     // The response to a join has to outlast a restart of the HTTP server.
-    let _alone = run_alone();
+    run_alone();
     for flags in ["-dev", "-dev -data-dir"] {
         let [(a, _a), (b, _b), (c, _c), (d, _d)] =
             ["a", "b", "c", "d"].map(|name| start(&format!("-node={name} {flags}")));

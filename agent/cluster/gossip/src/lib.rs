@@ -233,11 +233,15 @@ impl Gossip {
         *self.stats.borrow()
     }
 
-    /// Leaves the pool and returns when the leave has spread, or after [`LEAVE_TIMEOUT`].
-    pub async fn leave(&self) {
+    /// Records a leave in the snapshot, so that the next start does not rejoin the members.
+    pub async fn forget_members(&self) {
         if let Some(snapshot_writer) = &self.snapshot_writer {
             snapshot_writer.leave().await;
         }
+    }
+
+    /// Leaves the pool and returns when the leave has spread, or after [`LEAVE_TIMEOUT`].
+    pub async fn leave(&self) {
         let (reply, left) = oneshot::channel();
         if self.requests.send(Request::Leave { reply }).await.is_ok() {
             // After a timeout the agent stops anyway.

@@ -8,7 +8,7 @@ use futures_util::stream::FuturesUnordered;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{SeedableRng, TryRngCore};
-use shared_events::MemberStatus;
+use shared_events::{MemberStatus, Pool};
 use shared_go::addr::host_port;
 use tokio::time::timeout;
 
@@ -38,21 +38,35 @@ pub enum Rejoined {
 pub struct ForeignServerError(String);
 
 impl Gossip {
-    /// Whether the snapshot lists other members. It lists none after a leave.
-    pub fn has_previous_nodes(&self) -> bool {
-        !self.previous_nodes.is_empty()
+    /// Whether the snapshot lists members that are still to be joined. It lists none after a leave.
+    pub fn has_nodes_to_rejoin(&self) -> bool {
+        self.previous_nodes.iter().any(|node| !self.has_reached(node))
+    }
+
+    /// One living peer stands for the LAN pool. In the WAN pool it stands only for its datacenter, whose servers may all
+    /// have restarted and know no other.
+    fn has_reached(&self, node: &PreviousNode) -> bool {
+        let datacenter = |name: &str| name.rsplit_once('.').map(|(_, datacenter)| datacenter.to_owned());
+        self.has_live_peer(|name| self.pool == Pool::Lan || datacenter(name) == datacenter(&node.name))
     }
 
     /// Whether another member is alive or suspect.
     pub fn has_live_peers(&self) -> bool {
+        self.has_live_peer(|_| true)
+    }
+
+    fn has_live_peer(&self, is_wanted: impl Fn(&str) -> bool) -> bool {
         let is_live = |status| matches!(status, MemberStatus::Alive | MemberStatus::Suspect);
-        self.members.borrow().iter().any(|member| member.name != self.name && is_live(member.status))
+        self.members
+            .borrow()
+            .iter()
+            .any(|member| member.name != self.name && is_live(member.status) && is_wanted(&member.name))
     }
 
     /// Tries the members in random order until one is joined. The order is random because after a power cut all members
     /// do this at the same time.
     pub async fn rejoin(&self) -> Result<Rejoined, ForeignServerError> {
-        let mut nodes = self.shuffled_previous_nodes().into_iter();
+        let mut nodes = self.shuffled_previous_nodes().into_iter().filter(|node| !self.has_reached(node));
         let mut attempts = FuturesUnordered::new();
         let mut best = Rejoined::Nobody;
         while best != Rejoined::Pool {

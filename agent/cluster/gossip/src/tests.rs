@@ -143,8 +143,8 @@ async fn snapshot_restores_members_and_lamport_times() {
     let gossip = Gossip::open(Options { snapshot, ..options("one") }, &tasks, sender).await.expect("free ports");
     let stats = gossip.stats();
     assert_eq!((stats.member_time, stats.event_time, stats.query_time), (42, 8, 4));
-    assert!(gossip.has_previous_nodes() && !gossip.has_live_peers());
-    assert!(matches!(gossip.rejoin().await, Ok(false)), "nobody is there");
+    assert!(gossip.has_nodes_to_rejoin() && !gossip.has_live_peers());
+    assert!(matches!(gossip.rejoin().await, Ok(crate::Rejoined::Nobody)), "nobody is there");
     assert!(tasks.end(Duration::from_secs(5)).await);
     let text = std::fs::read_to_string(&path).expect("a file");
     assert!(text.contains("alive: two 127.0.0.1:1\n"), "members that were not reached stay: {text}");

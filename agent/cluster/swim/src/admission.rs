@@ -66,6 +66,11 @@ pub enum Rejection {
          server, stop '{name}' and run the command join; to run both, recover this one with raft/peers.json"
     )]
     Original { name: String },
+    /// A later attempt finds the server suspect if it has ended.
+    #[error(
+        "Member '{name}' may be a running server of another cluster: it does not answer, but its pool does not suspect it yet"
+    )]
+    OutOfReach { name: String },
 }
 
 /// The occasion of a push/pull.
@@ -256,6 +261,7 @@ impl Rejection {
             | Self::WrongSegment { name, .. }
             | Self::NotAServer { name }
             | Self::Original { name }
+            | Self::OutOfReach { name }
             | Self::ForbiddenAddress { name, .. }
             | Self::ForeignServer { name, .. } => name,
             Self::OtherCluster(stranger) => &stranger.server.name,

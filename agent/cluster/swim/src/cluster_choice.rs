@@ -2,16 +2,18 @@
 //!
 //! A client moves to another cluster only while no server of its own answers, as after a migration or a restore on new
 //! servers. A *rival* is a cluster that has run beside a majority of the client's servers, or a `-dev` agent. It is no
-//! successor, so an outage must not hand the client over to it: only an operator's join does.
+//! successor, so an outage must not hand the client over to it: only an operator's join does. The client that was joined
+//! announces that in a tag, so one join is enough for the whole pool.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use shared_events::Source;
+use shared_events::consul_server::MOVED_TO_TAG;
 use shared_time::Moment;
 
 use super::codec::Alive;
 use super::liveness_check::Liveness;
-use super::member::Member;
+use super::member::{Member, to_tags};
 use super::name::Name;
 use super::push_pull::DialPurpose;
 use super::strangers::{Cluster, Server};
@@ -35,12 +37,26 @@ pub(super) struct Candidate {
     is_in_pool: bool,
 }
 
+impl ClusterChoice {
+    /// A cluster that an operator has moved another client to is no rival.
+    pub(super) fn follow_other_client(&mut self, member: &Member) {
+        if self.rivals.is_empty() {
+            return;
+        }
+        if let Some(moved_to) = to_tags(&member.meta).get(MOVED_TO_TAG) {
+            self.rivals.retain(|rival| tag_value(rival) != moved_to);
+        }
+    }
+}
+
 impl Swim {
     /// A rival counts while a server of the own cluster is listed, even one that has left: it may only be restarting.
     /// A cluster of `-dev` agents has nothing to lose.
     pub(super) fn is_rival(&self, other: &Server) -> bool {
         let is_no_successor = other.is_dev || self.cluster_choice.rivals.contains(&other.cluster);
-        is_no_successor && self.own_servers().any(|(_, own)| !own.is_dev)
+        // A client records only a durable cluster for its next start.
+        let has_durable_cluster = self.clusters.awaits_own_servers || self.own_servers().any(|(_, own)| !own.is_dev);
+        is_no_successor && has_durable_cluster
     }
 
     /// Returns false if this agent would never move to the server.
@@ -70,8 +86,8 @@ impl Swim {
         }
     }
 
-    /// Follows a liveness check of the client's own servers and of others.
-    pub(super) fn choose_cluster(&mut self, now: Moment, liveness: &Liveness, is_by_operator: bool, out: &mut Output) {
+    /// Follows a liveness check of the client's own servers and of others. `is_named`: an operator asks for the others.
+    pub(super) fn choose_cluster(&mut self, now: Moment, liveness: &Liveness, is_named: bool, out: &mut Output) {
         if self.is_server() {
             return;
         }
@@ -81,13 +97,17 @@ impl Swim {
         }
         // A server may have been listed since the check began.
         let are_own_gone = self.remaining_own_servers().all(|server| liveness.gone.contains(server));
-        if !own.is_empty() || !are_own_gone {
+        // On a slow link, the join of a restarted client takes longer than the check.
+        let is_joining = self.dials.values().any(|purpose| matches!(purpose, DialPurpose::Join { .. }));
+        if !own.is_empty() || !are_own_gone || (is_joining && self.clusters.awaits_own_servers) {
             return;
         }
-        let eligible = others.into_iter().filter(|other| is_by_operator || !self.is_rival(other));
-        if let Some(cluster) = largest_cluster(eligible) {
-            self.move_to(now, cluster, out);
+        let eligible = others.into_iter().filter(|other| is_named || !self.is_rival(other));
+        let Some(cluster) = largest_cluster(eligible) else { return };
+        if is_named && !self.clusters.awaits_own_servers {
+            self.announce_tag(MOVED_TO_TAG, tag_value(&cluster).to_owned(), out);
         }
+        self.move_to(now, cluster, out);
     }
 
     /// Forgets the candidates that are gone.
@@ -133,4 +153,9 @@ fn largest_cluster<'a>(servers: impl Iterator<Item = &'a Server>) -> Option<Clus
         *sizes.entry(&server.cluster).or_default() += 1;
     }
     sizes.into_iter().max_by_key(|(cluster, size)| (*size, *cluster)).map(|(cluster, _)| cluster.clone())
+}
+
+/// A client moves only to Consul servers, or to a cluster with an ID.
+fn tag_value(cluster: &Cluster) -> &str {
+    if let Cluster::Id(id) = cluster { id } else { "consul" }
 }

@@ -40,7 +40,8 @@ pub(super) fn classify_request(theirs: &PushPull<'_>) -> Exchange {
 
 impl Swim {
     pub(super) fn start_join(&mut self, join: Join, out: &mut Output) {
-        if self.admission.policy.is_none() || join.to == self.config.address {
+        let accepts_any_cluster = !self.is_server() && self.clusters.own.is_none();
+        if accepts_any_cluster || join.to == self.config.address {
             return self.send_join(join, out);
         }
         let mut tags = self.config.tags.clone();
@@ -70,11 +71,14 @@ impl Swim {
             Ok(StreamMessage::PushPull(theirs)) => {
                 let exchange = Exchange::OwnPreflight { to: join.to, is_by_operator: join.is_by_operator };
                 let disputed = self.disputed_servers(&theirs.members, exchange);
-                if liveness.is_none() && self.may_check_liveness(&disputed) {
+                if liveness.is_some() || disputed.is_empty() {
+                    self.check_merge(now, &theirs.members, exchange, liveness, out).map_err(PushPullError::from)
+                } else if self.may_check_liveness(&disputed) {
                     let deferred = Deferred::PreflightResponse { join, bytes: bytes.to_vec() };
                     return self.check_liveness(now, disputed, deferred, out);
+                } else {
+                    Err(PushPullError::Busy)
                 }
-                self.check_merge(now, &theirs.members, exchange, liveness, out).map_err(PushPullError::from)
             }
             Ok(StreamMessage::Error(text)) => Err(PushPullError::Preflight(text.to_owned())),
             // The join itself reports other responses.

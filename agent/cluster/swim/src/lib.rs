@@ -236,7 +236,7 @@ pub enum Notice {
         /// The other node has our node ID, too.
         is_copy: bool,
     },
-    /// An operator's join at the `-dev` server of another cluster has this server as its target.
+    /// The `-dev` server at `from` belongs to another cluster, and an operator has told it to join this server.
     DevJoinRefused {
         from: SocketAddr,
     },

@@ -25,7 +25,7 @@ use super::{Output, Packet, StreamId, Swim};
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// A firewall rejects a connection sooner than the ack over UDP arrives.
 const UDP_GRACE: Duration = Duration::from_millis(100);
-/// Beyond this number of checks at a time, gossip's status decides.
+/// Beyond this number of checks at a time, disputed joins fail.
 const CHECKS_MAX: usize = 16;
 /// Far more than two clusters have servers.
 const SERVERS_MAX: usize = 64;
@@ -51,6 +51,19 @@ pub(super) enum Deferred {
 pub(super) struct Liveness {
     pub(super) running: Vec<Server>,
     pub(super) gone: Vec<Server>,
+    /// Those of `gone` that have given no sign at all. They may only be out of this agent's reach.
+    pub(super) silent: Vec<Server>,
+}
+
+/// The end of a ping over TCP.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum PingResponse<'a> {
+    /// The payload is empty from Consul and from versions before 0.5.0.
+    Ack(&'a [u8]),
+    /// An agent with another name has answered.
+    OtherAgent,
+    Refused,
+    None,
 }
 
 /// The running checks, by a sequence number.
@@ -75,8 +88,9 @@ struct ServerPing {
 enum TcpPing {
     Pending,
     Failed,
+    Refused,
     Acked,
-    /// The agent with this name and address is no server of the listed cluster any more.
+    /// The agent at this address has another name, or is no server of the listed cluster any more.
     Replaced,
 }
 
@@ -85,7 +99,7 @@ impl ServerPing {
         match self.tcp {
             TcpPing::Acked => true,
             TcpPing::Replaced => false,
-            TcpPing::Pending | TcpPing::Failed => self.has_udp_ack,
+            TcpPing::Pending | TcpPing::Failed | TcpPing::Refused => self.has_udp_ack,
         }
     }
 }
@@ -136,16 +150,15 @@ impl Swim {
         ServerPing { server, seq, has_udp_ack: false, tcp: if is_dialed { TcpPing::Pending } else { TcpPing::Failed } }
     }
 
-    /// Handles the end of a ping over TCP. `ack` has the payload of its ack, which is empty from Consul and from
-    /// versions before 0.5.0.
-    pub(super) fn on_liveness_response(&mut self, now: Moment, seq: u32, ack: Option<&[u8]>, out: &mut Output) {
-        let announced = ack.and_then(|meta| self.cluster_of(&to_tags(meta)));
+    pub(super) fn on_liveness_response(&mut self, now: Moment, seq: u32, response: PingResponse<'_>, out: &mut Output) {
+        let announced = if let PingResponse::Ack(meta) = response { self.cluster_of(&to_tags(meta)) } else { None };
         let Some((id, ping)) = self.liveness_checks.ping(seq) else { return };
-        ping.tcp = match ack {
-            None => TcpPing::Failed,
-            Some([]) => TcpPing::Acked,
-            Some(_) if announced.as_ref() == Some(&ping.server.cluster) => TcpPing::Acked,
-            Some(_) => TcpPing::Replaced,
+        ping.tcp = match response {
+            PingResponse::Ack([]) => TcpPing::Acked,
+            PingResponse::Ack(_) if announced.as_ref() == Some(&ping.server.cluster) => TcpPing::Acked,
+            PingResponse::Ack(_) | PingResponse::OtherAgent => TcpPing::Replaced,
+            PingResponse::Refused => TcpPing::Refused,
+            PingResponse::None => TcpPing::Failed,
         };
         let Some(check) = self.liveness_checks.0.get(&id) else { return };
         let has = |outcome| check.pings.iter().any(|ping| ping.tcp == outcome);
@@ -153,7 +166,7 @@ impl Swim {
         if has(TcpPing::Pending) || self.clusters.awaits_own_servers {
             return;
         }
-        if has(TcpPing::Failed) {
+        if has(TcpPing::Failed) || has(TcpPing::Refused) {
             self.deadlines.arm(Timer::LivenessCheck(id), now + UDP_GRACE);
         } else {
             self.finish_liveness_check(now, id, out);
@@ -165,8 +178,14 @@ impl Swim {
         let Some(Check { pings, deferred }) = self.liveness_checks.0.remove(&id) else { return };
         let mut liveness = Liveness::default();
         for ping in pings {
-            let list = if ping.is_answered() { &mut liveness.running } else { &mut liveness.gone };
-            list.push(ping.server);
+            if ping.is_answered() {
+                liveness.running.push(ping.server);
+                continue;
+            }
+            if matches!(ping.tcp, TcpPing::Pending | TcpPing::Failed) {
+                liveness.silent.push(ping.server.clone());
+            }
+            liveness.gone.push(ping.server);
         }
         self.source = Source::PushPull;
         match deferred {

@@ -14,7 +14,7 @@ use super::admission::{Exchange, Rejection};
 use super::codec::{Accusation, Message, State};
 use super::deadlines::Timer;
 use super::join::{self, Join};
-use super::liveness_check::{Deferred, Liveness};
+use super::liveness_check::{Deferred, Liveness, PingResponse};
 use super::member::to_meta;
 use super::name::Name;
 use super::serf_codec::{Intent, SerfState};
@@ -54,7 +54,7 @@ pub enum PushPullError {
     Stream(String),
     #[error("remote error: {0}")]
     Remote(String),
-    /// The peer's text. It is a client of another cluster.
+    /// The peer has refused the preflight, as a client of another cluster does.
     #[error("remote error: {0}")]
     Preflight(String),
     #[error("the response is not a push/pull state")]
@@ -162,7 +162,8 @@ impl Swim {
                     // memberlist ignores the payload of this ack. A liveness check reads it.
                     Message::Ack { seq: ping.seq, payload: &to_meta(&self.config.tags) }.to_bytes()
                 } else {
-                    Vec::new()
+                    // memberlist closes the stream, which a liveness check could not tell from a broken one.
+                    stream::error("the ping is for another node")
                 }
             }
             Ok(StreamMessage::User(body)) => {
@@ -186,7 +187,10 @@ impl Swim {
         outcome: Result<(), Rejection>,
         out: &mut Output,
     ) -> Vec<u8> {
-        if let Err(stranger @ (Rejection::ForeignServer { .. } | Rejection::OtherCluster(_))) = &outcome {
+        if let Err(
+            stranger @ (Rejection::ForeignServer { .. } | Rejection::OtherCluster(_) | Rejection::OutOfReach { .. }),
+        ) = &outcome
+        {
             // A joiner would treat our servers as its own.
             return if theirs.join { stream::error(&stranger.to_string()) } else { self.local_state(false) };
         }
@@ -208,7 +212,10 @@ impl Swim {
                     self.on_stream_ack(seq);
                 }
             }
-            DialPurpose::LivenessCheck { seq } => self.on_liveness_response(now, seq, ack_payload(bytes, seq), out),
+            DialPurpose::LivenessCheck { seq } => {
+                let response = ack_payload(bytes, seq).map_or(PingResponse::OtherAgent, PingResponse::Ack);
+                self.on_liveness_response(now, seq, response, out);
+            }
             DialPurpose::Preflight(join) => self.on_preflight_response(now, join, bytes, None, out),
             _ => self.on_push_pull_response(now, purpose, bytes, out),
         }
@@ -241,7 +248,10 @@ impl Swim {
     ) {
         match self.dials.remove(&dial) {
             Some(DialPurpose::Ping { seq }) if refused => self.on_stream_refused(now, seq),
-            Some(DialPurpose::LivenessCheck { seq }) => self.on_liveness_response(now, seq, None, out),
+            Some(DialPurpose::LivenessCheck { seq }) => {
+                let response = if refused { PingResponse::Refused } else { PingResponse::None };
+                self.on_liveness_response(now, seq, response, out);
+            }
             Some(purpose) => self.finish_dial(purpose, Err(PushPullError::Stream(reason)), out),
             None => {}
         }

@@ -9,7 +9,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use shared_events::consul_server::{CLUSTER_TAG, DEV_TAG, ServerTags, UNASSIGNED_CLUSTER};
-use shared_events::{MemberEvent, MemberStatus};
+use shared_events::{MemberEvent, MemberStatus, Pool};
 use shared_time::Moment;
 
 use super::admission::{Exchange, Rejection};
@@ -93,7 +93,11 @@ impl Swim {
     /// Announces the cluster ID of this server.
     pub(super) fn announce_cluster(&mut self, id: String, out: &mut Output) {
         self.clusters.own = Some(Cluster::Id(id.clone()));
-        let is_announced = self.config.tags.insert(CLUSTER_TAG.to_owned(), id.clone()) == Some(id);
+        self.announce_tag(CLUSTER_TAG, id, out);
+    }
+
+    pub(super) fn announce_tag(&mut self, name: &str, value: String, out: &mut Output) {
+        let is_announced = self.config.tags.insert(name.to_owned(), value.clone()) == Some(value);
         if is_announced || self.leave_phase.is_leaving() {
             return;
         }
@@ -140,21 +144,25 @@ impl Swim {
         out: &mut Output,
     ) -> Result<(), Rejection> {
         if let Some(liveness) = liveness {
-            let is_by_operator = match exchange {
-                Exchange::OwnPreflight { is_by_operator, .. } => is_by_operator,
+            let is_named = match exchange {
+                // At its start, a client also obeys its own configuration.
+                Exchange::OwnPreflight { is_by_operator, .. } => is_by_operator || self.clusters.awaits_own_servers,
                 // The user of a laptop does not decide for the clients of a cluster.
                 Exchange::TheirPreflight { is_by_operator } => {
                     is_by_operator && !liveness.running.iter().any(|server| server.is_dev)
                 }
                 _ => false,
             };
-            self.choose_cluster(now, liveness, is_by_operator, out);
+            self.choose_cluster(now, liveness, is_named, out);
         }
         let mut outcome = Ok(());
         for (alive, server) in self.strangers_in(members, exchange) {
             let is_gone = liveness.is_some_and(|liveness| liveness.gone.contains(&server));
             let is_sender = matches!(exchange, Exchange::OwnPreflight { to, .. } if to == server.address);
             if self.is_server() && is_gone && !is_sender {
+                if outcome.is_ok() && self.is_only_out_of_reach(&server, members, liveness) {
+                    outcome = Err(Rejection::OutOfReach { name: server.name.to_string() });
+                }
                 continue;
             }
             let is_candidate = self.add_candidate(now, alive, &server);
@@ -165,6 +173,19 @@ impl Swim {
             outcome = Err(rejection);
         }
         outcome
+    }
+
+    /// Whether a stranger is silent, although the pool with this state has no doubt about it. In the WAN pool silence is
+    /// enough: it has no clients to take over, and suspects a member only after many seconds.
+    fn is_only_out_of_reach(
+        &self,
+        server: &Server,
+        members: &[(Alive<'_>, State)],
+        liveness: Option<&Liveness>,
+    ) -> bool {
+        let is_silent = liveness.is_some_and(|liveness| liveness.silent.contains(server));
+        let is_trusted = members.iter().any(|(alive, state)| alive.node == &*server.name && *state == State::Alive);
+        is_silent && is_trusted && self.config.pool == Pool::Lan
     }
 
     /// The living strangers that make a state that of another cluster's pool: it has no server of our cluster, or one
@@ -218,6 +239,7 @@ impl Swim {
     pub(super) fn index_server(&mut self, name: &Name) {
         let Some(member) = self.members.get(name) else { return };
         let server = self.server_of(&member.to_alive());
+        self.cluster_choice.follow_other_client(member);
         if *name != self.me && (server.is_some() || self.clusters.servers.contains_key(name)) {
             self.clusters.servers.insert(Name::clone(name), server);
         }

@@ -16,7 +16,7 @@ const ATTEMPTS_MAX: u32 = 20;
 
 /// Does nothing when the snapshot lists no other member.
 pub fn rejoin(gossip: Gossip, is_server: bool, tasks: &Tasks) {
-    if !gossip.has_previous_nodes() {
+    if !gossip.has_nodes_to_rejoin() {
         return;
     }
     let token = tasks.token();
@@ -31,9 +31,8 @@ pub fn rejoin(gossip: Gossip, is_server: bool, tasks: &Tasks) {
 async fn retry(gossip: &Gossip, is_server: bool) -> Result<(), ForeignServerError> {
     let mut backoff = Backoff::new(PAUSE_MAX, ATTEMPTS_MAX);
     // A member may have joined this agent, or `retry_join` may have found the pool.
-    while !gossip.has_live_peers() {
+    while gossip.has_nodes_to_rejoin() {
         match gossip.rejoin().await? {
-            Rejoined::Pool => break,
             // A copy of a server has its original's list. It must not wait for an outage of that cluster.
             Rejoined::OnlyStrangers if is_server => {
                 tracing::warn!(
@@ -42,7 +41,7 @@ async fn retry(gossip: &Gossip, is_server: bool) -> Result<(), ForeignServerErro
                 );
                 break;
             }
-            Rejoined::OnlyStrangers | Rejoined::Nobody => {}
+            Rejoined::Pool | Rejoined::OnlyStrangers | Rejoined::Nobody => {}
         }
         match backoff.next() {
             NextAttempt::GiveUp => break,

@@ -142,6 +142,21 @@ impl BootstrapCoordinator {
         });
     }
 
+    /// Returns the name of another server in the pool that answers that it has Raft state. Asks again until each server
+    /// that gossip lists with a cluster has answered or failed.
+    pub async fn find_server_with_state(&self) -> Option<String> {
+        loop {
+            let alive = Arc::clone(&self.members.borrow());
+            let others = alive.iter().filter(|server| server.id != self.own.id && server.may_have_cluster);
+            let founder = |it: &GossipServer| (it.id, Founder { name: it.name.clone(), address: it.address.clone() });
+            match self.check_founders_are_new(&others.map(founder).collect()).await {
+                Ok(()) => return None,
+                Err(ProposalError::OtherHasState(name)) => return Some(name),
+                Err(_) => tokio::time::sleep(RETRY_INTERVAL_MAX).await,
+            }
+        }
+    }
+
     /// Forms a cluster of this server alone, unless a leader has added it.
     pub async fn form_alone(&self) {
         let founder =

@@ -105,6 +105,17 @@ impl Datacenter {
         retry_join.iter().for_each(|server| self.world.join(host, server.host));
     }
 
+    /// Returns its host.
+    pub(crate) fn start_consul_client(&mut self, server: &Server) -> NodeId {
+        let host = self.used_hosts;
+        self.used_hosts += 1;
+        let agent = Agent { name: format!("c{host}"), tags: tags("role=node dc=fra"), policy: None, cluster_id: None };
+        self.world.start_agent(host, agent);
+        self.world.join(host, server.host);
+        self.run(STEP * 2);
+        host
+    }
+
     pub(crate) fn stop(&mut self, host: NodeId, how: Stop) {
         self.world.log_line(|| format!("{how:?} of host {host}"));
         match how {

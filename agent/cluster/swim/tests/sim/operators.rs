@@ -217,17 +217,19 @@ fn seconds(count: u64) -> Duration {
 }
 
 #[test]
-fn a_rival_is_refused_in_an_outage_until_an_operator_joins_it() {
+fn a_rival_is_refused_in_an_outage_until_an_operator_joins_it_to_one_client() {
     for stop in [Stop::Kill, Stop::Leave, Stop::Silence] {
         let (mut datacenter, old) = Datacenter::with_cluster(1, "old", 1);
         let new = datacenter.new_servers("new", 1);
         datacenter.start_servers(&new);
         let refusal = datacenter.join_by_operator(new[0].host, 0).expect_err("the old server answers");
         assert!(refusal.contains("stop all servers of the old one"), "{refusal}");
-        datacenter.retry_joins.push((new[0].host, 0));
+        datacenter.retry_joins.extend(CLIENTS.map(|client| (new[0].host, client)));
+        datacenter.run(NOTICED_WITHIN);
         datacenter.stop(old[0].host, stop);
-        datacenter.run(seconds(3_600));
+        datacenter.run(seconds(900));
         assert_eq!(datacenter.violation, None);
+        datacenter.retry_joins.clear();
         datacenter.permitted.insert("new".to_owned());
         assert_eq!(datacenter.join_by_operator(new[0].host, 0), Ok(()));
         assert!(datacenter.run_until(MOVED_WITHIN, |it| it.all_clients_use("new")), "{stop:?}");
@@ -282,7 +284,7 @@ fn the_copy_of_an_only_server_joins_once_the_original_has_stopped() {
     datacenter.start_servers(&copy);
     let refusal = datacenter.join_by_operator(copy[0].host, 0).expect_err("the original runs");
     assert!(refusal.contains("is a copy") && !datacenter.run_until(seconds(10), lists_copy), "{refusal}");
-    datacenter.stop(own[0].host, Stop::Silence);
+    datacenter.stop(own[0].host, Stop::Kill);
     // The join itself may still fail on the original's record.
     let _ = datacenter.join_by_operator(copy[0].host, 0);
     assert!(datacenter.run_until(seconds(1), lists_copy));
@@ -301,4 +303,35 @@ fn servers_that_have_left_in_turn_are_all_alive_after_their_start_in_any_order()
         }
         assert!(datacenter.run_until(seconds(3), |it| it.world.has_converged()), "seed {seed}");
     }
+}
+
+#[test]
+fn a_client_that_restarts_in_an_outage_refuses_a_dev_server() {
+    let (mut datacenter, own) = Datacenter::with_cluster(1, "own", 1);
+    let laptop = datacenter.new_servers(DEV, 1);
+    datacenter.start_servers(&laptop);
+    datacenter.retry_joins.push((laptop[0].host, 0));
+    datacenter.stop(own[0].host, Stop::Kill);
+    datacenter.stop(0, Stop::Kill);
+    datacenter.start_client(0, Some("own"), &own);
+    datacenter.run(seconds(60));
+    datacenter.bring_back(&own);
+    assert!(datacenter.run_until(MOVED_WITHIN, |it| it.all_clients_use("own")), "{:?}", datacenter.violation);
+}
+
+#[test]
+fn a_server_refuses_a_pool_whose_servers_are_only_out_of_its_reach() {
+    let (mut datacenter, theirs) = Datacenter::with_cluster(1, CONSUL, 2);
+    let ours = datacenter.new_servers("ours", 1);
+    datacenter.start_servers(&ours);
+    datacenter.world.network.cut(&[ours[0].host], &[theirs[0].host, theirs[1].host], true);
+    let consul_client = datacenter.start_consul_client(&theirs[0]);
+    for (at, to) in [(ours[0].host, consul_client), (consul_client, ours[0].host)] {
+        let refusal = datacenter.join_by_operator(at, to).expect_err("the Consul servers run");
+        assert!(refusal.contains("does not suspect it"), "{refusal}");
+    }
+    theirs.iter().for_each(|server| datacenter.stop(server.host, Stop::Silence));
+    datacenter.permitted.insert("ours".to_owned());
+    datacenter.run(MOVED_WITHIN);
+    assert_eq!(datacenter.join_by_operator(ours[0].host, consul_client), Ok(()));
 }
