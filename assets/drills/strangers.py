@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from lab.hosts import address
 from lab.launcher import Settings, wait_for
 
-from .cluster import CLIENT, OPERATOR, SERVERS, Cluster, Maker
+from .cluster import CLIENT, OPERATOR, SERVERS, TOKEN, Cluster, Maker
 
 HOST = OPERATOR
 CONSUL_CLIENT = "n6"
@@ -90,14 +90,24 @@ class Drill:
             wait_for("Consul's client joins", lambda: cluster.ask(f"catalog/node/{CONSUL_CLIENT}"), every_s=0.1)
         cluster.write(pause=0.1)
 
+    def form_own_cluster(self, settings: Settings) -> None:
+        """A server without data would become a member of the cluster that it joins, even with `bootstrap`."""
+        cluster = self.cluster
+        cluster.configure(HOST, settings | {"retry_join": None, "acl": {"tokens": {"master": TOKEN}}})
+        cluster.start(HOST, agent=self.programs[self.stranger.program])
+        wait_for("the stranger takes a write", lambda: cluster.ask("kv/own", HOST, 1), LIMIT_S, 0.1)
+        cluster.stop(HOST)
+
     def start_stranger(self, name: str) -> None:
         cluster = self.cluster
         shutil.rmtree(cluster.directory / HOST, ignore_errors=True)
-        cluster.log_file(HOST).write_text("")
         settings: Settings = {"server": True, "node_name": name, "retry_join": [address(self.stranger.joins)]}
         settings |= {"data_dir": None} if self.stranger.is_dev else {"bootstrap": True}
         if self.stranger.has_our_node_id:
             settings["node_id"] = (cluster.directory / "n2/node-id").read_text().strip()
+        if not self.stranger.is_dev:
+            self.form_own_cluster(settings)
+        cluster.log_file(HOST).write_text("")
         cluster.configure(HOST, settings)
         flags = ["-dev"] if self.stranger.is_dev else []
         cluster.start_agent(HOST, self.programs[self.stranger.program], *flags, wrapper=cluster.lab.command(HOST, []))
