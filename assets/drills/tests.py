@@ -103,6 +103,11 @@ class Judging(unittest.TestCase):
         for host, code, expected in ("x1", 1, "a copy stops"), ("s1", 1, "exit"), ("x1", -6, "crash"):
             self.assertEqual(verdicts(record(cloned, exits=[Exit(host, code, "is a copy")])), [expected])
 
+    def test_excused_exit_of_a_member_explains_its_missed_goals(self) -> None:
+        changed = f"{THREE}; stop s1; new-id s1; start s1; await"
+        ours = record(changed, None, exits=[Exit("s1", 1, "give it -node-id=1")])
+        self.assertEqual(verdicts(ours, record(changed)), ["data stays with its node ID"])
+
     def test_compat_gives_each_reason(self) -> None:
         compat = (pages.DOCS / "compat.md").read_text()
         for reason in REASONS:

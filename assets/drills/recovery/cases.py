@@ -28,6 +28,7 @@ CASES = {
     "two-wiped-servers": f"{THREE}; kill s1 s2; wipe s1 s2; start s1 s2; await stale",
     "older-survivor": "form s1 s2 s3 s4 s5 c1; stop s5; wait 3; kill s1 s2 s3; start s5; await stale",
     "ctrl-c": f"{THREE}; interrupt s1; interrupt s2; interrupt s3; start s1 s2 s3; await",
+    "ctrl-c-in-federation": f"{THREE} t1 d1; interrupt s1 s2 s3; wait 15; start s1 s2 s3; await",
     "firewall": f"{THREE} firewall; lock c1; " + "freeze c1; wait 2; thaw c1; wait 3; " * 3 + "await lock",
     "laptop-at-client": f"{THREE}; dev x1; wait 5; join-once x1 c1; wait 3; {OUTAGES}",
     "laptop-at-server": f"{THREE}; dev x1; wait 5; join-once x1 s1; wait 3; {OUTAGES}",

@@ -236,10 +236,11 @@ def draw(seed: int, pause_max_s: float) -> Steps:
     return tuple(operator.steps)
 
 
-def without_hosts(steps: Steps, letters: str) -> Iterator[Step]:
+def without_hosts(steps: Sequence[Step], gone: Sequence[str]) -> Iterator[Step]:
     for step in steps:
-        gone = [it for it in step.hosts if it[0] in letters]
-        yield Step(step.verb, tuple(it for it in step.words if it not in gone))
+        words = tuple(it for it in step.words if it not in gone)
+        if words or not step.words:
+            yield Step(step.verb, words)
 
 
 def candidates(steps: Steps) -> Iterator[Steps]:
@@ -248,13 +249,16 @@ def candidates(steps: Steps) -> Iterator[Steps]:
     for end in reversed(ends):
         yield (first, *middle[end:], last)
     yield (first, *(it for it in middle if it.verb != "wait"), last)
-    near = [it for it in without_hosts(steps, "td") if it.verb != "join-wan"]
-    yield tuple(it for it in near if it.words or it.verb == "await")
+    agents = after(steps).agents.values()
+    far = hosts_of(it for it in agents if it.datacenter == SECONDARY)
+    yield tuple(it for it in without_hosts(steps, far) if it.verb != "join-wan")
     for option in sorted(set(first.words) - set(first.hosts)):
         yield (Step("form", tuple(it for it in first.words if it != option)), *middle, last)
     for at, step in enumerate(steps):
         if step.verb == "wait" and float(step.words[0]) > 2:
             yield (*steps[:at], *parse("wait 2"), *steps[at + 1 :])
+    for agent in agents:
+        yield (first, *without_hosts(middle, [agent.host]), last)
     for fewer in without_spans(middle):
         yield (first, *fewer, last)
 

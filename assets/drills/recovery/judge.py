@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
 
-from .model import Agent, Steps, after
+from .model import Agent, Step, Steps, after, hosts_of
 
 # Both programs wait for random timers of gossip, elections and retries, and share a busy machine.
 TOLERANCE_S = 10
@@ -72,6 +72,11 @@ class Reason:
     advice: str
 
 
+def last_procedure(steps: Steps) -> list[Step]:
+    """Returns the steps since the cluster was last whole."""
+    return list(takewhile(lambda step: str(step) != "await", reversed(steps[:-1])))
+
+
 def needs_wiped_server(voters: Sequence[Agent]) -> bool:
     with_state = sum(it.has_state and it.is_reachable for it in voters)
     return 2 * with_state <= len(voters) and not all(it.has_state for it in voters)
@@ -88,8 +93,7 @@ def has_too_few_voters_with_state(steps: Steps, finding: Finding) -> bool:
 
 def has_former_server_running(steps: Steps, _finding: Finding) -> bool:
     """The server has run since the restore, so the clients still have a server of their own cluster."""
-    since_await = takewhile(lambda step: str(step) != "await", reversed(steps[:-1]))
-    has_new_servers = any(step.verb in ("restore", "rebuild") for step in since_await)
+    has_new_servers = any(step.verb in ("restore", "rebuild") for step in last_procedure(steps))
     formers = [it for it in after(steps).agents.values() if not it.is_member and not it.is_stranger]
     return has_new_servers and any(it.is_reachable for it in formers)
 
@@ -98,6 +102,15 @@ def is_the_copy(steps: Steps, finding: Finding) -> bool:
     host = finding.subject
     verbs = {step.verb for step in steps if host in step.hosts}
     return host.startswith("x") and "copy" in verbs and "peers" not in verbs
+
+
+def has_new_node_id(steps: Steps, finding: Finding) -> bool:
+    return any(step.verb == "new-id" for step in last_procedure(steps)) and finding.subject[0] in "st"
+
+
+def has_rolled_back_server(steps: Steps, _finding: Finding) -> bool:
+    rolled_back = [host for step in last_procedure(steps) if step.verb == "roll-back" for host in step.hosts]
+    return any(host[0] in "st" for host in rolled_back)
 
 
 REASONS = [
@@ -112,8 +125,8 @@ REASONS = [
         "a client stays with a cluster that answers",
         "slow",
         has_former_server_running,
-        "a server of another cluster joins",
-        r"another cluster",
+        "new servers join a client while its old servers answer",
+        r"stop all servers of the old one",
     ),
     Reason(
         "a copy stops",
@@ -121,6 +134,20 @@ REASONS = [
         is_the_copy,
         "a copy of a server starts with the same node ID",
         r"copy",
+    ),
+    Reason(
+        "data stays with its node ID",
+        "exit",
+        has_new_node_id,
+        "a server with Raft data starts with another node ID",
+        r"give it -node-id",
+    ),
+    Reason(
+        "an older image has outvoted the newer log",
+        "exit",
+        has_rolled_back_server,
+        "a server returns with an older image of its data",
+        r"diverged.*move its data directory aside",
     ),
 ]
 
@@ -140,7 +167,10 @@ def harms(ours: Record) -> Iterator[Finding]:
 
 def delays(ours: Record, theirs: Record | None, must_recover: bool) -> Iterator[Finding]:
     references = {it.position: it.seconds for it in theirs.checkpoints} if theirs else {}
-    for checkpoint in ours.checkpoints:
+    members = hosts_of(after(ours.steps).members())
+    has_lost_member = any(it.host in members for it in ours.exits)
+    # The exit of a member ends the run, and explains the goals that it misses.
+    for checkpoint in ours.checkpoints[:-1] if has_lost_member else ours.checkpoints:
         for goal, seconds in checkpoint.seconds.items():
             reference = references.get(checkpoint.position, {}).get(goal)
             if seconds is None:
@@ -161,12 +191,12 @@ def duration(seconds: float | None) -> str:
 
 def with_reason(finding: Finding, ours: Record) -> Finding:
     steps = ours.steps[: finding.position]
-    for reason in REASONS:
-        if reason.kind == finding.kind and reason.applies(steps, finding):
-            said = finding.text if finding.kind == "exit" else ours.said
-            if re.search(reason.advice, said):
-                return replace(finding, reason=reason.name)
-            return replace(finding, kind="no advice", text=f"{finding.text}; {reason.name}, but no log says what to do")
+    said = finding.text if finding.kind == "exit" else ours.said
+    reasons = [it for it in REASONS if it.kind == finding.kind and it.applies(steps, finding)]
+    if advised := [it for it in reasons if re.search(it.advice, said)]:
+        return replace(finding, reason=advised[0].name)
+    if reasons:
+        return replace(finding, kind="no advice", text=f"{finding.text}; {reasons[0].name}, but no log says what to do")
     return finding
 
 
