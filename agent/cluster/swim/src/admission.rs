@@ -216,7 +216,9 @@ impl Swim {
     pub(super) fn reject(&mut self, now: Moment, alive: &Alive<'_>, rejection: &Rejection, out: &mut Output) {
         self.counters.members_rejected += 1;
         let stranger = match rejection {
-            Rejection::OtherCluster(stranger) => Some(stranger.to_string()),
+            // The other side has the next step in the error of its join. A client's users may have no other hint.
+            Rejection::OtherCluster(stranger) if stranger.is_refused_in_outage => Some(stranger.to_string()),
+            Rejection::OtherCluster(stranger) => Some(stranger.server.cluster.to_string()),
             // Until this server has a cluster, gossip may still list the servers that it replaces.
             Rejection::ForeignServer { .. } if self.clusters.own.is_some() => Some(Cluster::Consul.to_string()),
             _ => None,

@@ -345,7 +345,6 @@ pub enum LogEvent {
     Stranger {
         name: Name,
         address: SocketAddr,
-        /// With the next step.
         reason: String,
     },
     /// The admission policy keeps this member out of the pool.

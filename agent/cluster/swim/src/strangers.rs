@@ -45,7 +45,7 @@ pub struct Server {
 pub struct Stranger {
     pub server: Server,
     /// It is a rival of this client's cluster, of which no server runs.
-    is_refused_in_outage: bool,
+    pub(super) is_refused_in_outage: bool,
 }
 
 #[derive(Debug, Default)]
