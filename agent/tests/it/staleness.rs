@@ -46,7 +46,9 @@ fn join_flag(server: &Agent) -> String {
 }
 
 fn wait_for_voters(server: &Agent, count: usize) {
-    eventually("the voters", || server.get("/v1/status/peers").body, |it| it.matches(":8300").count() == count);
+    // `/v1/status/peers` lists learners too.
+    let configuration = || server.get(&format!("/v1/operator/raft/configuration?{ROOT}")).body;
+    eventually("the voters", configuration, |it| it.matches(r#""Voter":true"#).count() == count);
 }
 
 fn register(server: &Agent, status: &str) {
@@ -284,6 +286,8 @@ fn without_a_quorum_a_client_stays_with_the_newest_survivor() {
     // States of about the same age count as equal.
     throughout(Duration::from_secs(3), "the old status", || newest.get(&stale), is_empty);
     register(&newest, "passing");
+    // The commit index reaches the disk with the next entry.
+    put(&newest, "kv/next", &json!(1));
     // Or it would pass its log on to the older server.
     newest.stop(Signal::KILL);
     drop((second, third, fourth));

@@ -33,6 +33,11 @@ fn cluster_id(dir: &TempDir) -> String {
     eventually("the cluster ID", || fs::read_to_string(dir.path().join("data/cluster-id")), Result::is_ok).unwrap()
 }
 
+#[track_caller]
+fn wait_for_id(server: &Agent) {
+    eventually("the cluster ID", || server.log(), |log| log.contains("this agent belongs to a cluster"));
+}
+
 fn join_status(at: &Agent, to: &Agent) -> u16 {
     at.put(&format!("/v1/agent/join/{}", to.address), "").status
 }
@@ -67,10 +72,10 @@ fn running_dev_agents_become_one_cluster_unless_both_hold_data() {
     for flags in ["-dev", "-dev -data-dir"] {
         let [(a, _a), (b, _b), (c, _c), (d, _d)] =
             ["a", "b", "c", "d"].map(|name| start(&format!("-node={name} {flags}")));
+        [&a, &b, &c, &d].into_iter().for_each(wait_for_id);
         write(&a, "first", 1);
         write(&d, "other", 1);
         for (agent, service) in [(&b, r#"{"Name": "at-b"}"#), (&c, r#"{"Name": "at-c"}"#)] {
-            agent.wait_for_leader();
             assert_eq!(agent.put("/v1/agent/service/register", service).status, 200);
         }
         assert_eq!([join_status(&b, &a), join_status(&a, &c), join_status(&d, &a)], [200, 200, 500], "{flags}");
@@ -106,9 +111,9 @@ fn a_wiped_server_with_bootstrap_returns_to_its_cluster() {
 #[test]
 fn a_client_moves_to_a_restored_server_with_one_join_when_its_own_is_silent() {
     let (old, _old_dir) = start("-node=a -server -bootstrap");
-    let (client, _client_dir) = start(&format!("-node=client -join={}", old.address));
-    write(&client, "old", 1);
-    let (new, _new_dir) = start("-node=a -server -bootstrap");
+    let (client, client_dir) = start(&format!("-node=client -join={}", old.address));
+    let (new, new_dir) = start("-node=a -server -bootstrap");
+    assert_ne!(cluster_id(&client_dir), cluster_id(&new_dir));
     write(&new, "new", 1);
     let refusal = new.put(&format!("/v1/agent/join/{}", client.address), "");
     assert!(refusal.status == 500 && refusal.body.contains("stop all servers of the old one"), "{}", refusal.body);
@@ -124,6 +129,7 @@ fn a_client_moves_to_a_restored_server_with_one_join_when_its_own_is_silent() {
 fn a_client_that_is_pointed_at_another_cluster_joins_it() {
     let (first, _first_dir) = start("-node=a -server -bootstrap");
     let (second, _second_dir) = start("-node=b -server -bootstrap");
+    wait_for_id(&second);
     write(&second, "second", 1);
     let (mut client, dir) = start(&format!("-node=client -join={}", first.address));
     cluster_id(&dir);
@@ -190,7 +196,7 @@ fn servers_and_clients_shut_strangers_out_and_both_sides_keep_their_keys() {
             // A new server that is told to join at its start becomes a member.
             let join = if flags == "-dev" { format!(" -join={}", target.address) } else { String::new() };
             let (stranger, _dir) = start(&format!("-node={name} {flags}{join}"));
-            stranger.wait_for_leader();
+            wait_for_id(&stranger);
             write(&stranger, "theirs", 1);
             assert_eq!(join_status(&stranger, target), 500);
             wait_until_shut_out(target, &name.replace("n1", &format!("n1@{}", stranger.address)));
