@@ -12,6 +12,8 @@ use shared_events::MemberState;
 use shared_events::consul_server::{ConsulServer, DEV_TAG};
 use tokio_util::sync::CancellationToken;
 
+use super::servers::live_servers;
+
 /// Covers agents that are started together. Requests wait for a leader for longer than this.
 const SEARCH_TIME: Duration = Duration::from_secs(4);
 
@@ -65,10 +67,11 @@ impl ClusterSearch {
             }
         };
         let _ = tokio::time::timeout(SEARCH_TIME, is_conclusive).await;
+        let listed = || live_servers(&self.lan.members().borrow());
         if self.is_dev {
             // Fails only when the agent stops.
             let _ = self.lan.members().wait_for(|members| !members.iter().any(|it| self.precedes_this_dev(it))).await;
-        } else if let Some(server) = self.bootstrap.find_server_with_state().await {
+        } else if let Some(server) = self.bootstrap.find_server_with_state(listed).await {
             tracing::info!(target: "agent.server", server, "another server has Raft state: this one waits to be added by its leader");
             // The other server may stop for a recovery, and an empty cluster would then get its clients.
             std::future::pending::<()>().await;

@@ -57,7 +57,7 @@ pub(super) fn watch_servers(
     mut members: watch::Receiver<Arc<Vec<MemberState>>>,
     tasks: &Tasks,
 ) -> watch::Receiver<Arc<Vec<GossipServer>>> {
-    let look = |members: &[MemberState]| Arc::new(servers(members).values().filter_map(as_seen).collect::<Vec<_>>());
+    let look = |members: &[MemberState]| Arc::new(live_servers(members));
     let (tx, rx) = watch::channel(look(&members.borrow_and_update()));
     let end = tasks.token();
     tasks.spawn("raft servers", async move {
@@ -74,6 +74,10 @@ pub(super) fn watch_servers(
         .await;
     });
     rx
+}
+
+pub(super) fn live_servers(members: &[MemberState]) -> Vec<GossipServer> {
+    servers(members).values().filter_map(as_seen).collect()
 }
 
 /// None if a required tag of a server is missing.

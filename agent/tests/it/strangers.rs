@@ -158,7 +158,8 @@ fn copies_that_are_recovered_at_new_addresses_are_a_cluster_of_their_own() {
     cluster.servers.iter_mut().for_each(Agent::start_again);
     let staging = copies.iter().enumerate().map(|(at, (dir, address, _))| {
         let data = format!("-data-dir={}", dir.path().join("data").display());
-        Agent::launch_at(address.clone(), None, dir.path(), &["-server", &format!("-node=staging{at}"), &data])
+        let join = format!("-retry-join={}", copies[0].1);
+        Agent::launch_at(address.clone(), None, dir.path(), &["-server", &format!("-node=staging{at}"), &data, &join])
     });
     let staging: Vec<Agent> = staging.collect();
     write(&staging[0], "staging", 5);

@@ -143,10 +143,11 @@ impl BootstrapCoordinator {
     }
 
     /// Returns the name of another server in the pool that answers that it has Raft state. Asks again until each server
-    /// that gossip lists with a cluster has answered or failed.
-    pub async fn find_server_with_state(&self) -> Option<String> {
+    /// that gossip lists with a cluster has answered or failed. `listed` returns them as they are now; this coordinator's
+    /// own list follows a join a moment later.
+    pub async fn find_server_with_state(&self, listed: impl Fn() -> Vec<GossipServer>) -> Option<String> {
         loop {
-            let alive = Arc::clone(&self.members.borrow());
+            let alive = listed();
             let others = alive.iter().filter(|server| server.id != self.own.id && server.may_have_cluster);
             let founder = |it: &GossipServer| (it.id, Founder { name: it.name.clone(), address: it.address.clone() });
             match self.check_founders_are_new(&others.map(founder).collect()).await {
