@@ -92,7 +92,9 @@ impl Swim {
             return;
         }
         let (own, others): (Vec<_>, Vec<_>) = liveness.running.iter().partition(|server| self.is_own(server));
-        if own.len() > self.remaining_own_servers().count() / 2 {
+        // A renamed server stays listed as failed under its former name.
+        let node_ids: BTreeSet<&str> = self.remaining_own_servers().map(|server| &*server.node_id).collect();
+        if own.len() > node_ids.len() / 2 {
             others.iter().for_each(|other| self.add_rival(&other.cluster));
         }
         // A server may have been listed since the check began.

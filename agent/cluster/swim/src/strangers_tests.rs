@@ -22,7 +22,7 @@ const OURS: &str = "impl=quorate cluster=ours";
 const OTHER: &str = "impl=quorate cluster=other";
 
 fn config(host: u8, tags: &str) -> Config {
-    let tags = format!("role=consul dc=dc1 port=8300 vsn=2 build=1.8.7: {tags}");
+    let tags = format!("role=consul dc=dc1 port=8300 vsn=2 build=1.8.7: id=id-{host} {tags}");
     let pair = |text: &str| text.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()));
     Config {
         pool: Pool::Lan,

@@ -335,3 +335,19 @@ fn a_server_refuses_a_pool_whose_servers_are_only_out_of_its_reach() {
     datacenter.run(MOVED_WITHIN);
     assert_eq!(datacenter.join_by_operator(ours[0].host, consul_client), Ok(()));
 }
+
+#[test]
+fn a_renamed_server_counts_once_for_the_majority() {
+    let (mut datacenter, old) = Datacenter::with_cluster(1, "own", 1);
+    datacenter.stop(old[0].host, Stop::Kill);
+    datacenter.run(seconds(30));
+    let renamed = [Server { name: "renamed".to_owned(), ..old[0].clone() }];
+    datacenter.bring_back(&renamed);
+    datacenter.run(NOTICED_WITHIN);
+    let staging = datacenter.new_servers("staging", 1);
+    datacenter.start_servers(&staging);
+    assert!(datacenter.join_by_operator(staging[0].host, 0).is_err());
+    datacenter.stop(renamed[0].host, Stop::Kill);
+    datacenter.run(seconds(30));
+    assert_eq!(datacenter.violation, None);
+}
