@@ -21,7 +21,7 @@ use super::start_context::StartContext;
 const MERGE_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct DevMerge {
-    /// Of the other agent.
+    /// The gossip address of the other agent.
     pub address: String,
     /// None if the operator has asked the other agent.
     pub answer: Option<oneshot::Sender<Result<(), Refused>>>,

@@ -51,7 +51,7 @@ pub(super) enum Deferred {
 pub(super) struct Liveness {
     pub(super) running: Vec<Server>,
     pub(super) gone: Vec<Server>,
-    /// Those of `gone` that have given no sign at all. They may only be out of this agent's reach.
+    /// The servers in `gone` that have given no sign at all. They may only be out of reach.
     pub(super) silent: Vec<Server>,
 }
 
