@@ -117,7 +117,7 @@ fn another_pool_is_refused_and_a_stranger_in_ours_is_left_out() {
             assert!(!agent.accepts(&[(8, CLIENT), (9, stranger)]), "{own}: {stranger}");
             assert!(agent.accepts(&[(1, OURS), (3, CLIENT), (9, stranger)]));
             assert_eq!(agent.hosts(), "0123");
-            assert!(agent.swim.stats().counters.strangers_refused >= 2);
+            assert_eq!(agent.swim.stats().counters.strangers_refused, 2);
         }
     }
 }
