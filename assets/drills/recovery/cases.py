@@ -8,6 +8,11 @@ OUTAGES = "; ".join(
     f"{down} s1 s2 s3; wait {seconds}; {up} s1 s2 s3; await"
     for down, seconds, up in [("stop", 0, "start"), ("kill", 15, "start"), ("silence", 20, "connect")]
 )
+# The former servers run beside their successors, which are then all stopped.
+FORMERS_RETURN = (
+    f"{THREE} fixed-ids; save s1; silence s1 s2 s3; restore s4 s5 s6; join s4 c1; await; connect s1 s2 s3; wait 15; "
+    "stop s4 s5 s6"
+)
 
 CASES = {
     "silent-servers": f"{THREE}; save s1; silence s1 s2 s3; restore s4 s5 s6; join s4 c1; await",
@@ -24,6 +29,8 @@ CASES = {
     "dev-as-in-the-image": "dev-image x1; dev-image x2 x1; await merged",
     "dev-joined-later": "dev x1; dev x2; wait 5; join-once x2 x1; await merged",
     "wiped-voter": f"{THREE} fixed-ids; stop s3; wait 2; stop s1 s2; wipe s1; start s1 s3; wait 1; start s2; await",
+    "wiped-beside-formers": f"{FORMERS_RETURN}; wipe s5; start s4 s5 s6; await",
+    "wiped-first-beside-formers": f"{FORMERS_RETURN}; wipe s5; start s5; wait 45; start s4 s6; await",
     "staging-from-images": f"{THREE}; {STAGING}; wait 15; {RESTART_IN_TURN}",
     "two-wiped-servers": f"{THREE}; kill s1 s2; wipe s1 s2; start s1 s2; await stale",
     "older-survivor": "form s1 s2 s3 s4 s5 c1; stop s5; wait 3; kill s1 s2 s3; start s5; await stale",

@@ -105,13 +105,16 @@ impl<'a> ServerTags<'a> {
 }
 
 /// Tags that Quorate adds to Consul's. Consul's API does not show them.
-pub const ADDED_TAGS: [&str; 6] = ["impl", "state", SNAPSHOT_TAG, CLUSTER_TAG, DEV_TAG, MOVED_TO_TAG];
+pub const ADDED_TAGS: [&str; 7] = ["impl", "state", SNAPSHOT_TAG, CLUSTER_TAG, DEV_TAG, JOINS_TAG, MOVED_TO_TAG];
 
 /// The ID of a server's cluster. It is empty on a new server, and missing on servers before 0.4.0.
 pub const CLUSTER_TAG: &str = "cluster";
 
 /// The value of [`CLUSTER_TAG`] on a server that has started with state, but without an ID.
 pub const UNASSIGNED_CLUSTER: &str = "unassigned";
+
+/// The ID of the cluster at the join addresses of a server without state. No other cluster adds that server.
+pub const JOINS_TAG: &str = "joins";
 
 /// The cluster that an operator's join has moved a client to.
 pub const MOVED_TO_TAG: &str = "moved_to";

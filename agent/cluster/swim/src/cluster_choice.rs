@@ -149,7 +149,7 @@ impl Swim {
 }
 
 /// The cluster with the most of these servers. A client does not belong to servers that have no cluster ID.
-fn largest_cluster<'a>(servers: impl Iterator<Item = &'a Server>) -> Option<Cluster> {
+pub(super) fn largest_cluster<'a>(servers: impl Iterator<Item = &'a Server>) -> Option<Cluster> {
     let mut sizes = BTreeMap::<&Cluster, usize>::new();
     for server in servers.filter(|server| matches!(server.cluster, Cluster::Consul | Cluster::Id(_))) {
         *sizes.entry(&server.cluster).or_default() += 1;

@@ -21,6 +21,7 @@ mod indirect_probe;
 mod intent;
 mod internal_query;
 mod join;
+mod join_targets;
 pub mod key_query;
 mod lamport;
 mod leave;
@@ -422,6 +423,7 @@ pub struct Swim {
     admission: admission::AdmissionControl,
     clusters: strangers::Clusters,
     cluster_choice: cluster_choice::ClusterChoice,
+    join_targets: join_targets::JoinTargets,
     last_review: stranger_review::LastReview,
     liveness_checks: liveness_check::LivenessChecks,
     /// The origin of the current input.
@@ -500,6 +502,7 @@ impl Swim {
             admission: admission::AdmissionControl::default(),
             clusters: strangers::Clusters::default(),
             cluster_choice: cluster_choice::ClusterChoice::default(),
+            join_targets: join_targets::JoinTargets::default(),
             last_review: stranger_review::LastReview::default(),
             liveness_checks: liveness_check::LivenessChecks::default(),
             source: Source::Own,
@@ -589,6 +592,7 @@ impl Swim {
             }
         }
         self.review_servers(now, out);
+        self.announce_target_cluster(out);
         self.schedule_timers(now, out);
     }
 

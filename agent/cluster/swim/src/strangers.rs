@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
-use shared_events::consul_server::{CLUSTER_TAG, DEV_TAG, ServerTags, UNASSIGNED_CLUSTER};
+use shared_events::consul_server::{CLUSTER_TAG, DEV_TAG, JOINS_TAG, ServerTags, UNASSIGNED_CLUSTER};
 use shared_events::{MemberEvent, MemberStatus, Pool};
 use shared_time::Moment;
 
@@ -93,6 +93,7 @@ impl Swim {
     /// Announces the cluster ID of this server.
     pub(super) fn announce_cluster(&mut self, id: String, out: &mut Output) {
         self.clusters.own = Some(Cluster::Id(id.clone()));
+        self.config.tags.remove(JOINS_TAG);
         self.announce_tag(CLUSTER_TAG, id, out);
     }
 
@@ -272,7 +273,7 @@ impl Swim {
     }
 
     /// Whether the server is of our cluster, or of one that this agent may become part of.
-    fn may_join(&self, server: &Server) -> bool {
+    pub(super) fn may_join(&self, server: &Server) -> bool {
         match &self.clusters.own {
             Some(own) => *own == server.cluster,
             // As a voter, a laptop would put the quorum of a durable cluster at risk.

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use shared_events::Pool;
+use shared_events::consul_server::JOINS_TAG;
 use shared_time::Moment;
 
 use crate::admission::AdmissionPolicy;
@@ -11,7 +12,7 @@ use crate::codec::{Alive, Message, State};
 use crate::member::to_meta;
 use crate::stream::{self, StreamMessage};
 use crate::timing::Timing;
-use crate::{Config, Input, LogEvent, Notice, Operation, Output, Swim, VERSIONS};
+use crate::{Config, Dial, Input, LogEvent, Notice, Operation, Output, Swim, VERSIONS};
 
 const CLIENT: &str = "role=node";
 const CONSUL: &str = "";
@@ -75,13 +76,15 @@ impl Agent {
         !matches!(StreamMessage::read(&out.replies[0].bytes), Ok(StreamMessage::Error(_)))
     }
 
+    /// A server whose tags end in `failed` is listed as dead.
     fn state(&mut self, pool: &[(u8, &str)]) -> Vec<u8> {
         self.incarnation += 1;
         let configs = pool.iter().map(|(host, tags)| config(*host, tags));
         let records: Vec<_> = configs.map(|it| (to_meta(&it.tags), it)).collect();
         let incarnation = self.incarnation;
-        let members = records.iter().map(|(meta, it)| {
-            (Alive { incarnation, node: &it.name, address: it.address, meta, versions: VERSIONS }, State::Alive)
+        let members = records.iter().zip(pool).map(|((meta, it), (_, tags))| {
+            let state = if tags.ends_with("failed") { State::Dead } else { State::Alive };
+            (Alive { incarnation, node: &it.name, address: it.address, meta, versions: VERSIONS }, state)
         });
         stream::decompress_message(stream::push_pull(true, members, &[])).unwrap()
     }
@@ -101,6 +104,15 @@ impl Agent {
             self.swim.handle(NOW, Input::DialAnswered { dial: dial.id, bytes: &ack }, &mut out);
         }
         out
+    }
+
+    fn begin_join(&mut self, host: u8, is_by_operator: bool) -> Dial {
+        let join = Operation::Join { id: 1, to: config(host, "").address, is_by_operator };
+        self.handle(Input::Operation(join)).dials.remove(0)
+    }
+
+    fn target_cluster(&self) -> Option<&str> {
+        self.swim.config.tags.get(JOINS_TAG).map(String::as_str)
     }
 
     fn hosts(&self) -> String {
@@ -182,11 +194,44 @@ fn a_server_joins_a_pool_that_still_lists_its_stopped_predecessors() {
 #[test]
 fn a_server_with_state_and_without_an_id_may_join_but_is_not_joined() {
     let mut server = Agent::new(OURS);
-    let join = Operation::Join { id: 1, to: config(1, "").address, is_by_operator: true };
-    let preflight = server.handle(Input::Operation(join)).dials.remove(0);
+    let preflight = server.begin_join(1, true);
     let state = server.state(&[(1, UNASSIGNED)]);
     let notices = server.handle(Input::DialAnswered { dial: preflight.id, bytes: &state }).notices;
     assert!(notices.iter().any(|notice| matches!(notice, Notice::JoinEnded { outcome: Err(_), .. })), "{notices:?}");
     assert!(server.accepts(&[(1, UNASSIGNED)]));
     assert_eq!(server.hosts(), "01");
+}
+
+#[test]
+fn a_new_server_announces_the_cluster_at_its_join_address_before_it_joins() {
+    let mut server = Agent::new(NEW);
+    let preflight = server.begin_join(1, false);
+    let state = server.state(&[(1, OURS)]);
+    server.handle(Input::DialAnswered { dial: preflight.id, bytes: &state });
+    assert_eq!(server.target_cluster(), Some("ours"));
+    server.accepts(&[(7, OTHER), (8, OTHER), (9, OTHER)]);
+    assert_eq!(server.target_cluster(), Some("ours"));
+    server.handle(Input::Operation(Operation::AnnounceCluster("ours".to_owned())));
+    assert_eq!(server.target_cluster(), None);
+}
+
+#[test]
+fn a_failed_server_at_a_join_address_counts_until_one_runs_or_an_operator_joins() {
+    let waiting = || {
+        let mut server = Agent::new(NEW);
+        server.begin_join(1, false);
+        server.begin_join(2, false);
+        server.accepts_list(&[(5, CLIENT), (1, &format!("{OURS} failed"))]);
+        server.accepts(&[(9, OTHER)]);
+        assert_eq!(server.target_cluster(), Some("ours"));
+        server
+    };
+    let mut server = waiting();
+    server.accepts(&[(2, OTHER)]);
+    assert_eq!(server.target_cluster(), Some("other"));
+    let mut server = waiting();
+    server.begin_join(5, true);
+    server.begin_join(1, false);
+    server.accepts_list(&[(5, CLIENT), (1, &format!("{OURS} failed"))]);
+    assert_eq!(server.target_cluster(), Some(""));
 }

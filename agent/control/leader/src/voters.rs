@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use shared_events::consul_server::ConsulServer;
+use shared_events::consul_server::{CLUSTER_TAG, ConsulServer, JOINS_TAG};
 use shared_events::{MemberState, MemberStatus, RaftPeer};
 use shared_time::Moment;
 
@@ -177,7 +177,7 @@ impl VoterPlanner {
                 Some(_) => {}
                 None if self.removed_by_others.contains_key(server.id) => {}
                 None if self.postponed.get(server.id).is_some_and(|at| now.since(*at) < RETRY_INTERVAL) => {}
-                None => match refusal(leader, server) {
+                None => match refusal(leader, servers, server) {
                     Some(why) => self.warn(&id, why, warnings),
                     None => return Some(Change::AddLearner { id, name, address }),
                 },
@@ -317,6 +317,9 @@ struct Server<'a> {
     is_bootstrap: bool,
     is_quorate: bool,
     state_format: u32,
+    cluster: Option<&'a str>,
+    /// The cluster at the join addresses of a server that has none.
+    joins: Option<&'a str>,
     /// The name of the member that holds this ID in the Raft configuration, if that is another one.
     duplicate_of: Option<&'a str>,
 }
@@ -331,6 +334,7 @@ impl<'a> Server<'a> {
         }
         let configured = leader.peers.iter().find(|peer| peer.id == tags.id).map_or("", |peer| &peer.address);
         let holder = server_of(members, tags.id, configured).map(|holder| &*holder.member.name);
+        let tag = |name| member.tags.get(name).map(String::as_str).filter(|value| !value.is_empty());
         Some(Self {
             id: tags.id,
             name: &member.name,
@@ -341,13 +345,15 @@ impl<'a> Server<'a> {
             is_bootstrap: tags.is_bootstrap,
             is_quorate: tags.is_quorate,
             state_format: tags.state_format,
+            cluster: tag(CLUSTER_TAG),
+            joins: tag(JOINS_TAG),
             duplicate_of: holder.filter(|holder| *holder != member.name),
         })
     }
 }
 
 /// Why a server must not be added, if so.
-fn refusal(leader: &LeaderView<'_>, server: &Server<'_>) -> Option<String> {
+fn refusal(leader: &LeaderView<'_>, servers: &[Server<'_>], server: &Server<'_>) -> Option<String> {
     let name = server.name;
     if !server.is_quorate {
         return Some(format!(
@@ -358,6 +364,15 @@ fn refusal(leader: &LeaderView<'_>, server: &Server<'_>) -> Option<String> {
         return Some(format!(
             "not adding {name} to Raft: it runs an earlier version, which cannot read the state of this cluster; \
              upgrade {name}"
+        ));
+    }
+    let own_cluster = servers.iter().find(|own| own.id == leader.server_id).and_then(|own| own.cluster);
+    if let (Some(own), Some(other)) = (own_cluster, server.joins)
+        && own != other
+    {
+        return Some(format!(
+            "not adding {name} to Raft: its join addresses belong to the cluster {other}; to add it to this one, run \
+             the command join between {name} and this server"
         ));
     }
     let both = leader.bootstrap && server.is_bootstrap;

@@ -274,6 +274,21 @@ fn hashicorps_servers_and_a_second_bootstrap_server_are_refused() {
 }
 
 #[test]
+fn a_new_server_is_refused_while_its_join_addresses_belong_to_another_cluster() {
+    for later in ["ours", ""] {
+        let mut world = World::of(&[1]);
+        world.members[0].tags.insert(CLUSTER_TAG.into(), "ours".into());
+        world.members.push(member(2, MemberStatus::Alive));
+        world.members[1].tags.insert(JOINS_TAG.into(), "other".into());
+        let plan = world.plan(0);
+        assert_eq!(plan.change, None);
+        assert!(plan.warnings[0].contains("join between n2 and this server"), "{:?}", plan.warnings);
+        world.members[1].tags.insert(JOINS_TAG.into(), later.into());
+        world.check(1, Some(Change::AddLearner { id: id(2), name: "n2".into(), address: "10.0.0.2:8300".into() }));
+    }
+}
+
+#[test]
 fn a_server_that_cannot_read_the_state_is_refused_until_it_is_upgraded() {
     let mut world = World::of(&[1]);
     world.state_format = 2;
