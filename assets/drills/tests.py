@@ -17,9 +17,9 @@ RESTART = f"{THREE}; kill s1; start s1; await"
 DRAWN = [draw(seed, 150) for seed in range(100)]
 
 
-def record(text: str, seconds: float | None = 1, **more: Any) -> Record:
+def record(text: str, seconds: float | None = 1, voters: str = "s1 s2 s3", **more: Any) -> Record:
     steps = parse(text)
-    return Record(steps, [Checkpoint({"clients": seconds}, len(steps))], **more)
+    return Record(steps, [Checkpoint({"clients": seconds}, len(steps), [voters.split()])], **more)
 
 
 def verdicts(ours: Record, theirs: Record | None = None, must_recover: bool = False) -> list[str]:
@@ -92,9 +92,8 @@ class Judging(unittest.TestCase):
         advice = "recover with raft/peers.json"
         self.assertEqual(verdicts(record(wiped, None, said=advice), record(wiped)), ["wiped voters do not vote"])
         self.assertEqual(verdicts(record(wiped, None), record(wiped)), ["no advice"])
-        left = f"{THREE}; interrupt s2; kill s1; wipe s1; start s1 s2; await"
-        self.assertEqual(verdicts(record(left, None, said=advice), record(left)), ["wiped voters do not vote"])
-        one = left.replace("interrupt", "stop")
+        one = f"{THREE}; stop s2; kill s1; wipe s1; start s1 s2; await"
+        self.assertEqual(verdicts(record(one, None, "s1 s3", said=advice), record(one)), ["wiped voters do not vote"])
         self.assertEqual(verdicts(record(one, None, said=advice), record(one)), ["slow"])
         self.assertEqual(verdicts(record(RESTART, None, said=advice), record(RESTART)), ["slow"])
 

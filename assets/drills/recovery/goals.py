@@ -34,8 +34,7 @@ def replicate(site: Site, hosts: list[str], mark: int) -> bool:
     """A write at the first server reaches all, and all vote."""
     if not hosts or not site.value(hosts[0], "kv/mark", str(mark)):
         return False
-    raft = site.value(hosts[0], "operator/raft/configuration") or {"Servers": []}
-    voters = {site.host_at(it["Address"]) for it in raft["Servers"] if it["Voter"]}
+    voters = set(site.voters(hosts[0]))
     return voters.issuperset(hosts) and all(site.value(it, "kv/mark?stale&raw") == mark for it in hosts)
 
 

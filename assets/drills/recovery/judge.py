@@ -19,6 +19,8 @@ class Checkpoint:
     seconds: dict[str, float | None]
     # The number of steps up to and including the `await`.
     position: int
+    # After a missed goal, the voters in the Raft configuration of each server that answers.
+    configurations: Sequence[Sequence[str]] = ()
 
 
 @dataclass(frozen=True)
@@ -58,6 +60,7 @@ class Finding:
     position: int
     # The name of a `Reason` that excuses it.
     reason: str = ""
+    configurations: Sequence[Sequence[str]] = ()
 
 
 @dataclass(frozen=True)
@@ -83,12 +86,10 @@ def needs_wiped_server(voters: Sequence[Agent]) -> bool:
 
 
 def has_too_few_voters_with_state(steps: Steps, finding: Finding) -> bool:
+    """A server that has left, or that autopilot has removed, returns with its state but without its vote."""
     needs_quorum = finding.subject != "stale"
-    world = after(steps[:-1])
-    groups = [world.servers(it) for it in world.datacenters()]
-    # A server that has left returns with its state, but without its vote.
-    groups += [[it for it in servers if not it.may_have_left] for servers in groups]
-    return needs_quorum and any(map(needs_wiped_server, groups))
+    agents = after(steps[:-1]).agents
+    return needs_quorum and any(needs_wiped_server([agents[it] for it in hosts]) for hosts in finding.configurations)
 
 
 def has_former_server_running(steps: Steps, _finding: Finding) -> bool:
@@ -179,7 +180,7 @@ def delays(ours: Record, theirs: Record | None, must_recover: bool) -> Iterator[
                 is_late = reference is not None and seconds > reference + TOLERANCE_S
             if is_late:
                 text = f"{goal}: {duration(seconds)}" + f", Consul {duration(reference)}" * bool(references)
-                yield Finding("slow", goal, text, checkpoint.position)
+                yield Finding("slow", goal, text, checkpoint.position, configurations=checkpoint.configurations)
     is_consul_further = theirs is not None and len(theirs.steps) > len(ours.steps)
     if ours.obstacle and (must_recover or is_consul_further):
         yield Finding("obstacle", "", ours.obstacle, len(ours.steps))

@@ -61,7 +61,6 @@ class Agent:
     is_frozen: bool = False
     has_state: bool = True
     has_image: bool = False
-    may_have_left: bool = False
 
     @property
     def is_server(self) -> bool:
@@ -191,12 +190,6 @@ def start(world: World, step: Step) -> None:
             agent.joins = hosts_of(world.servers(agent.datacenter))
 
 
-def interrupt(world: World, step: Step) -> None:
-    switch("is_running", False)(world, step)
-    for agent in world.known(step.hosts):
-        agent.may_have_left = True
-
-
 def wipe(world: World, step: Step) -> None:
     for agent in world.stopped(step.hosts):
         agent.has_state = False
@@ -324,7 +317,6 @@ def await_goals(world: World, step: Step) -> None:
         # A sequence goes on only if these have the state and a vote.
         for server in filter(lambda it: it.is_reachable, world.servers()):
             server.has_state = True
-            server.may_have_left = False
 
 
 def goals_of(world: World, step: Step) -> Sequence[str]:
@@ -337,7 +329,7 @@ OPERATIONS: dict[str, Operation] = {
     "form": form,
     "start": start,
     "stop": switch("is_running", False),
-    "interrupt": interrupt,
+    "interrupt": switch("is_running", False),
     "kill": switch("is_running", False),
     "silence": switch("is_silent", True),
     "connect": switch("is_silent", False),

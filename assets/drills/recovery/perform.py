@@ -419,12 +419,18 @@ class Performance:
                 return None
             pause(POLL_S)
 
+    def configurations(self) -> list[list[str]]:
+        voters = {it.host: self.site.voters(it.host, "stale") for it in reachable(self.world.servers())}
+        self.note(f"the voters at each server: {voters}")
+        return list(voters.values())
+
     def do_await(self, step: Step, _agents: Sequence[Agent]) -> None:
         goals = goals_of(self.world, step)
         with ThreadPoolExecutor(len(goals)) as pool:
             seconds = dict(zip(goals, pool.map(self.seconds_to, goals), strict=True))
         self.note(", ".join(f"{goal}: {duration(it)}" for goal, it in seconds.items()))
-        self.record.checkpoints.append(Checkpoint(seconds, len(self.record.steps)))
+        configurations = self.configurations() if None in seconds.values() else []
+        self.record.checkpoints.append(Checkpoint(seconds, len(self.record.steps), configurations))
         self.retried_s = 0
         if seconds.get("clients") is not None:
             self.outsiders |= self.world.agents.keys() - hosts_of(self.world.members())

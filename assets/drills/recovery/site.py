@@ -115,6 +115,12 @@ class Site(Cluster):
     def leader_of(self, host: str) -> str | None:
         return self.host_at(self.value(host, "status/leader", token=""))
 
+    def voters(self, host: str, mode: str = "") -> list[str]:
+        """Returns none after an error."""
+        raft = self.value(host, f"operator/raft/configuration?{mode}") or {}
+        hosts = (self.host_at(it["Address"]) for it in raft.get("Servers") or [] if it["Voter"])
+        return list(filter(None, hosts))
+
     def resolves(self, host: str, name: str) -> bool:
         labels = b"".join(bytes([len(it)]) + it.encode() for it in name.split("."))
         query = struct.pack("!6H", 1, 0, 1, 0, 0, 0) + labels + struct.pack("!B2H", 0, 1, 1)
