@@ -455,7 +455,10 @@ impl ObserverTask {
         let lacks_quorum = self.quorum_check.lacks_quorum(now, state, followers, quorum_age, &timing.current());
         if lacks_quorum && !contact.has_stepped_down(state.term) {
             metrics::counter!("consul.raft.transition.leader_lease_timeout").increment(1);
-            tracing::warn!(target: "agent.server.raft", "failed to contact quorum of nodes, stepping down");
+            // This server goes on replicating and holds no election, so no refused vote will name the next step.
+            let next_step = "bring the missing voters back; if too few of them have their data, recover with \
+                             raft/peers.json, which raft/peers.info explains";
+            tracing::warn!(target: "agent.server.raft", next_step, "failed to contact quorum of nodes, stepping down");
         }
         contact.set_stepped_down(lacks_quorum.then_some(state.term));
     }
