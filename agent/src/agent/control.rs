@@ -37,10 +37,10 @@ pub(super) enum Refused {
     #[error(transparent)]
     Reload(#[from] ReloadError),
     #[error(
-        "neither -dev agent can give up its cluster: each has keys, sessions, queries, ACLs or other nodes; start one \
-         of them again with -join, and without its data"
+        "this -dev agent keeps its cluster, since it has keys, sessions, queries, ACLs or other nodes, and the other one \
+         has not started over to join it; start one of them again with -join, and without its data"
     )]
-    BothHoldData,
+    PeerKeepsCluster,
     #[error("this -dev server has started over, but could not join the other; its log has the reason")]
     NotJoined,
 }

@@ -42,7 +42,7 @@ impl DevMerge {
         let end = running.workers.token();
         running.workers.spawn("dev merge", async move {
             let has_joined = end.run_until_cancelled(until_peer_joins(&lan, self.address)).await;
-            let _ = answer.send(if has_joined == Some(true) { Ok(()) } else { Err(Refused::BothHoldData) });
+            let _ = answer.send(if has_joined == Some(true) { Ok(()) } else { Err(Refused::PeerKeepsCluster) });
         });
     }
 
