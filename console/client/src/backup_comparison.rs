@@ -7,7 +7,7 @@ use shared_api::catalog::{NodeService, ServiceNode};
 use shared_api::kv::KvPair;
 use shared_api::kv_history::{Action, PlannedChange, RestorePlan};
 use shared_client::Client;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::jobs::JobError;
 use crate::json;

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use console_ui::subjects::keys::restore::query::{CasWrite, Selection};
 use serde_json::{Value, json};
 use shared_client::{Client, Error};
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::jobs::JobError;
 use crate::restore::{is_refusal, path};

@@ -3,7 +3,7 @@
 use console_ui::subjects::keys::restore::query::{BulkWrite, Method, Preview, Selection};
 use shared_api::kv_history::{HISTORY_PATH, History, RESTORE_PATH, RestorePlan, View};
 use shared_client::{Client, Error, Request};
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::jobs::JobError;
 use crate::restore::{is_refusal, path};

@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_api::address;
 use shared_client::{Client, Settings};
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::request_error::classify;
 use crate::route;

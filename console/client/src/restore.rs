@@ -4,7 +4,8 @@ use console_ui::subjects::keys::restore::query::{Method, Origin, Preview, Query,
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use shared_client::{Client, Error, Settings};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use crate::jobs::JobError;
 use crate::{backup_comparison, backup_restore, key_history};

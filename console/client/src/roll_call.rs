@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shared_api::operator::{OperatorHealth, ServerHealth};
 use shared_client::{Client, Error};
-use shared_text::t;
+use shared_i18n::t;
 use tokio::time::{Instant, sleep};
 
 use crate::REQUEST_TIMEOUT;

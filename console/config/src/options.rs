@@ -13,7 +13,7 @@ use console_ui::model::rollout::RestartOptions;
 use shared_api::address::ADDRESS_DEFAULT;
 use shared_client::Settings;
 use shared_go::flags;
-use shared_text::Language;
+use shared_i18n::Language;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Options {

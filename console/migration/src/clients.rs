@@ -11,7 +11,7 @@ use shared_api::registration::UNREGISTERED_META;
 use shared_client::Client;
 use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 use tokio::time::{Instant, sleep};
 
 use crate::Operator;

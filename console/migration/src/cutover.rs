@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use shared_cluster::mark::Mark;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use tokio::time::{Instant, sleep};
 
 use crate::error::Fault;

@@ -7,7 +7,7 @@ use console_client::jobs::JobError;
 use console_platform::executor::StartError;
 use console_rehearsal::succession::Unfit;
 use console_ui::model::rollout::PlanError;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::Program;
 

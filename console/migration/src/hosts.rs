@@ -14,8 +14,8 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 use shared_api::operator::BootstrapStatus;
 use shared_client::{Client, Settings};
+use shared_i18n::t;
 use shared_snapshot::Metadata;
-use shared_text::t;
 
 use crate::fence::RaftStats;
 use crate::journal::{Journal, Server};

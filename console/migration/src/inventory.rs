@@ -12,8 +12,8 @@ use serde::Deserialize;
 use shared_client::{Answer, Client};
 use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
+use shared_i18n::t;
 use shared_snapshot::VERIFIED_BYTES_MAX;
-use shared_text::t;
 use tokio::time::{Instant, sleep};
 
 use crate::{JournalError, Operator};

@@ -27,7 +27,7 @@ pub use error::{Error, JournalError};
 pub use options::{Command, Options, Program};
 use shared_client::{Client, Settings};
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::hosts::{Hosts, LiveHosts};
 use crate::inventory::Inventory;

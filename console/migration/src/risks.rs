@@ -8,7 +8,7 @@ use shared_api::kv_history::History;
 use shared_api::session::Session;
 use shared_client::Client;
 use shared_cluster::diagnosis::names;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::journal::Server;
 use crate::{Options, Program};

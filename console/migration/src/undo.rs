@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::error::Fault;
 use crate::hosts::Hosts;

@@ -24,7 +24,7 @@ use console_ui::model::history::{Chapter, Step};
 use console_ui::msg::Seek;
 use serde::{Deserialize, Serialize};
 use shared_client::Settings;
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 pub use reader::{OpenError, ReadError, Recording};

@@ -5,8 +5,8 @@ use console_client::member_status::ALIVE;
 use shared_api::agent::AgentMember;
 use shared_api::operator::RaftServer;
 use shared_events::consul_server::ServerTags;
+use shared_i18n::t;
 use shared_snapshot::trial::{Predecessor, Trial, expected_servers};
-use shared_text::t;
 
 use crate::findings::is_server;
 

@@ -33,7 +33,7 @@ use console_ui::msg::{DemoAction, DemoFault, FaultKind};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, getpid, getppid, kill_process};
 use shared_client::Settings;
-use shared_text::{t, translate};
+use shared_i18n::{t, translate};
 
 use self::ports::Ports;
 

@@ -31,7 +31,7 @@ use console_ui::{keymap, update, view, visit};
 use crossterm::event::{Event as Input, EventStream, KeyEvent, KeyEventKind, MouseButton, MouseEventKind};
 use futures_util::StreamExt;
 use shared_client::Settings;
-use shared_text::Language;
+use shared_i18n::Language;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -75,7 +75,7 @@ pub struct Launch {
 impl Launch {
     pub fn new(agents: Vec<Settings>, options: &Options, configuration: &Configuration) -> Self {
         let mut look = terminal::look(options.colors, options.ascii);
-        shared_text::set_language(match options.language {
+        shared_i18n::set_language(match options.language {
             _ if look.ascii => Language::English,
             Some(language) => language,
             None => terminal::language(),

@@ -24,7 +24,7 @@ use crossterm::terminal::{
 use crossterm::{execute, queue};
 use ratatui::backend::CrosstermBackend;
 use ratatui::{Frame, Terminal};
-use shared_text::Language;
+use shared_i18n::Language;
 
 /// Bytes copied to the clipboard. Terminals limit the length of OSC 52.
 const COPY_BYTES_MAX: usize = 8_192;

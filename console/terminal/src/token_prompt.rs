@@ -6,7 +6,8 @@ use console_client::secret::Secret;
 use console_ui::connection::{ConnectionError, ConnectionState};
 use console_ui::model::agent::Agent;
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 /// Longer input is no token.
 const BYTES_MAX: usize = 4_096;

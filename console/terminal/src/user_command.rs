@@ -7,7 +7,7 @@ use std::process::Command;
 use console_ui::update::user_command::{Invocation, PREFIX};
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 use shared_client::Settings;
-use shared_text::t;
+use shared_i18n::t;
 
 /// Blocks until the command ends, and returns its exit code.
 pub(crate) fn run(invocation: &Invocation, agent: Option<&Settings>) -> io::Result<i32> {

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_cluster::quorum::Verdict;
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::model::Model;

@@ -3,7 +3,7 @@
 //! Plain data. `actions` creates the requests and `client` sends them.
 
 use serde::{Deserialize, Serialize};
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::connection::{ConnectionError, Identity};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use shared_text::{fill, translate};
+use shared_i18n::{fill, translate};
 use shared_time::WallTime;
 
 /// Index of an agent in the list of addresses that the console was started with.

@@ -1,7 +1,7 @@
 //! Leaves a datacenter, and returns to it. Its [`Cluster`] is kept as over a lost connection.
 
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::model::Model;
 use crate::model::cluster::Cluster;

@@ -6,7 +6,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use shared_go::url;
-use shared_text::t;
+use shared_i18n::t;
 
 /// Addresses of one join. Their requests run at the same time.
 pub const JOIN_ADDRESSES_MAX: usize = 12;

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use shared_api::acl::{Link, Role, Token};
 use shared_api::login::BindingRule;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use crate::mark::Mark;
 use crate::wording::first_names;

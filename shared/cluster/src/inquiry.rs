@@ -1,7 +1,7 @@
 //! The questions that an operator can ask, and the one form of their answers: a summary and a list.
 
 use serde::{Deserialize, Serialize};
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::mark::Mark;
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use shared_events::{Body, LockEvent, SessionEnd, SessionEvent, SessionIdentity};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 /// Keys remembered. The one whose last change is the oldest is forgotten first.

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 use shared_events::MemberState;
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::member::{is_up, kind};

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use shared_api::health::{HealthCheck, ServiceEntry};
 use shared_api::session::Session;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use crate::health::{Health, SERVER_SERVICE};
 use crate::locks;

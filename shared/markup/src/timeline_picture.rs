@@ -4,7 +4,8 @@
 
 use maud::{Markup, html};
 use shared_cluster::timeline::{Phase, Timeline};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 const WIDTH: f64 = 1_000.0;

@@ -9,8 +9,6 @@ use memchr::memchr2_iter;
 use regex_lite::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
-use crate::t;
-
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowFilter {
     /// The text as typed.
@@ -77,7 +75,7 @@ impl RowFilter {
     pub fn parse(text: impl Into<String>) -> Self {
         let text = text.into();
         if text.len() > TEXT_MAX {
-            let error = Some(t!("the filter is longer than {limit} bytes", limit = TEXT_MAX));
+            let error = Some(format!("the filter is longer than {TEXT_MAX} bytes"));
             return Self { text, alternatives: Vec::new(), error };
         }
         let mut alternatives = Vec::new();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shared_text::t;
+use shared_i18n::t;
 use similar::{DiffTag, TextDiff};
 
 /// The work grows with the square of the changed lines. Beyond this many lines, it is limited to [`SEARCH_TIME_MAX`].

@@ -2,7 +2,8 @@
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 /// Bytes per line of a hex dump.
 const HEX_COLUMNS: usize = 16;

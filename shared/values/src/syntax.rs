@@ -1,6 +1,6 @@
 //! Notices when an edit turns valid JSON, HCL or YAML into something that is not.
 
-use shared_text::t;
+use shared_i18n::t;
 use yaml_rust2::parser::{Event, Parser};
 
 /// Whether a text is a document of one language, and else why not. A plain word or number is a document of none.

@@ -11,7 +11,7 @@ use shared_api::query;
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{Confirmation, LOSE_QUORUM};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::elements::{marked, text};
 use super::request::PageRequest;

@@ -1,7 +1,7 @@
 //! The diff of two values of a key, as a part of a page. Pure.
 
 use maud::{Markup, html};
-use shared_text::t;
+use shared_i18n::t;
 use shared_values::diff::hunks;
 use shared_values::key_value::{self, ValueFormat};
 

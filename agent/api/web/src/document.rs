@@ -5,7 +5,8 @@ use maud::{DOCTYPE, Markup, html};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording::verdict_line::{Facts, Form, Join, verdict_line};
 use shared_events::MemberStatus;
-use shared_text::{Language, format, t, with_language};
+use shared_i18n::{Language, t, with_language};
+use shared_text::format;
 
 use super::cluster::Cluster;
 use super::elements::{Age, glyph, marked, text};
@@ -185,7 +186,7 @@ fn problems(head: &Head<'_>) -> Markup {
     html! {
         div .problems {
             @for ((mark, n), one, more, link) in rows.into_iter().filter(|((_, n), ..)| *n > 0) {
-                a href=(link) { (marked(mark, &shared_text::fill(if n == 1 { one } else { more }, &[("n", &format::count(n as u64))]))) }
+                a href=(link) { (marked(mark, &shared_i18n::fill(if n == 1 { one } else { more }, &[("n", &format::count(n as u64))]))) }
             }
         }
     }

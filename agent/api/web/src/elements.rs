@@ -7,8 +7,9 @@ use agent_store::list::{HealthCounts, ListPage};
 use maud::{Markup, Render, html};
 use shared_acl::Resource;
 use shared_cluster::mark::Mark;
+use shared_i18n::t;
+use shared_text::format;
 use shared_text::row_filter::{RowFilter, TEXT_MAX};
-use shared_text::{format, t};
 use shared_time::WallTime;
 
 use super::links::{Links, ListAddress, ROWS};

@@ -1,7 +1,7 @@
 //! Why a page cannot be shown, and the words for it.
 
 use axum::http::StatusCode;
-use shared_text::t;
+use shared_i18n::t;
 
 /// Why a page cannot be shown.
 #[derive(Debug, thiserror::Error)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use agent_http::Caller;
 use axum::http::StatusCode;
 use maud::Markup;
-use shared_text::{Language, with_language};
+use shared_i18n::{Language, with_language};
 
 use super::Web;
 use super::cluster::Cluster;

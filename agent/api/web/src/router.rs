@@ -19,7 +19,7 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use percent_encoding::percent_decode_str;
 use shared_cluster::mark::Mark;
-use shared_text::{Language, t, with_language};
+use shared_i18n::{Language, t, with_language};
 use tokio::time::timeout;
 
 use super::cluster::Cluster;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use shared_cluster::inquiry::Question;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::jobs::JobError;
 

@@ -5,7 +5,7 @@ use futures_util::future::BoxFuture;
 use shared_acl::{DefaultPolicy, Permission};
 use shared_client::Client;
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::InquiryError;
 use super::grants::{Decision, Grant, Resolver, decide, parse_permission};

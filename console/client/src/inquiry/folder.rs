@@ -6,7 +6,7 @@ use shared_acl::Resource;
 use shared_api::kv::KvPair;
 use shared_client::Client;
 use shared_cluster::service_impact::Visibility;
-use shared_text::t;
+use shared_i18n::t;
 use shared_values::secret::suggests_secret;
 
 use super::InquiryError;

@@ -8,7 +8,7 @@ use shared_client::{Client, Settings};
 use shared_cluster::inquiry::{Answer, AnswerRow, Question, Subject};
 use shared_cluster::mark::Mark;
 use shared_cluster::service_impact::Visibility;
-use shared_text::t;
+use shared_i18n::t;
 use shared_values::diff;
 
 use super::folder::{self, Folder};

@@ -8,7 +8,7 @@ use shared_acl::{Authorizer, DefaultPolicy, Permission, Resource, Rules, Templat
 use shared_api::acl::{Link, NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy, Token};
 use shared_client::{Client, Error};
 use shared_cluster::dependents::ANONYMOUS;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::InquiryError;
 use super::reader::{own_datacenter, read_all};

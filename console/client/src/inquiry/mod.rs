@@ -20,7 +20,8 @@ use futures_util::{FutureExt, TryFutureExt};
 use shared_client::Client;
 use shared_cluster::inquiry::{Answer, Question};
 use shared_cluster::mark::Mark;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 pub use self::error::InquiryError;
 use crate::Contexts;

@@ -11,7 +11,7 @@ use shared_client::{Client, Error, Request};
 use shared_cluster::dependents::ANONYMOUS;
 use shared_cluster::mark::Mark;
 use shared_cluster::service_impact::Visibility;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{InquiryError, grants};
 use crate::json;

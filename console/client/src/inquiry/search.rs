@@ -3,7 +3,7 @@
 use shared_client::Client;
 use shared_cluster::inquiry::{Answer, AnswerRow, Question, Subject};
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::reader::hidden_rows;
 use super::{InquiryError, folder};

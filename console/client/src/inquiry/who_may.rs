@@ -8,7 +8,7 @@ use shared_client::{Client, Error};
 use shared_cluster::dependents::{ANONYMOUS, AclRecords, can_bind, token_label};
 use shared_cluster::inquiry::{Answer, AnswerRow, Subject};
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::grants::{Decision, Grant, Resolver, decide, parse_permission};

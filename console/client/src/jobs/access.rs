@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use shared_api::acl::Policy;
 use shared_client::Client;
 use shared_cluster::dependents::AclObject;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{CHANGE_TIMEOUT, JobError};
 

@@ -6,7 +6,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use console_platform::kill_process_group;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::Command;
 use tokio::time::timeout;

@@ -8,7 +8,7 @@ use shared_api::kv::KvPair;
 use shared_api::query::FILTERED_BY_ACLS;
 use shared_client::{Answer, Client};
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{CHANGE_TIMEOUT, JobError, one_by_one};
 use crate::backup_restore::{Interruption, Verb, apply_all};

@@ -10,7 +10,7 @@ use rand::rngs::OsRng;
 use serde_json::json;
 use shared_api::operator::KeyringResponse;
 use shared_client::Client;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::JobError;
 use crate::secret::Secret;

@@ -8,7 +8,7 @@ use console_ui::job::KeyChange;
 use serde_json::json;
 use shared_api::kv::KvPair;
 use shared_client::{Client, Request};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{JobError, create, of_file};
 

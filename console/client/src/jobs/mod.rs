@@ -21,8 +21,9 @@ pub use keyring::NewKey;
 use serde_json::{Value, json};
 use shared_client::{Client, Request, Settings};
 use shared_cluster::mark::Mark;
+use shared_i18n::t;
 use shared_snapshot::Metadata;
-use shared_text::{format, t};
+use shared_text::format;
 
 use self::exec::Input;
 use super::request_error::{classify, summary};

@@ -4,7 +4,7 @@ use shared_cluster::diagnosis::names;
 use shared_cluster::impact::{self, QuorumImpact};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::forecast::Change;
 use super::own_agent::{ADDRESS, OwnAgent};

@@ -1,6 +1,6 @@
 //! A text that goes through the operator's editor, while somebody else may change its original.
 
-use shared_text::t;
+use shared_i18n::t;
 
 /// The lines around the two texts of a conflict, as in Git.
 const MINE: &str = "<<<<<<< your text";

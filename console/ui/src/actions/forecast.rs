@@ -8,7 +8,7 @@ use shared_api::acl::Policy;
 use shared_cluster::dependents::{AclObject, Dependents};
 use shared_cluster::mark::Mark;
 use shared_cluster::service_impact::{Disruption, ServiceImpact};
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::job::KeyDeletion;

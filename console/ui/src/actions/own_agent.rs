@@ -4,7 +4,7 @@ use shared_api::address::{self, ADDRESS_DEFAULT};
 use shared_cluster::change_request::{ChangeRequest, quoted};
 use shared_cluster::mark::Mark;
 use shared_events::Pool;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{Delivery, Plan};
 use crate::change_request::{AddressProbe, ProbeResult, proxy_refusal};

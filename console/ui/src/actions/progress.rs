@@ -3,7 +3,7 @@
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
 use shared_events::Pool;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::model::Model;
 use crate::model::operation::Operation;

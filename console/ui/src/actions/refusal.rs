@@ -2,7 +2,7 @@
 
 use shared_cluster::member::status_word;
 use shared_events::MemberStatus;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::batch::PARTS_MAX;
 

@@ -4,7 +4,8 @@ use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::server::ServerRow;
 use shared_events::{MemberStatus, Pool};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::{Refusal, Title, marks};
 use crate::kind::ObjectKind;

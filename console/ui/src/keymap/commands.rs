@@ -7,7 +7,7 @@ use shared_cluster::inquiry::Question;
 use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
 use shared_events::MemberStatus;
-use shared_text::{t, translate};
+use shared_i18n::{t, translate};
 
 use super::operations::without_keys;
 use super::{Binding, Group, TABLE, key_name};

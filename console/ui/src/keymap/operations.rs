@@ -1,7 +1,7 @@
 //! The keys and commands that open dialogs, and those of the demo.
 
 use shared_cluster::operation::{OperationKind, Task};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::commands::{Argument, Command, Run, name};
 use super::table::c;

@@ -1,7 +1,7 @@
 //! Messages for keys that have no action in the current state: what the key is for, and where it works.
 
 use crossterm::event::{KeyEvent, KeyEventKind};
-use shared_text::{t, translate};
+use shared_i18n::{t, translate};
 
 use super::{Binding, TABLE, Valid, key_name, modifiers};
 use crate::keymap::KeySet;

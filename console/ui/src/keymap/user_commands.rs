@@ -1,6 +1,6 @@
 //! The commands for a row that users add in `console.toml`, and where each is offered.
 
-use shared_text::t;
+use shared_i18n::t;
 
 use super::commands::{Argument, Command, Run};
 use crate::kind::ObjectKind;

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 use super::object::ObjectRef;

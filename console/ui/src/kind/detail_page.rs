@@ -4,7 +4,8 @@ use std::ops::Range;
 
 use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::detail::{Detail, Field};
 use super::object::ObjectRef;

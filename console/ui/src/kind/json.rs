@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::model::{Model, export};
 

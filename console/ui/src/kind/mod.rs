@@ -25,7 +25,7 @@ use resource::ListRequest;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 use verb::ListVerb;
 
 use crate::connection::Listing;

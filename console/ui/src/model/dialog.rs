@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use shared_cluster::operation::{Confirmation, OperationKind};
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::Model;

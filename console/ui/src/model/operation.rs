@@ -8,7 +8,7 @@ use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::service_impact::{ServiceImpact, ServiceLoss};
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::actions::AnyAction;

@@ -3,7 +3,8 @@
 use shared_cluster::diagnosis::names;
 use shared_cluster::quorum::{Quorum, Verdict};
 use shared_cluster::server::ServerRow;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 use super::Model;

@@ -5,7 +5,7 @@
 
 use shared_cluster::operation::OperationKind;
 use shared_cluster::quorum::Verdict;
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::Model;

@@ -1,7 +1,7 @@
 //! Applies key actions to the model.
 
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{clipboard, detail, dialog, discovery, navigation, palette, selection, user_command};
 use crate::connection::AgentId;

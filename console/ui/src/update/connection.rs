@@ -2,7 +2,7 @@
 
 use shared_cluster::mark::Mark;
 use shared_events::Level;
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::connection::{AgentId, AgentKind, ConnectionError, ConnectionState, Route};

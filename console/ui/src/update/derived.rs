@@ -7,7 +7,7 @@ use shared_cluster::raft::Leader;
 use shared_cluster::server::{ServerRole, ServerRow};
 use shared_cluster::timeline::Phase;
 use shared_events::MemberStatus;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{dialog, discovery, lookup, navigation, operation, selection, task, tour};
 use crate::kind::ObjectKind;

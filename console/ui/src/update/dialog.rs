@@ -3,7 +3,7 @@
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{Confirmation, OperationKind};
 use shared_events::Level;
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::{forecast, operation, selection, sequence, task};

@@ -4,7 +4,7 @@
 use shared_api::address;
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::{Leader, Peer};
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::connection::{AgentId, ConnectionError};

@@ -9,7 +9,7 @@ use shared_events::{
     AgentEvent, Body, ElectionEvent, ElectionRecord, ElectionResult, Event, LogEvent, Pool, RaftEvent, RaftPeer,
     RaftState, ReplicationEvent,
 };
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::polled;

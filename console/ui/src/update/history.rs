@@ -9,7 +9,7 @@ use std::error::Error;
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::Leader;
 use shared_events::Level;
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::kind::ObjectKind;

@@ -32,7 +32,7 @@ pub use derived::refresh_derived;
 pub use history::sought;
 use shared_cluster::mark::Mark;
 use shared_cluster::server;
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::connection::AgentId;

@@ -1,7 +1,7 @@
 //! Moves between objects. Following a link pushes the selected object on the trail, and `esc` pops it.
 
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{detail, refresh_derived};
 use crate::kind::ObjectKind;

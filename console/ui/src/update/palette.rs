@@ -3,7 +3,7 @@
 use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
 use shared_events::Pool;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{dialog, navigation, update};
 use crate::actions::target;

@@ -3,7 +3,8 @@
 //! With bracketed paste it arrives as one message. Without, it arrives as a burst of keys, from which actions with
 //! consequences are refused.
 
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::dialog;
 use crate::model::Model;

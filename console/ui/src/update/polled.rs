@@ -6,7 +6,7 @@ use shared_api::operator::{OperatorHealth, RaftConfiguration, RaftServer, Server
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::{LeaderInfo, Peer, ServerProgress};
 use shared_events::{MemberState, MemberStatus, Pool};
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::connection::{AgentId, AgentKind, Identity};

@@ -1,6 +1,6 @@
 //! Moves and refreshes the selection of a pane.
 
-use shared_text::t;
+use shared_i18n::t;
 
 use super::dialog;
 use crate::kind::ObjectKind;

@@ -6,7 +6,7 @@ use std::ops::Range;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{Confirmation, LOSE_QUORUM};
 use shared_events::Level;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::operation;
 use crate::actions::forecast::{Change, Forecast};

@@ -9,7 +9,8 @@ use std::error::Error;
 use shared_api::address;
 use shared_cluster::mark::Mark;
 use shared_events::Pool;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::{dialog, task};
 use crate::connection::AgentId;

@@ -4,7 +4,8 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::popup::{Popup, WIDTH_MAX};
 use super::{Scene, trail};

@@ -5,7 +5,8 @@ use ratatui::layout::Rect;
 use shared_api::address;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
-use shared_text::{format, t, translate};
+use shared_i18n::{t, translate};
+use shared_text::format;
 use shared_time::WallTime;
 
 use super::{Scene, filter_line};

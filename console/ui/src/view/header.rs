@@ -5,7 +5,8 @@ use ratatui::layout::Rect;
 use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_events::Pool;
-use shared_text::{format, t, translate};
+use shared_i18n::{t, translate};
+use shared_text::format;
 
 use super::Scene;
 use crate::connection::{AgentKind, ConnectionState, Route};

@@ -3,7 +3,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
-use shared_text::{t, translate};
+use shared_i18n::{t, translate};
 
 use super::Scene;
 use super::popup::{Popup, WIDTH_MAX};

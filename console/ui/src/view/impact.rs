@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_cluster::{impact, wording};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::Scene;
 use super::dialog::{DialogView, Line};

@@ -8,7 +8,8 @@ use ratatui::layout::Rect;
 use ratatui::style::{Modifier, Style};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::{Scene, labels, placeholder};
 use crate::kind::ObjectKind;

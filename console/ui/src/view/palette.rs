@@ -3,7 +3,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::Scene;
 use super::popup::{Popup, WIDTH_MAX};

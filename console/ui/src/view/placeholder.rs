@@ -2,7 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::Scene;
 use crate::msg::{PollError, Source};

@@ -5,7 +5,8 @@ use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
 use shared_events::Level;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::{Scene, verdict};
 use crate::model::panes::LEAST;

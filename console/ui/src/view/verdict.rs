@@ -5,7 +5,8 @@ use ratatui::layout::Rect;
 use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording::verdict_line::{Facts, Form, Join, point_of_view, verdict_line};
-use shared_text::{fill, format, t};
+use shared_i18n::{fill, t};
+use shared_text::format;
 
 use super::Scene;
 use crate::connection::{ConnectionError, ConnectionState};

@@ -1,6 +1,7 @@
 //! Rules about the servers' scheduled backups. They find nothing where no server has the `backup` block.
 
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::Severity::Warning;
 use super::{AgentFacts, Backups, Facts, Finding, names};

@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 
 use shared_events::MemberStatus;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::Severity::{Advice, Warning};
 use super::{AgentFacts, CatalogNode, CheckReport, FINDINGS_MAX, Facts, Finding, Outage, Severity, names, per_finding};

@@ -1,6 +1,6 @@
 //! Makes one finding of a cause and its effects.
 
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{Facts, Finding, Severity, names};
 

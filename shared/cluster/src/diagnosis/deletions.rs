@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use shared_api::changes::{Action, Change, Kind, Object};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::Severity::Advice;
 use super::repetitions::origin;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use shared_events::consul_server::{is_quorate, program};
 use shared_events::{MemberState, MemberStatus};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::Severity::{Advice, Warning};
 use super::{AgentFacts, Culprit, FINDINGS_MAX, Facts, Finding, MemberReport, Trouble, joined, names, troubles};

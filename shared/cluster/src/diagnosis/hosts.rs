@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::Severity::{Advice, Critical, Warning};
 use super::{AgentFacts, Facts, Finding, Trouble, troubles};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use shared_text::t;
+use shared_i18n::t;
 
 use super::Severity::Advice;
 use super::shape::masked_line;

@@ -8,7 +8,8 @@ use shared_events::{
     AgentEvent, Body, CheckEvent, CheckStatus, Event, LockEvent, MemberEvent, MemberReport, MemberStatus, Pool,
     SessionEnd, SessionEvent, SessionIdentity,
 };
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 use super::Severity::Advice;

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shared_events::consul_server::REMOVAL_MESSAGES;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 use super::Severity::{Advice, Warning};

@@ -2,7 +2,8 @@
 
 use shared_api::self_test::{Path, Probe};
 use shared_events::{MemberStatus, Protection};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::{AgentFacts, Facts, Finding, Record, names};
 use crate::quorum::Verdict;

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use shared_api::self_test::{DnsAnswer, Path, Probe};
 use shared_events::MemberStatus;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::Severity::{Advice, Warning};
 use super::{AgentFacts, Dns, Facts, Finding, Severity, joined, names, per_finding, requests};

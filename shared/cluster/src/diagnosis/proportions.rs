@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use shared_api::top::{Caller, Rate, Top};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::Severity::{Advice, Warning};
 use super::{AgentFacts, Facts, Finding, Severity, joined};

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shared_events::consul_server::ConsulServer;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::Severity::{Advice, Critical, Warning};
 use super::{AgentFacts, Facts, Finding, joined, names};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shared_events::StateDifference;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::Severity::Critical;
 use super::{Facts, Finding, names};

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use shared_api::self_test::RPC_METHOD;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::Severity::Advice;
 use super::{Facts, Finding, joined, names, per_finding};

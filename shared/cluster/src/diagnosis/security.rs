@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use shared_events::{CertificateExpiry, Protection};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::Severity::{Advice, Critical, Warning};
 use super::{AgentFacts, Binding, ExpiringToken, Facts, Finding, joined, names};

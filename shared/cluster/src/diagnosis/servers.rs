@@ -1,7 +1,7 @@
 //! Rules about single servers, and the way to them.
 
 use shared_events::{MemberState, MemberStatus};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::Severity::{Advice, Critical, Warning};
 use super::{AgentFacts, Facts, Finding, MemberReport, Trouble, joined, names};

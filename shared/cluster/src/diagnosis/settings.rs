@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
 use shared_events::MemberStatus;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::Severity::Advice;
 use super::{AgentFacts, Facts, Finding, joined, names};

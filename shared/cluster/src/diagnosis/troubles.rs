@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use shared_events::consul_server::is_quorate;
 use shared_events::{MemberState, MemberStatus};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::Severity::{Advice, Warning};
 use super::symptoms::{Symptom, Trouble};
@@ -253,5 +254,5 @@ fn explain(facts: &Facts<'_>, trouble: Trouble) -> (&'static str, String) {
             t!("correct its `datacenter` or its `retry_join`; datacenters join each other by `retry_join_wan`"),
         ),
     };
-    (cause, shared_text::fill(fix, &[("program", &facts.program())]))
+    (cause, shared_i18n::fill(fix, &[("program", &facts.program())]))
 }

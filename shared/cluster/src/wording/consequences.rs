@@ -2,7 +2,8 @@
 //!
 //! A front end adds its own fields and buttons. The texts name the keys of the operations, which the front ends share.
 
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use crate::impact::{Alternative, QuorumImpact};
 use crate::mark::Mark;

@@ -1,7 +1,8 @@
 //! The steps of elections in words.
 
 use shared_events::{ElectionEvent, ElectionRecord, ElectionResult, VoteAnswer};
-use shared_text::{fill, format, t, translate};
+use shared_i18n::{fill, t, translate};
+use shared_text::format;
 
 use crate::election::Vote;
 use crate::mark::Mark;

@@ -4,7 +4,8 @@ use shared_events::{
     AgentEvent, Body, CheckEvent, CheckStatus, Level, LockEvent, LogEvent, RaftEvent, RaftPeer, ServiceEvent,
     SessionEnd, SessionEvent, SessionIdentity, UserEvent,
 };
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use crate::health::Health;
 use crate::mark::Mark;

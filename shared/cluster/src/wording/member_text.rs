@@ -1,7 +1,8 @@
 //! Membership events in words: who reported what, why, and after how long.
 
 use shared_events::{Cause, MemberEvent, MemberReport, MemberState, Pool, Provenance};
-use shared_text::{format, t, translate};
+use shared_i18n::{t, translate};
+use shared_text::format;
 
 use crate::mark::Mark;
 use crate::member::{is_server, status_word};

@@ -9,7 +9,8 @@ pub mod verdict_line;
 use std::borrow::Cow;
 
 use shared_events::{VoteAnswer, WidenedTiming};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 use crate::election::{OutageDuration, Outcome};

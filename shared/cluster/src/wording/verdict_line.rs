@@ -2,7 +2,8 @@
 //!
 //! `● QUORUM OK  3 of 3 voters up · needs 2 · can lose 1    ★ srv-1 leads term 41 for 3h12m`
 
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 use crate::mark::Mark;

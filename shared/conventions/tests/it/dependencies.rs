@@ -23,6 +23,7 @@ const PURE: &[&str] = &[
     "shared-events",
     "shared-go",
     "shared-hcl",
+    "shared-i18n",
     "shared-markup",
     "shared-sandbox",
     "shared-snapshot",

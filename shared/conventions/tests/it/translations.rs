@@ -8,7 +8,7 @@ use super::project::texts;
 const FOLDERS: &[&str] = &["agent/api/web/src/", "console/", "shared/"];
 
 fn table() -> BTreeMap<String, String> {
-    toml::from_str(shared_text::CHINESE_TOML).expect("a TOML table")
+    toml::from_str(shared_i18n::CHINESE_TOML).expect("a TOML table")
 }
 
 /// The texts in `t!("…")`.

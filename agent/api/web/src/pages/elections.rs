@@ -8,8 +8,9 @@ use shared_cluster::timeline::Timeline;
 use shared_cluster::wording::election_text;
 use shared_cluster::wording::{outcome_word, vote_answer_word};
 use shared_events::VoteAnswer;
+use shared_i18n::t;
 use shared_markup::timeline_picture;
-use shared_text::{format, t};
+use shared_text::format;
 use shared_time::WallTime;
 
 use crate::elements::{Clock, marked, text};

@@ -5,8 +5,8 @@ use shared_acl::Resource;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording::event_text;
 use shared_events::{Event, KINDS, Level};
+use shared_i18n::t;
 use shared_text::row_filter::RowFilter;
-use shared_text::t;
 
 use crate::elements::{self, Clock, Column, column, glyph, text};
 use crate::links::{ListAddress, ROWS, query};

@@ -6,7 +6,8 @@ use shared_acl::Resource;
 use shared_api::kv_history::{History, Prefix, Version, View as Rows};
 use shared_cluster::change_request::key_argument;
 use shared_cluster::mark::Mark;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use crate::diff;
 use crate::elements::{self, Clock, Column, column, folders, marked, text};

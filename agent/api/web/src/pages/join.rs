@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use maud::html;
 use shared_cluster::change_request::{ChangeRequest, join_addresses};
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::change::{self, Outcome};
 use crate::elements::text;

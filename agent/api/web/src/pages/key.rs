@@ -12,7 +12,8 @@ use axum::http::StatusCode;
 use maud::{Markup, html};
 use shared_cluster::change_request::{ChangeRequest, key_argument};
 use shared_cluster::mark::Mark;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_values::key_value::{self, ValueFormat};
 use shared_values::syntax;
 

@@ -7,8 +7,9 @@ use agent_store::list::{ListOf, ListPage, ListRows, ListedKey};
 use maud::{Markup, html};
 use shared_acl::Resource;
 use shared_cluster::mark::Mark;
+use shared_i18n::t;
+use shared_text::format;
 use shared_text::row_filter::RowFilter;
-use shared_text::{format, t};
 
 use super::history;
 use crate::elements::{self, Column, bytes, column, folders, marked, split_key, text};

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use shared_cluster::locks::{LockChange, LockChangeKind, LockLog};
 use shared_cluster::mark::Mark;
 use shared_events::Level;
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 use uuid::Uuid;
 

@@ -29,7 +29,7 @@ mod sessions;
 mod sign_in;
 
 use futures_util::future::BoxFuture;
-use shared_text::{Language, t, with_language};
+use shared_i18n::{Language, t, with_language};
 
 use super::request::{PageRequest, PageResult, Reply};
 use crate::failure::Failure;

@@ -10,7 +10,8 @@ use agent_store::query::{Check, NodeHealth, Service, Session};
 use maud::{Markup, html};
 use shared_acl::Resource;
 use shared_cluster::member;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::node_record::{Node, maintenance, program, status};
 use super::service::{anchor, check_status, flapping, history, since};

@@ -12,7 +12,7 @@ use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind, Target
 use shared_cluster::server::ServerRole;
 use shared_cluster::service_impact::{Disruption, ServiceImpact};
 use shared_cluster::wording::consequences::{self, Lead, Sentence};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::node_record::{Node, applies};
 use super::service_impact;

@@ -11,7 +11,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::{member, wording};
 use shared_events::{Body, MemberReport, MemberState, MemberStatus, Pool, consul_server};
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::elements::{first_line, marked};

@@ -12,7 +12,8 @@ use shared_cluster::health::maintenance_id;
 use shared_cluster::mark::Mark;
 use shared_cluster::member;
 use shared_events::{Body, MemberState, MemberStatus, Pool};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 use super::node_record::{maintenance, program, status};

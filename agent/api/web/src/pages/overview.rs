@@ -17,8 +17,9 @@ use shared_cluster::registration::Unregistered;
 use shared_cluster::server::{ServerRole, ServerRow};
 use shared_cluster::wording::{consequence, lost, role_word, server_mark, vote_word};
 use shared_events::{Body, MemberStatus, Pool};
+use shared_i18n::t;
 use shared_markup::code_spans;
-use shared_text::{format, t};
+use shared_text::format;
 use shared_time::WallTime;
 
 use super::service::{flapping, history, recent_changes, since};

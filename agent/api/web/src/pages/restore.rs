@@ -9,7 +9,8 @@ use shared_cluster::change_request::key_argument;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::Confirmation;
 use shared_go::url;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::history;
 use crate::change::{self, CallError, Outcome};

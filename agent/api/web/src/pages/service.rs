@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use shared_cluster::health::{Health, is_flapping, is_maintenance};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::services::SHOWN;

@@ -5,7 +5,8 @@ use agent_store::list::{ListOf, ListPage, ListedService};
 use maud::{Markup, html};
 use shared_acl::Resource;
 use shared_cluster::mark::Mark;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use crate::elements::{self, Column, column, health, marked, text};
 use crate::links::ListAddress;

@@ -14,7 +14,8 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::Confirmation;
 use shared_cluster::wording::event_text;
 use shared_events::{Body, Level, SessionEvent};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::millis;
 use uuid::Uuid;
 

@@ -5,7 +5,8 @@ use agent_store::query::Session;
 use maud::{Markup, html};
 use shared_acl::Resource;
 use shared_cluster::locks::LockLog;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::lock;
 use crate::elements::{self, Age, Column, column, text};

@@ -5,7 +5,7 @@ use agent_backend::calls::acl::TokenRead;
 use agent_store::query::{AclLink, AclTokenRow};
 use maud::{Markup, html};
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::elements::{marked, text};
 use crate::notices::Notice;

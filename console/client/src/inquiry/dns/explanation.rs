@@ -10,7 +10,7 @@ use shared_cluster::health::{Health, is_maintenance};
 use shared_cluster::inquiry::{AnswerRow, Subject};
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::inquiry::labelled;
 

@@ -21,7 +21,7 @@ use shared_client::{Client, Error, Request};
 use shared_cluster::diagnosis::names;
 use shared_cluster::inquiry::{Answer, AnswerRow, Subject};
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use self::endpoint::{Endpoint, Unreachable, encode};
 use self::explanation::{Criteria, InstanceSet, identity};

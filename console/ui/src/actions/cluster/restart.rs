@@ -4,7 +4,7 @@ use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_cluster::service_impact::Disruption;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::actions::forecast::Change;
 use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal};

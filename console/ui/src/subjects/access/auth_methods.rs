@@ -2,7 +2,7 @@
 
 use shared_api::login::{AuthMethod, BindingRule};
 use shared_go::duration;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::binding_rules::BINDING_RULES;
 use crate::kind::ObjectKind;

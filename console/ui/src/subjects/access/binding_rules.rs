@@ -1,7 +1,7 @@
 //! Binding rules, which decide what a login grants.
 
 use shared_api::login::BindingRule;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::auth_methods::AUTH_METHODS;
 use crate::kind::ObjectKind;

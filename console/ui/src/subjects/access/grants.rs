@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use shared_acl::{Template, is_identity_name};
 use shared_api::acl::{Link, NodeIdentity, PolicyStub, ServiceIdentity, TemplateVariables, TemplatedPolicy};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::policies::POLICIES;
 use super::roles::{ROLES, RoleRow};

@@ -1,7 +1,7 @@
 //! Policies, and their rules.
 
 use shared_api::acl::{Policy, PolicyStub};
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;

@@ -1,7 +1,7 @@
 //! Roles, and what they grant.
 
 use serde::{Deserialize, Serialize};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::grants::Grants;
 use crate::kind::ObjectKind;

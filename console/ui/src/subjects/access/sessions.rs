@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use shared_api::session::Session;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;

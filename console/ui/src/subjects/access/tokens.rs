@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::auth_methods::AUTH_METHODS;
 use super::grants::Grants;

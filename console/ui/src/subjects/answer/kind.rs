@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use shared_cluster::inquiry::{AnswerRow, Question, Subject};
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::state::Inquiry;
 use super::view;

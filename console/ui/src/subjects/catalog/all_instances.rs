@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;

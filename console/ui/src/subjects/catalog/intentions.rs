@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use serde::{Deserialize, Serialize};
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};

@@ -4,7 +4,7 @@ use shared_api::catalog::Node;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
 use shared_events::{MemberStatus, Pool};
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;

@@ -1,7 +1,7 @@
 //! Prepared queries, without their tokens.
 
 use serde::{Deserialize, Serialize};
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};

@@ -4,7 +4,8 @@ use shared_api::changes::{Action, Change, ChangeKey, Kind, Object};
 use shared_api::kv_history::Author;
 use shared_cluster::health::is_maintenance;
 use shared_cluster::mark::Mark;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::view;
 use crate::kind::ObjectKind;

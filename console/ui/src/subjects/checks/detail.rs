@@ -2,7 +2,8 @@
 
 use shared_cluster::health::{Health, SERF_HEALTH, is_maintenance};
 use shared_cluster::wording;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::check_history::cells;
 use super::kind::CHECKS;

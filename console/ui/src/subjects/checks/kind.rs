@@ -3,7 +3,7 @@
 use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::state::{Check, CheckKey};
 use crate::connection::Listing;

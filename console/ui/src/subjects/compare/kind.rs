@@ -1,6 +1,6 @@
 //! The comparison of two agents, which scrolls.
 
-use shared_text::t;
+use shared_i18n::t;
 
 use super::state::View;
 use super::view;

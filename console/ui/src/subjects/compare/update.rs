@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
 use shared_cluster::server::ServerRole;
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::kind::COMPARE;

@@ -3,7 +3,7 @@
 use shared_cluster::diagnosis::Finding;
 use shared_cluster::mark::Mark;
 use shared_events::Pool;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{update, view};
 use crate::kind::ObjectKind;

@@ -6,7 +6,7 @@
 use shared_cluster::election::Outcome;
 use shared_cluster::raft::Leader;
 use shared_events::{MemberStatus, Pool};
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::state::{Elections, Fate, LeaderLoss};

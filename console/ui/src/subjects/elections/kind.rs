@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use shared_cluster::election::{Election, ElectionKey, OutageDuration};
 use shared_cluster::wording::{self, election_text};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::post_mortem;
 use crate::kind::ObjectKind;

@@ -6,7 +6,7 @@ use shared_cluster::raft::LeaderInfo;
 use shared_cluster::timeline::Phase;
 use shared_cluster::wording::election_text;
 use shared_events::{ElectionResult, VoteAnswer};
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::election_cause::{self, ELECTION_TIMEOUT, HEARTBEAT_TIMEOUT};

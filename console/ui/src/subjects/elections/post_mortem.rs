@@ -2,7 +2,8 @@
 
 use shared_cluster::election::{Election, Outcome};
 use shared_cluster::wording::{self, election_text};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 use crate::connection::AgentKind;

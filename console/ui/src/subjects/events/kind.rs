@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use shared_cluster::election::{Election, Outcome};
 use shared_cluster::mark::Mark;
 use shared_events::Level;
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::state::{Entry, EventLog, Kind, level_word};

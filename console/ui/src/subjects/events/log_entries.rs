@@ -6,7 +6,8 @@ use shared_cluster::raft::Peer;
 use shared_cluster::timeline::Phase;
 use shared_cluster::wording::{election_text, event_text};
 use shared_events::{Body, ElectionRecord, ElectionResult, Level, MemberState, Pool, ServiceEvent, UserEvent};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 use super::state::{Kind, NewEntry};

@@ -5,7 +5,7 @@
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
 use shared_events::{Level, MemberStatus, Pool};
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::log_entries;
@@ -80,7 +80,7 @@ fn headline(fact: Fact<'_>) -> Option<String> {
         Fact::Left { node, .. } => (node, "left"),
         _ => return None,
     };
-    Some(format!("{node} {}", shared_text::translate(word)))
+    Some(format!("{node} {}", shared_i18n::translate(word)))
 }
 
 /// Autopilot could not ask this server, so it will repeat the last figures.

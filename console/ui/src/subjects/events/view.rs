@@ -4,7 +4,8 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
 use shared_events::Level;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::kind::{EVENTS, kind_word};
 use super::state::{ENTRIES_MAX, Entry, EventLog, Kind, Kinds, level_word};

@@ -2,7 +2,8 @@
 
 use shared_cluster::health::Health;
 use shared_cluster::inquiry::Question;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::kind::{INSTANCES, mark};
 use super::state::{Instance, InstanceCheck};

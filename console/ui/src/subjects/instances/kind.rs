@@ -8,7 +8,7 @@ use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_events::{MemberStatus, Pool};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::detail;
 use super::state::Instance;

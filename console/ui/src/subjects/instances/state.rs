@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared_cluster::health::{Health, is_maintenance};
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::model::filter::Filter;

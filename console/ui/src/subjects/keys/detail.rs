@@ -1,7 +1,7 @@
 //! The details of a key: its lock, and who may use it.
 
 use shared_cluster::inquiry::Question;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::kind::detail::{Detail, Field};
 use crate::model::Model;

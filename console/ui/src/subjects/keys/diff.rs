@@ -1,7 +1,8 @@
 //! The pane below a history or a backup: the diff and the value of the selected row.
 
 use bytes::Bytes;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_values::diff::hunks;
 use shared_values::key_value::{self, ValueFormat};
 

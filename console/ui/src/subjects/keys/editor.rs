@@ -1,7 +1,7 @@
 //! The way of a key's value through the editor to the dialog that confirms the write.
 
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 use shared_values::syntax;
 

@@ -1,7 +1,7 @@
 //! The definitions of the keys of a folder, and of the selected value.
 
 use shared_cluster::change_request::quoted;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{detail, layout, secret, view};
 use crate::connection::Listing;

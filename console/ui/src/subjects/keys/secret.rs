@@ -1,6 +1,6 @@
 //! Values whose names suggest a secret stay hidden until a key press, and only while their key is on screen.
 
-use shared_text::t;
+use shared_i18n::t;
 use shared_values::secret::suggests_secret;
 
 use crate::model::Model;

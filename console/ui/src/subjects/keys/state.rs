@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use shared_api::kv::KvPair;
 use shared_cluster::locks::{self, LockChangeKind, LockLog};
 use shared_cluster::mark::Mark;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 use shared_values::key_value::ValueFormat;
 

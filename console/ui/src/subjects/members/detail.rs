@@ -4,7 +4,8 @@ use shared_cluster::health::Health;
 use shared_cluster::member::status_word;
 use shared_cluster::wording;
 use shared_events::{MemberStatus, Pool};
-use shared_text::{format, t, translate};
+use shared_i18n::{t, translate};
+use shared_text::format;
 
 use super::kind::{MEMBERS, describe_suspicion, rtt, status_mark};
 use super::state::Member;

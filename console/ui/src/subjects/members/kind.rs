@@ -9,7 +9,7 @@ use shared_cluster::registration::is_expected;
 use shared_cluster::server::ServerRow;
 use shared_cluster::wording;
 use shared_events::{MemberStatus, Pool};
-use shared_text::{fill, t};
+use shared_i18n::{fill, t};
 
 use super::detail::{CATALOG_NODE, member_detail, node_lookup};
 use super::state::{Member, Suspicion};

@@ -5,7 +5,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::member::{self, status_word};
 use shared_cluster::wording::member_text::{self, MemberChangeText, pool_suffix};
 use shared_events::{MemberEvent, MemberReport, MemberState, MemberStatus, Pool, Provenance};
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::state::{Member, MemberChange, Suspicion};

@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::member::status_word;
 use shared_events::{MemberStatus, Pool};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::kind::MEMBERS;
 use crate::theme::Part;

@@ -1,6 +1,6 @@
 //! The latest figures of the servers.
 
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::state::{CHARTS, Chart, Sample};

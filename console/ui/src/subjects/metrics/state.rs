@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 /// Agents aggregate their metrics over this time.

@@ -5,7 +5,8 @@ use ratatui::layout::Rect;
 use shared_cluster::election::Outcome;
 use shared_cluster::mark::Mark;
 use shared_events::Pool;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 use super::state::{CHARTS, Chart};

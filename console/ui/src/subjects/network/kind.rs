@@ -1,7 +1,7 @@
 //! Suspicions and round trips. Both panes have the same rows, one for each node.
 
 use shared_events::Pool;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{layout, view};
 use crate::keymap::KeySet;

@@ -6,7 +6,8 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::diagnosis::Culprit;
 use shared_cluster::mark::Mark;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::kind::{ROUND_TRIPS, SUSPICIONS};
 use super::layout;

@@ -6,7 +6,7 @@ use shared_cluster::health::Health;
 use shared_cluster::quorum::Quorum;
 use shared_cluster::wording;
 use shared_events::Pool;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::connection::AgentKind;
 use crate::model::Model;

@@ -2,7 +2,7 @@
 
 use shared_cluster::attention::Concern;
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::attention::ConcernKey;
 use super::view;

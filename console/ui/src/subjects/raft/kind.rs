@@ -7,7 +7,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::raft::ServerProgress;
 use shared_cluster::server::{ServerRole, ServerRow};
 use shared_cluster::wording;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::view;
 use crate::keymap::KeySet;

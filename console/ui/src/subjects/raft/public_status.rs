@@ -8,7 +8,7 @@ use shared_api::address;
 use shared_cluster::mark::Mark;
 use shared_cluster::raft::{ObservedRaft, Peer, Report};
 use shared_cluster::server::{self, LanMember, ServerRow};
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::server_names::{leader_at, member_at};

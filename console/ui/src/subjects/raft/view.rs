@@ -5,7 +5,8 @@ use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
 use shared_cluster::timeline::Phase;
 use shared_cluster::wording;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::kind::REPLICATION;
 use super::state::Raft;

@@ -9,7 +9,7 @@ use shared_api::health::HealthCheck;
 use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_events::{CheckEvent, CheckState, Level};
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::connection::AgentKind;

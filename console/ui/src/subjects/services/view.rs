@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::kind::SERVICES;
 use super::layout;

@@ -1,7 +1,8 @@
 //! The lines that an edit removes and adds.
 
 use shared_cluster::mark::Mark;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_values::diff::hunks;
 
 use super::{DialogView, Line};

@@ -13,7 +13,7 @@ use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind};
 use shared_cluster::wording::consequences::{Lead, Sentence};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::Scene;
 use super::popup::{self, Popup, WIDTH_MAX};

@@ -2,7 +2,8 @@
 
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::Task;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::{DialogView, Line};
 use crate::model::dialog::{Disclosure, TaskDialog};

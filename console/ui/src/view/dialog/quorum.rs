@@ -4,7 +4,7 @@ use shared_cluster::impact::QuorumImpact;
 use shared_cluster::mark::Mark;
 use shared_cluster::quorum::Quorum;
 use shared_cluster::wording::consequences::{self, Lead};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{DialogView, Line, padded};
 use crate::actions::DialogAction;

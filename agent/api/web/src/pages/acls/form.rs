@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::Confirmation;
-use shared_text::t;
+use shared_i18n::t;
 use uuid::Uuid;
 
 use super::dependents::Guard;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use agent_backend::calls::login::{MethodList, RuleList};
 use maud::{Markup, html};
 use shared_api::login::{AuthMethod, BindingRule};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::Kind;
 use crate::elements::text;

@@ -16,8 +16,8 @@ use agent_store::query::{AclGrants, AclLink, AclPolicy, AclRoleRow, AclTokenRow}
 use maud::{Markup, html};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::Confirmation;
+use shared_i18n::t;
 use shared_text::row_filter::RowFilter;
-use shared_text::t;
 use shared_time::WallTime;
 use uuid::Uuid;
 

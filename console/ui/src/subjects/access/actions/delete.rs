@@ -4,7 +4,7 @@ use shared_api::acl::PolicyStub;
 use shared_cluster::dependents::AclObject;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{check_not_built_in, short_id};
 use crate::actions::forecast::Change;

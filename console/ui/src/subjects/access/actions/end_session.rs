@@ -5,7 +5,7 @@ use shared_cluster::locks;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_cluster::service_impact::Disruption;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::short_id;
 use crate::actions::forecast::Change;

@@ -3,7 +3,7 @@
 use shared_api::acl::{Policy, PolicyStub};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::{check_acls_known, check_not_built_in, split_words};
 use crate::actions::document::{self, Document};

@@ -8,7 +8,7 @@ use shared_cluster::dependents::AclObject;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_go::duration;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::delete::DeleteAccess;
 use super::{check_acls_known, check_not_built_in, short_id, split_words};

@@ -5,7 +5,7 @@ mod view;
 use serde::{Deserialize, Serialize};
 use shared_cluster::mark::Mark;
 use shared_events::{Body, Event, Level, LogEvent, Pool};
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::kind::{EVENTS, LEVEL, LogRows, REPETITIONS, TEXT, TIME};

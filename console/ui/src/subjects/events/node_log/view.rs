@@ -2,7 +2,8 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::{Link, NODE_LOG, asks_for_consent, host};
 use crate::model::Model;

@@ -8,7 +8,7 @@ use shared_cluster::member::is_up;
 use shared_cluster::operation::{Confirmation, OperationKind, Task};
 use shared_cluster::service_impact::Disruption;
 use shared_events::Pool;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::actions::forecast::Change;
 use crate::actions::own_agent::node_agent_address;

@@ -3,7 +3,7 @@
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
-use shared_text::t;
+use shared_i18n::t;
 use shared_values::key_value::name_error;
 
 use crate::actions::own_agent::agent_address;

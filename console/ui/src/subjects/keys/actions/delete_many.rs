@@ -7,7 +7,7 @@ use shared_cluster::change_request::key_argument;
 use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::actions::forecast::{Change, Forecast};
 use crate::actions::{DialogAction, Plan};

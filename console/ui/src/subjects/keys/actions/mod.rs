@@ -10,7 +10,7 @@ pub mod undo;
 pub mod write;
 
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::actions::progress::expire;
 use crate::change_request::Response;

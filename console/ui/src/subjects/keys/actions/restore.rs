@@ -3,7 +3,8 @@
 use shared_api::kv_history::Action;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{Confirmation, OperationKind, Task};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal};
 use crate::job::Job;

@@ -2,7 +2,7 @@
 
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
-use shared_text::t;
+use shared_i18n::t;
 
 use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal};
 use crate::job::{Job, Undoable};

@@ -3,7 +3,8 @@
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::{end_when_accepted, index_note, is_conflict};
 use crate::actions::document::{self, Document};

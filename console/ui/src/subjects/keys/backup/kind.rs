@@ -1,7 +1,7 @@
 //! The definition of the entries of a backup.
 
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::contents::Section;
 use super::state::BackupRow;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::contents::{Backup, Entries, Entry, Section, with_prefix};
 use crate::model::table_state::TableState;

@@ -1,6 +1,6 @@
 //! The diff below the versions of a key, and below a backup.
 
-use shared_text::t;
+use shared_i18n::t;
 
 use super::view;
 use crate::kind::ObjectKind;

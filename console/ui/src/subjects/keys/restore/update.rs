@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use shared_text::t;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::query::{Preview, Query, Reply, Selection};

@@ -4,7 +4,8 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_api::kv_history::View;
 use shared_cluster::mark::Mark;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 use super::kind::{BACKUP_DIFF, DIFF};

@@ -2,7 +2,7 @@
 
 use shared_api::kv_history::View;
 use shared_cluster::mark::Mark;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::state::{VersionId, VersionRow};
 use crate::keymap::KeySet;

@@ -1,7 +1,8 @@
 //! The history of a key or folder, as the servers have recorded it.
 
 use shared_api::kv_history::{History, Operation, Version, View};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use crate::model::table_state::TableState;
 use crate::subjects::keys::diff::{Comparison, Content};

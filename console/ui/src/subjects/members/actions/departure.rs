@@ -5,7 +5,8 @@ use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
 use shared_events::{MemberStatus, Pool};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use crate::actions::progress::expire;
 use crate::connection::ConnectionState;

@@ -5,7 +5,7 @@ use shared_cluster::impact::{self, QuorumImpact};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::wording::consequences;
-use shared_text::t;
+use shared_i18n::t;
 
 use super::departure::Departure;
 use crate::actions::batch::{self, BatchPart};

@@ -5,7 +5,8 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_cluster::service_impact::Disruption;
 use shared_cluster::wording::consequences;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use crate::actions::batch::{self, BatchPart};
 use crate::actions::forecast::Change;

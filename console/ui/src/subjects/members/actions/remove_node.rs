@@ -4,7 +4,7 @@ use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_events::{MemberStatus, Pool};
-use shared_text::t;
+use shared_i18n::t;
 
 use super::prune;
 use crate::actions::forecast::Change;

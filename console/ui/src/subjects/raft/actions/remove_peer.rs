@@ -7,7 +7,8 @@ use shared_cluster::operation::OperationKind;
 use shared_cluster::quorum::Quorum;
 use shared_cluster::wording::consequences;
 use shared_events::{MemberStatus, Pool};
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 use shared_time::WallTime;
 
 use crate::actions::progress::{FOLLOW_US, asked};

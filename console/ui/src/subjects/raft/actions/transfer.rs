@@ -8,7 +8,8 @@ use shared_cluster::operation::OperationKind;
 use shared_cluster::server::{ServerRole, ServerRow};
 use shared_cluster::wording::consequences;
 use shared_events::Pool;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use crate::actions::progress::FOLLOW_US;
 use crate::actions::target::{find_server, selected_server};

@@ -6,7 +6,8 @@ use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
 use shared_cluster::server::ServerRow;
 use shared_cluster::wording;
-use shared_text::{format, t};
+use shared_i18n::t;
+use shared_text::format;
 
 use super::state::Plan;
 use crate::text_width;
