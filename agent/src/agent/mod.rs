@@ -52,6 +52,7 @@ use agent_telemetry::logs::{self, Logs};
 use agent_tls::Certificates;
 use agent_tls::settings::Tls;
 use shared_events::{AgentEvent, Pool};
+use shared_files::{Access, IfExists};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
@@ -480,7 +481,7 @@ struct PidFile(Option<PathBuf>);
 impl PidFile {
     fn write(config: &Config) -> Result<Self, StartError> {
         if let Some(path) = &config.pid_file {
-            std::fs::write(path, format!("{}\n", std::process::id()))
+            shared_files::write(path, Access::Everyone, IfExists::Truncate, format!("{}\n", std::process::id()))
                 .map_err(|cause| StartError::PidFile { path: path.clone(), cause })?;
         }
         Ok(Self(config.pid_file.clone()))

@@ -1,6 +1,5 @@
 //! Single requests, each in a task of its own: change requests, probes of an address for a dialog, and files to save.
 
-use std::fs::File;
 use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,6 +17,7 @@ use futures_util::future::{BoxFuture, join_all};
 use shared_api::{address, query};
 use shared_client::{Client, Error, Settings};
 use shared_cluster::change_request::{ChangeRequest, JOIN_ADDRESSES_MAX, Method};
+use shared_files::{Access, IfExists};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
@@ -321,7 +321,7 @@ fn write_new_file(name: &str, text: &str) -> Result<PathBuf, SaveError> {
     for number in 0..FILES_MAX {
         let name = if number == 0 { name.to_owned() } else { format!("{name}.{number}") };
         let path = directory.join(&name);
-        let created = File::options().write(true).create_new(true).open(&path);
+        let created = shared_files::create(&path, Access::Owner, IfExists::Fail);
         match created.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all())) {
             Ok(()) => return Ok(path),
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}

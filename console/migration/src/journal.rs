@@ -5,9 +5,9 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, BufReader, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use console_platform::{create_private_directory, secret_file};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use shared_files::{Access, IfExists};
 use shared_snapshot::trial::Trial;
 
 use crate::Program;
@@ -96,7 +96,7 @@ pub(crate) struct Journal {
 impl Journal {
     pub(crate) fn open(directory: &Path) -> Result<Self, JournalError> {
         let directory = std::path::absolute(directory).map_err(at(directory))?;
-        create_private_directory(&directory).map_err(at(&directory))?;
+        shared_files::create_directories(&directory, Access::Owner).map_err(at(&directory))?;
         let lock = open_lock(&directory.join(LOCK)).map_err(at(&directory))?;
         match lock.try_lock() {
             Ok(()) => Ok(Self { directory, _lock: lock }),
@@ -186,11 +186,11 @@ impl Journal {
 }
 
 fn create(path: &Path) -> io::Result<File> {
-    secret_file().write(true).create(true).truncate(true).open(path)
+    shared_files::create(path, Access::Owner, IfExists::Replace)
 }
 
 fn open_lock(path: &Path) -> io::Result<File> {
-    secret_file().read(true).write(true).create(true).truncate(false).open(path)
+    shared_files::create(path, Access::Owner, IfExists::Keep)
 }
 
 fn at(path: &Path) -> impl Fn(io::Error) -> JournalError {

@@ -1,5 +1,5 @@
-//! The console's access to the operating system, on Unix and Windows: the clock, signals, job control, terminal input,
-//! the editor and file permissions.
+//! The console's access to the operating system, on Unix and Windows: the clock, signals, job control, terminal input
+//! and the editor.
 
 pub mod clock;
 pub mod executor;

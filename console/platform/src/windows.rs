@@ -1,6 +1,5 @@
 //! Windows: control events, console input and the editor. There is no job control, and files inherit their ACL.
 
-use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::windows::process::CommandExt;
 use std::path::Path;
@@ -117,18 +116,3 @@ pub fn shell(script: &str, _is_attached: bool) -> Command {
 
 /// Does nothing: a [`shell`] has no process group here.
 pub fn kill_process_group(_id: u32) {}
-
-/// The same as [`private_file`].
-pub fn secret_file() -> OpenOptions {
-    private_file()
-}
-
-/// Creates a directory and its parents. They inherit their permissions.
-pub fn create_private_directory(path: &Path) -> io::Result<()> {
-    fs::create_dir_all(path)
-}
-
-/// Options for a file that inherits the permissions of its directory.
-pub fn private_file() -> OpenOptions {
-    OpenOptions::new()
-}

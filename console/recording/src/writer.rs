@@ -12,13 +12,13 @@ use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use console_platform::{create_private_directory, private_file};
 use console_ui::model::history::{History, Step};
 use console_ui::msg::{Msg, Source};
 use console_ui::polled::Polled;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use shared_client::Settings;
+use shared_files::{Access, IfExists};
 use shared_time::WallTime;
 
 use crate::check_changes::CheckChanges;
@@ -106,7 +106,7 @@ struct Segment {
 impl Writer {
     /// Opens the directory, and creates it if it does not exist. Fails if another recorder uses it.
     pub fn open(directory: &Path, limits: Limits, agents: &[Settings], now: WallTime) -> io::Result<Self> {
-        create_private_directory(directory)?;
+        shared_files::create_directories(directory, Access::Group)?;
         let lock = lock(directory)?;
         let redactor = Redactor::new(agents);
         let addresses = agents.iter().map(public_address).collect();
@@ -299,7 +299,7 @@ impl Writer {
             text.push(b'\n');
         }
         // Not in append mode, in which Windows cannot truncate.
-        let file = private_file().write(true).create_new(true).open(&path)?;
+        let file = shared_files::create(&path, Access::Group, IfExists::Fail)?;
         let mut segment = Segment { file, path, start, bytes: 0, picture_bytes: 0 };
         if let Err(error) = segment.append(&text) {
             // Without its picture a segment is useless.
@@ -391,7 +391,7 @@ fn pack(path: &Path, index: Option<&Index>) -> io::Result<()> {
 
 fn pack_to(path: &Path, temporary: &Path, index: Option<&Index>) -> io::Result<()> {
     let mut from = BufReader::new(File::open(path)?);
-    let to = private_file().write(true).create(true).truncate(true).open(temporary)?;
+    let to = shared_files::create(temporary, Access::Group, IfExists::Replace)?;
     let mut head = GzEncoder::new(BufWriter::new(to), Compression::default());
     let mut header = Vec::new();
     io::BufRead::read_until(&mut from, b'\n', &mut header)?;
@@ -409,7 +409,7 @@ fn pack_to(path: &Path, temporary: &Path, index: Option<&Index>) -> io::Result<(
 /// Takes the lock. The file also holds the process ID, for the error message of a second recorder.
 fn lock(directory: &Path) -> io::Result<File> {
     let path = directory.join("lock");
-    let mut file = private_file().read(true).write(true).create(true).truncate(false).open(path)?;
+    let mut file = shared_files::create(&path, Access::Group, IfExists::Keep)?;
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {

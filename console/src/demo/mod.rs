@@ -13,10 +13,9 @@ mod ports;
 mod services;
 
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
@@ -33,6 +32,7 @@ use console_ui::msg::{DemoAction, DemoFault, FaultKind};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, getpid, getppid, kill_process};
 use shared_client::Settings;
+use shared_files::{Access, IfExists};
 use shared_i18n::{t, translate};
 
 use self::ports::Ports;
@@ -175,7 +175,8 @@ impl Demo {
     fn start(datacenters: u8) -> Result<Self> {
         let health_endpoint = services::serve_health().wrap_err("start the health endpoint")?;
         let directory = std::env::temp_dir().join(format!("quorate-demo-{}", getpid()));
-        DirBuilder::new().mode(0o700).create(&directory).wrap_err_with(|| format!("create {}", directory.display()))?;
+        shared_files::create_directory(&directory, Access::Owner)
+            .wrap_err_with(|| format!("create {}", directory.display()))?;
         let mut demo = Self { directory, nodes: Vec::new(), health_endpoint, shown: "dc1".to_owned() };
         let all = Ports::find_free(datacenters * (SERVERS + CLIENTS))?;
         let wan = if datacenters > 1 { &all[..usize::from(SERVERS)] } else { &[] };
@@ -233,7 +234,8 @@ impl Demo {
         arguments.extend(others.map(|other| format!("-retry-join={}:{}", other.address, other.serf_lan)));
         if let Some(services) = services::of_node(name, &self.directory, self.health_endpoint) {
             let file = self.directory.join(format!("{stem}.json"));
-            fs::write(&file, services).wrap_err_with(|| format!("write {}", file.display()))?;
+            shared_files::write(&file, Access::Owner, IfExists::Replace, services)
+                .wrap_err_with(|| format!("write {}", file.display()))?;
             arguments.push(format!("-config-file={}", file.display()));
         }
         let log = self.directory.join(format!("{stem}.log"));
@@ -290,7 +292,7 @@ impl Drop for Demo {
 
 /// Starts the built-in agent as a child process that ends with this one.
 fn spawn(name: &str, arguments: &[String], log: &Path, directory: &Path) -> Result<Child> {
-    let stdout = File::options().create(true).append(true).open(log);
+    let stdout = shared_files::create(log, Access::Owner, IfExists::Append);
     let stdout = stdout.wrap_err_with(|| format!("open {}", log.display()))?;
     let stderr = stdout.try_clone().wrap_err_with(|| format!("open {}", log.display()))?;
     Command::new(std::env::current_exe().wrap_err("find the path of this program")?)

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use shared_files::{Access, IfExists};
 use shared_text::encoding;
 
 /// Why nothing was edited.
@@ -29,10 +30,10 @@ pub(crate) enum EditError {
 ///
 /// `name` is the name of the temporary file: editors recognise the syntax by it.
 pub(crate) fn edit(name: &str, text: &str) -> Result<Option<String>, EditError> {
-    // Only the owner can read the directory, because the text may be a secret.
-    let directory = tempfile::Builder::new().prefix("console-").tempdir().map_err(EditError::Create)?;
+    // The directory also protects the swap files and backups of the editor.
+    let directory = shared_files::temporary_directory("console-").map_err(EditError::Create)?;
     let path = directory.path().join(file_name(name));
-    std::fs::write(&path, text).map_err(EditError::Write)?;
+    shared_files::write(&path, Access::Owner, IfExists::Fail, text).map_err(EditError::Write)?;
     let editor =
         ["VISUAL", "EDITOR"].iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()));
     let editor = editor.unwrap_or_else(|| console_platform::EDITOR_DEFAULT.to_owned());

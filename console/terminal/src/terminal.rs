@@ -24,6 +24,7 @@ use crossterm::terminal::{
 use crossterm::{execute, queue};
 use ratatui::backend::CrosstermBackend;
 use ratatui::{Frame, Terminal};
+use shared_files::{Access, IfExists};
 use shared_i18n::Language;
 
 /// Bytes copied to the clipboard. Terminals limit the length of OSC 52.
@@ -239,9 +240,9 @@ pub fn install_hooks() {
 
 fn write_report(report: &str, seconds: i64) -> io::Result<PathBuf> {
     let directory = state_directory();
-    std::fs::create_dir_all(&directory)?;
+    shared_files::create_directories(&directory, Access::Owner)?;
     let path = directory.join(format!("failure-{seconds}-{}.txt", std::process::id()));
-    std::fs::write(&path, report)?;
+    shared_files::write(&path, Access::Owner, IfExists::Replace, report)?;
     Ok(path)
 }
 

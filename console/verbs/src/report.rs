@@ -2,7 +2,6 @@
 //!
 //! The page has no script and loads nothing, so that it can be attached to a ticket.
 
-use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -20,6 +19,7 @@ use shared_cluster::election::Election;
 use shared_cluster::timeline::Timeline;
 use shared_cluster::wording::{self, election_text};
 use shared_events::Level;
+use shared_files::{Access, IfExists};
 use shared_markup::{code_spans, timeline_picture};
 use shared_text::format::clean;
 use shared_time::WallTime;
@@ -64,7 +64,7 @@ pub fn write(target: &Target, recordings: &[PathBuf], options: &Options) -> Resu
     if path == "-" {
         return Ok(Report { text: page, code: 0 });
     }
-    let written = std::fs::File::create_new(&path).and_then(|mut file| file.write_all(page.as_bytes()));
+    let written = shared_files::write(path.as_ref(), Access::Owner, IfExists::Fail, page);
     written.wrap_err_with(|| format!("write {path}"))?;
     Ok(Report { text: format!("{path}\n"), code: 0 })
 }

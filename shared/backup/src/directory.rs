@@ -1,10 +1,8 @@
 //! The files of one datacenter's backups. A file gets the name of a backup only when it is synced and verified.
 
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, BufReader, ErrorKind, Seek, Write};
-#[cfg(unix)]
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +10,7 @@ use std::time::Duration;
 use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
 use jiff::Timestamp;
+use shared_files::{Access, IfExists};
 use shared_time::WallTime;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -199,18 +198,11 @@ fn failed(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Err
 }
 
 fn create_private_directory(path: &Path) -> io::Result<()> {
-    let mut builder = DirBuilder::new();
-    #[cfg(unix)]
-    builder.mode(0o700);
-    builder.recursive(true).create(path)
+    shared_files::create_directories(path, Access::Owner)
 }
 
-/// Only the owner may read the file.
 fn create_locked(path: &Path) -> io::Result<File> {
-    let mut options = File::options();
-    #[cfg(unix)]
-    options.mode(0o600);
-    let file = options.read(true).write(true).create_new(true).open(path)?;
+    let file = shared_files::create(path, Access::Owner, IfExists::Fail)?;
     // On a file system without locks a second writer may remove it. Then the rename fails.
     let _ = file.try_lock();
     Ok(file)

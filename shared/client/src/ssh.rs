@@ -4,7 +4,7 @@
 //! users of this machine cannot reach the agent. A request starts `ssh` again if it has ended.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use shared_api::address::{self, Parts};
+use shared_files::{Access, IfExists};
 use tokio::time::{Instant, sleep};
 
 use super::{Error, Failure};
@@ -129,14 +130,10 @@ impl Tunnel {
 
     #[cfg(unix)]
     fn prepare(destination: Destination) -> io::Result<Self> {
-        use std::os::unix::fs::PermissionsExt;
         use std::os::unix::process::CommandExt;
 
-        let private = fs::Permissions::from_mode(0o700);
-        let directory = tempfile::Builder::new().prefix("quorate-ssh-").permissions(private.clone()).tempdir()?;
-        let askpass = directory.path().join("askpass");
-        fs::write(&askpass, ASKPASS)?;
-        fs::set_permissions(askpass, private)?;
+        let directory = shared_files::temporary_directory("quorate-ssh-")?;
+        shared_files::write(&directory.path().join("askpass"), Access::OwnerExecutable, IfExists::Fail, ASKPASS)?;
         let mut command = Command::new("/bin/sh");
         command.args(["-c", WATCHDOG, "sh"]).arg(directory.path());
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -201,7 +198,7 @@ impl Tunnel {
         }
         // The socket of the last session would pass for a login.
         let _ = fs::remove_file(self.socket());
-        let log = File::options().create(true).append(true).open(self.log())?;
+        let log = shared_files::create(&self.log(), Access::Owner, IfExists::Append)?;
         log.set_len(0)?;
         let ssh = self.command(prompts).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?;
         processes.started = Some(Instant::now());
@@ -244,7 +241,8 @@ impl Tunnel {
     /// The end of the log before a request, for [`Self::failure_since`].
     pub(super) fn log_position(&self) -> u64 {
         let bytes = fs::metadata(self.log()).map_or(0, |log| log.len());
-        if bytes > LOG_BYTES_MAX && File::create(self.log()).is_ok() { 0 } else { bytes }
+        let truncate = || shared_files::create(&self.log(), Access::Owner, IfExists::Truncate);
+        if bytes > LOG_BYTES_MAX && truncate().is_ok() { 0 } else { bytes }
     }
 
     /// The cause of a broken connection: only the log of `ssh` says what happened at the other end.

@@ -109,11 +109,27 @@ pub fn clean(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
+/// Escapes the same characters as [`clean`] in a whole document, but keeps line ends and tabs.
+///
+/// The escapes are those of JSON, which has these characters only within strings. So JSON decodes to the same value.
+pub fn clean_document(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for (at, c) in text.char_indices() {
+        let is_layout = matches!(c, '\n' | '\t') || text[at..].starts_with("\r\n");
+        if is_unsafe(c) && !is_layout {
+            out.extend(c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
+        } else {
+            out.push(c);
+        }
+    }
+    out
+}
+
 /// Whether a character controls the terminal, or reorders or hides text.
 pub fn is_unsafe(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
-        || matches!(c, '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
+        || matches!(c, '\u{61c}' | '\u{fff9}'..='\u{fffb}' | '\u{e0000}'..='\u{e007f}')
 }
 
 #[cfg(test)]
@@ -149,6 +165,15 @@ mod tests {
         assert_eq!(clean("plain ★ text"), "plain ★ text");
         assert_eq!(clean("a\u{1b}[2Jb\tc"), "a\\u{1b}[2Jb c");
         assert_eq!(clean("x\u{202e}y"), "x\\u{202e}y");
+    }
+
+    #[test]
+    fn a_clean_document_keeps_its_layout_and_its_value_as_json() {
+        assert_eq!(clean_document("a\tb\r\n★\r\u{1b}\u{7}\n"), "a\tb\r\n★\\u000d\\u001b\\u0007\n");
+        let value = serde_json::json!({ "\u{61c}": ["\u{1b}\u{7f}\u{9b}\\\u{202e}\u{2028}\u{e0041}\r\n"] });
+        let document = clean_document(&format!("{value:#}"));
+        assert!(document.is_ascii() && !document.contains('\u{7f}'), "{document}");
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&document).expect("JSON"), value);
     }
 
     #[test]

@@ -1,14 +1,13 @@
 //! The commands `login` and `logout`.
 
 use std::collections::BTreeMap;
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use agent_discovery::AwsLogin;
 use agent_runtime::atomic_file;
 use shared_api::acl::Token;
 use shared_api::login::Login;
+use shared_files::Access;
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
 
@@ -65,7 +64,7 @@ async fn login(call: &Call) -> Result<Output, Output> {
         |cause| Output::failure(format!("Error writing token to file sink: {}", OpenError::new(sink, cause)));
     // Before the login, whose token would be lost.
     if let Some(folder) = Path::new(sink).parent() {
-        DirBuilder::new().recursive(true).mode(0o755).create(folder).map_err(unwritable)?;
+        shared_files::create_directories(folder, Access::Everyone).map_err(unwritable)?;
     }
     let request = call.scoped_to_datacenter(client.post("/v1/acl/login"));
     let request = request.json_body(&Login { auth_method: method.to_owned(), bearer_token, meta });

@@ -1,10 +1,10 @@
 //! The command `secure init`: writes certificates, a gossip key and configuration that secure a cluster.
 
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use agent_config::{CERTIFICATES_DIR, SECURE_FILE, Settings};
 use agent_tls::pki::{self, Pair, Request, Role, Validity};
+use shared_files::Access;
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
 
@@ -157,8 +157,8 @@ impl Plan<'_> {
         let operator = self.folder("operator")?;
         let pair = self.sign(Role::Cli)?;
         tls::save(&pair, &operator.join("cli.pem"), &operator.join("cli-key.pem"))?;
-        tls::write_new(&operator.join("ca.pem"), &self.ca.certificate, 0o644)?;
-        Ok(tls::write_new(&operator.join("environment"), &self.environment(), 0o600)?)
+        tls::write_new(&operator.join("ca.pem"), &self.ca.certificate, Access::Everyone)?;
+        Ok(tls::write_new(&operator.join("environment"), &self.environment(), Access::Owner)?)
     }
 
     fn folder(&self, name: &str) -> Result<std::path::PathBuf, OpenError> {
@@ -187,8 +187,8 @@ impl Plan<'_> {
         if role == Role::Server || !self.auto_encrypt {
             tls::save(&self.sign(role)?, &certificates.join("agent.pem"), &certificates.join("agent-key.pem"))?;
         }
-        tls::write_new(&certificates.join("ca.pem"), &self.ca.certificate, 0o644)?;
-        Ok(tls::write_new(&folder.join(SECURE_FILE), &self.configuration(role), 0o600)?)
+        tls::write_new(&certificates.join("ca.pem"), &self.ca.certificate, Access::Everyone)?;
+        Ok(tls::write_new(&folder.join(SECURE_FILE), &self.configuration(role), Access::Owner)?)
     }
 
     fn https_port(&self) -> u64 {
@@ -299,7 +299,7 @@ export CONSUL_TLS_SERVER_NAME=server.{}.{}
 
 /// Creates a directory that only its owner may enter. It must not exist.
 fn create_dir(path: &Path) -> Result<(), OpenError> {
-    std::fs::DirBuilder::new().mode(0o700).create(path).map_err(|cause| OpenError::new(path, cause))
+    shared_files::create_directory(path, Access::Owner).map_err(|cause| OpenError::new(path, cause))
 }
 
 #[cfg(test)]

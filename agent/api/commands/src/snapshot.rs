@@ -2,16 +2,16 @@
 
 use std::fs::File;
 use std::io::{BufReader, Read, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use agent_archive::Contents;
 use agent_datadir::Unpacked;
-use agent_runtime::atomic_file::PRIVATE;
 use agent_state_file::StateError;
 use serde_json::Value;
 use shared_api::query;
 use shared_client::{Answer, Client};
+use shared_files::{Access, IfExists};
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
 use shared_snapshot::Metadata;
@@ -203,7 +203,10 @@ async fn with_facts(call: &Call, path: &Path, wanted: &str, client: &Client) -> 
 }
 
 /// A file beside the final one, which is removed unless it gets that one's name.
-struct Unverified(PathBuf);
+struct Unverified {
+    path: PathBuf,
+    file: File,
+}
 
 impl Unverified {
     fn create(path: &Path) -> Result<Self, Output> {
@@ -211,26 +214,26 @@ impl Unverified {
         name.push(format!(".unverified.tmp{}", std::process::id()));
         let unverified = PathBuf::from(name);
         // An archive has the secrets of all tokens.
-        let created = File::options().write(true).create(true).truncate(true).mode(PRIVATE).open(&unverified);
-        created.map_err(|error| write_error(&OpenError::new(&unverified, error)))?;
-        Ok(Self(unverified))
+        let created = shared_files::create(&unverified, Access::Owner, IfExists::Replace);
+        let file = created.map_err(|error| write_error(&OpenError::new(&unverified, error)))?;
+        Ok(Self { path: unverified, file })
     }
 
     async fn receive(&self, mut response: Answer) -> Result<(Metadata, Contents), Output> {
         let error = |error: std::io::Error| {
-            write_error(&format!("write {}: {}", self.0.display(), shared_go::os::error_text(&error)))
+            write_error(&format!("write {}: {}", self.path.display(), shared_go::os::error_text(&error)))
         };
-        let mut file = File::create(&self.0).map_err(error)?;
+        let mut file = &self.file;
         while let Some(chunk) = response.chunk().await.map_err(failure("Error saving snapshot"))? {
             file.write_all(&chunk).map_err(error)?;
         }
         file.sync_all().map_err(error)?;
-        verify(open(&self.0)?)
+        verify(open(&self.path)?)
     }
 
     fn rename(self, path: &Path) -> Result<(), Output> {
-        std::fs::rename(&self.0, path).map_err(|error| {
-            let from = self.0.display();
+        std::fs::rename(&self.path, path).map_err(|error| {
+            let from = self.path.display();
             let to = path.display();
             let reason = shared_go::os::error_text(&error);
             Output::failure(format!("Error renaming \"{from}\" to \"{to}\": rename {from} {to}: {reason}"))
@@ -241,7 +244,7 @@ impl Unverified {
 impl Drop for Unverified {
     fn drop(&mut self) {
         // After the rename there is none.
-        let _ = std::fs::remove_file(&self.0);
+        let _ = std::fs::remove_file(&self.path);
     }
 }
 

@@ -1,12 +1,11 @@
 //! The commands `tls ca create` and `tls cert create`, which write certificates to the working directory.
 
-use std::io::Write;
 use std::net::IpAddr;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use agent_tls::pki::{self, CaOptions, Pair, Request, Role, Validity};
 use shared_client::input::{SETTINGS_BYTES_MAX, read_file};
+use shared_files::{Access, IfExists};
 use shared_go::flags::{Flag, Kind};
 use shared_go::os::OpenError;
 
@@ -221,15 +220,13 @@ fn free_names(prefix: &str) -> Result<(String, String), Output> {
 
 /// Writes both files. Neither may exist.
 pub(super) fn save(pair: &Pair, certificate: &Path, key: &Path) -> Result<(), OpenError> {
-    write_new(key, &pair.key, 0o600)?;
-    write_new(certificate, &pair.certificate, 0o644)
+    write_new(key, &pair.key, Access::Owner)?;
+    write_new(certificate, &pair.certificate, Access::Everyone)
 }
 
 /// Writes a file that does not exist yet.
-pub(super) fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), OpenError> {
-    let file = std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
-    let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
-    written.map_err(|cause| OpenError::new(path, cause))
+pub(super) fn write_new(path: &Path, text: &str, access: Access) -> Result<(), OpenError> {
+    shared_files::write(path, access, IfExists::Fail, text).map_err(|cause| OpenError::new(path, cause))
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use agent_runtime::atomic_file::{self, replace_with};
 use agent_runtime::tasks::Tasks;
 use agent_swim::Stats;
 use shared_events::MemberState;
+use shared_files::Access;
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -197,7 +198,7 @@ impl SnapshotWriter {
             if let Some(directory) = path.parent() {
                 std::fs::create_dir_all(directory)?;
             }
-            let options = atomic_file::Options { mode: 0o666, is_synced: true };
+            let options = atomic_file::Options { access: Access::Everyone, is_synced: true };
             Ok(replace_with(&path, options, |file| file.write_all(text.as_bytes()))?)
         });
         self.file = Some(File::from_std(replaced.await.map_err(io::Error::other)??));

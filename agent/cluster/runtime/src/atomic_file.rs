@@ -3,18 +3,15 @@
 //! The new contents go to `NAME.tmp` beside the file, are synced and renamed over it, and the directory is synced.
 //! Blocks on the disk: async callers use `spawn_blocking`.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-/// Readable by the owner alone.
-pub const PRIVATE: u32 = 0o600;
+use shared_files::{Access, IfExists};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Permissions of the new file, before the umask.
-    pub mode: u32,
+    pub access: Access,
     /// Sync the file and its directory. Without it, a power failure may bring back the old contents or leave damaged
     /// ones.
     pub is_synced: bool,
@@ -36,7 +33,7 @@ impl From<ReplaceError> for io::Error {
 
 /// Replaces a file by a private, synced one with these contents.
 pub fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
-    replace_with(path, Options { mode: PRIVATE, is_synced: true }, |file| file.write_all(contents))?;
+    replace_with(path, Options { access: Access::Owner, is_synced: true }, |file| file.write_all(contents))?;
     Ok(())
 }
 
@@ -80,8 +77,7 @@ fn temporary(path: &Path) -> PathBuf {
 }
 
 fn create(path: &Path, options: Options, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<File> {
-    let mut new = OpenOptions::new();
-    let mut file = new.read(true).write(true).create(true).truncate(true).mode(options.mode).open(path)?;
+    let mut file = shared_files::create(path, options.access, IfExists::Replace)?;
     write(&mut file)?;
     if options.is_synced {
         file.sync_all()?;
@@ -101,9 +97,9 @@ mod tests {
         let path = dir.path().join("keys.json");
         let names = || fs::read_dir(dir.path()).expect("readable").map(|entry| entry.expect("an entry").file_name());
         replace(&path, b"old").expect("created");
-        assert_eq!(fs::metadata(&path).expect("there").permissions().mode() & 0o777, PRIVATE);
+        assert_eq!(fs::metadata(&path).expect("there").permissions().mode() & 0o777, 0o600);
         for is_synced in [true, false] {
-            let options = Options { mode: 0o640, is_synced };
+            let options = Options { access: Access::Group, is_synced };
             let failed = replace_with(&path, options, |file| {
                 file.write_all(b"half")?;
                 Err(io::ErrorKind::StorageFull.into())
@@ -112,8 +108,9 @@ mod tests {
             assert_eq!(fs::read(&path).expect("there"), b"old");
             assert_eq!(names().collect::<Vec<_>>(), ["keys.json"], "nothing is left beside it");
         }
-        let mut file = replace_with(&path, Options { mode: 0o640, is_synced: true }, |file| file.write_all(b"new"))
-            .expect("replaced");
+        let mut file =
+            replace_with(&path, Options { access: Access::Group, is_synced: true }, |file| file.write_all(b"new"))
+                .expect("replaced");
         file.write_all(b", and more").expect("open for writing");
         assert_eq!(fs::read(&path).expect("there"), b"new, and more");
         assert_eq!(fs::metadata(&path).expect("there").permissions().mode() & 0o777, 0o640);

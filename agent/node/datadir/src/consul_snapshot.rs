@@ -8,6 +8,7 @@ use agent_runtime::{atomic_file, clock};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use crc::{CRC_64_XZ, Crc, Digest};
+use shared_files::Access;
 use shared_snapshot::Metadata;
 
 use crate::archive::Archive;
@@ -22,7 +23,7 @@ static CRC_64: Crc<u64> = Crc::<u64>::new(&CRC_64_XZ);
 pub(crate) fn write(archive: &Archive, folder: &Path) -> io::Result<String> {
     fs::create_dir_all(folder)?;
     let mut crc = 0;
-    let options = atomic_file::Options { mode: atomic_file::PRIVATE, is_synced: true };
+    let options = atomic_file::Options { access: Access::Owner, is_synced: true };
     atomic_file::replace_with(&folder.join("state.bin"), options, |file| {
         let mut out = Crc64Writer::new(file);
         archive.copy_state(&mut out)?;

@@ -12,10 +12,9 @@ mod raft_dir;
 mod takeover;
 mod unpack;
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use agent_config::Config;
@@ -24,6 +23,7 @@ use agent_raft::server_id;
 use agent_runtime::atomic_file::{self, Options, replace_with};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
+use shared_files::{Access, IfExists};
 use uuid::Uuid;
 
 pub use self::error::Error;
@@ -146,14 +146,7 @@ pub fn mark_as_copy(path: &Path) -> Error {
 fn lock(path: &Path) -> Result<File, Error> {
     let failed = |source| unusable(path, "take its lock", source);
     let name = path.join("lock");
-    let mut file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .mode(0o600)
-        .open(&name)
-        .map_err(failed)?;
+    let mut file = shared_files::create(&name, Access::Owner, IfExists::Keep).map_err(failed)?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => {}
         Err(Errno::WOULDBLOCK) => {
@@ -253,7 +246,7 @@ fn read_at_most(name: &Path, bytes_max: u64) -> io::Result<Option<String>> {
 }
 
 fn write_format(dir: &Path) -> io::Result<()> {
-    let options = Options { mode: 0o644, is_synced: true };
+    let options = Options { access: Access::Everyone, is_synced: true };
     replace_with(&dir.join("format"), options, |file| writeln!(file, "{FORMAT}"))?;
     Ok(())
 }

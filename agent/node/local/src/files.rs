@@ -13,6 +13,7 @@ use agent_runtime::atomic_file::{self, replace_with};
 use parking_lot::{Mutex, MutexGuard};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use shared_files::Access;
 
 use super::check_report::CheckReport;
 use super::consul_files;
@@ -130,7 +131,7 @@ fn write<T: Serialize>(dir: &Path, id: &str, item: &T) -> io::Result<()> {
     let text = serde_json::to_vec(&Stored { format: FORMAT, kept: item })?;
     fs::create_dir_all(dir)?;
     // The output of a check may be secret.
-    let options = atomic_file::Options { mode: atomic_file::PRIVATE, is_synced: false };
+    let options = atomic_file::Options { access: Access::Owner, is_synced: false };
     replace_with(&dir.join(file_name(id)), options, |file| file.write_all(&text))?;
     Ok(())
 }

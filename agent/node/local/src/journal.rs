@@ -9,6 +9,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use agent_runtime::atomic_file::{self, ReplaceError, replace_with};
+use shared_files::Access;
 
 use super::record::{self, LINE_BYTES_MAX, Registrations};
 
@@ -163,7 +164,7 @@ impl Journal {
         let end = (header.len() + lines.len()) as u64;
         let size = end + PREALLOCATED_BYTES as u64;
         // Headers of HTTP checks may be secret.
-        let options = atomic_file::Options { mode: atomic_file::PRIVATE, is_synced: true };
+        let options = atomic_file::Options { access: Access::Owner, is_synced: true };
         let replaced = replace_with(&self.path, options, |file| {
             file.write_all(&header)?;
             file.write_all(lines)?;

@@ -13,7 +13,6 @@ use std::io::{self, BufReader, Write};
 use std::process::Stdio;
 use std::time::Duration;
 
-use console_platform::secret_file;
 use console_ui::job::{InstanceAt, Job, NewSecret, Outcome, Undoable};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -21,6 +20,7 @@ pub use keyring::NewKey;
 use serde_json::{Value, json};
 use shared_client::{Client, Request, Settings};
 use shared_cluster::mark::Mark;
+use shared_files::{Access, IfExists};
 use shared_i18n::t;
 use shared_snapshot::Metadata;
 use shared_text::format;
@@ -164,7 +164,7 @@ async fn remove_node(client: &Client, node: &str) -> Result<&'static str, JobErr
 
 /// Never overwrites a file.
 fn create(path: &str) -> Result<File, JobError> {
-    secret_file().write(true).create_new(true).open(path).map_err(of_file(path))
+    shared_files::create(path.as_ref(), Access::Owner, IfExists::Fail).map_err(of_file(path))
 }
 
 fn of_file(path: &str) -> impl Fn(io::Error) -> JobError {

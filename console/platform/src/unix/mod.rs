@@ -2,9 +2,7 @@
 
 mod star_report;
 
-use std::fs::{DirBuilder, OpenOptions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -172,13 +170,6 @@ pub fn kill_process_group(id: u32) {
     }
 }
 
-/// Options for a file that only its owner may read.
-pub fn secret_file() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.mode(0o600);
-    options
-}
-
 /// Runs the editor as Git does: the variable may contain arguments. Returns its exit code.
 pub fn run_editor(editor: &str, file: &Path) -> io::Result<i32> {
     let script = format!("{editor} \"$@\"");
@@ -211,16 +202,4 @@ pub fn run_in_foreground(command: &mut Command) -> io::Result<i32> {
             stop_process_group()?;
         }
     }
-}
-
-/// Creates a directory, and its parents, that only the owner and the group can read.
-pub fn create_private_directory(path: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o750).create(path)
-}
-
-/// Options for a file that only the owner and the group can read.
-pub fn private_file() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.mode(0o640);
-    options
 }

@@ -22,6 +22,7 @@ use openraft::RaftLogReader as _;
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 use sha2::{Digest, Sha256};
 use shared_events::{RaftPeer, RaftState};
+use shared_files::Access;
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -36,7 +37,7 @@ const PEERS: &str = "peers.json";
 const EXPLANATION: &str = "peers.info";
 pub(crate) const CURRENT_PEERS: &str = "peers.info.json";
 /// The files for the operator have no secrets. A copy that root makes keeps this mode, and the agent must read it.
-const READABLE: atomic_file::Options = atomic_file::Options { mode: 0o644, is_synced: true };
+const READABLE: atomic_file::Options = atomic_file::Options { access: Access::Everyone, is_synced: true };
 /// Far more than any cluster's servers take.
 const BYTES_MAX: u64 = 1 << 20;
 /// Entries applied at once; each may be as large as a command is.

@@ -3,7 +3,7 @@
 //! combination.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
@@ -11,6 +11,7 @@ use std::{fs, io};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use rustix::fs::FallocateFlags;
 use rustix::io::{Errno, retry_on_intr};
+use shared_files::{Access, IfExists};
 
 /// The last close of a removed file frees its pages and blocks. For a larger file, the log's thread must not wait for it.
 const FREED_IN_PLACE_BYTES_MAX: u64 = 8 << 20;
@@ -103,7 +104,7 @@ impl Disk for RealDisk {
 
     fn create(&self, name: &str, size: u64) -> io::Result<Arc<dyn File>> {
         let path = self.dir.join(name);
-        let file = fs::OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
+        let file = shared_files::create(&path, Access::Owner, IfExists::Fail)?;
         let file = RealFile { file };
         if let Err(error) = file.extend(size) {
             // The first error is reported.

@@ -1,13 +1,14 @@
 //! A log file with Consul's names: `consul.log` becomes `consul-TIME.log` by size and age, and the oldest are removed.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::fd::AsFd;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent_runtime::clock;
+use shared_files::{Access, IfExists};
 use shared_time::Moment;
 
 const NAME: &str = "consul.log";
@@ -171,7 +172,7 @@ fn is_folder(path: &Path) -> bool {
 }
 
 fn create(path: &Path, mode: u32) -> io::Result<File> {
-    let file = OpenOptions::new().create(true).append(true).mode(mode).open(path);
+    let file = shared_files::create(path, Access::Mode(mode), IfExists::Append);
     file.map_err(|error| {
         let text = shared_go::os::error_text(&error);
         io::Error::new(error.kind(), format!("open {}: {text}", path.display()))

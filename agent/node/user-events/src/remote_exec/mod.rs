@@ -5,8 +5,7 @@
 
 pub mod job;
 
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +17,7 @@ use agent_runtime::subprocess::{self, Program, Subprocess, shell_words};
 use agent_runtime::tasks::Tasks;
 use agent_store::command::{KvCommand, LockFields};
 use bytes::Bytes;
+use shared_files::{Access, IfExists};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
@@ -181,10 +181,8 @@ struct ScriptFile(PathBuf);
 impl ScriptFile {
     fn create(script: Vec<u8>) -> Result<Self, Error> {
         let path = std::env::temp_dir().join(format!("rexec-{}", uuid::Uuid::new_v4()));
-        let mut options = std::fs::OpenOptions::new();
-        let file = options.write(true).create_new(true).mode(0o700).open(&path);
-        let file = file.and_then(|mut file| file.write_all(&script));
-        file.map(|()| Self(path)).map_err(Error::WriteScript)
+        shared_files::write(&path, Access::OwnerExecutable, IfExists::Fail, script).map_err(Error::WriteScript)?;
+        Ok(Self(path))
     }
 }
 

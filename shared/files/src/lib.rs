@@ -1,0 +1,153 @@
+//! Creates the files of both programs. Each caller states who may read the file, so no mode is left to the umask.
+//!
+//! A file has its mode from the start: a reader who opened it before a `chmod` would keep that access.
+//! On Windows, files and directories inherit the permissions of their parent.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Write};
+#[cfg(unix)]
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::path::Path;
+
+use tempfile::TempDir;
+
+/// The permissions of a new file or directory. The umask can only narrow them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// For everything that may contain values, tokens or keys.
+    Owner,
+    /// For a script that only its owner may read and run.
+    OwnerExecutable,
+    /// For recordings, which a service writes and the operators in its group read.
+    Group,
+    /// For public data, such as certificates and process IDs.
+    Everyone,
+    /// For logs, whose mode is Consul's or the operator's.
+    Mode(u32),
+}
+
+/// The treatment of a file that has the name already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfExists {
+    Fail,
+    /// Removes it first, so that the new contents inherit neither its mode nor its readers, and follow no link.
+    Replace,
+    /// Opens it with its mode and contents, as for a lock.
+    Keep,
+    /// Opens it with its mode, only for writing at its end. It may be a pipe or a device.
+    Append,
+    /// Opens it with its mode, only for writing, and empties it. Not for secrets.
+    Truncate,
+}
+
+#[cfg(unix)]
+impl Access {
+    fn file_mode(self) -> u32 {
+        match self {
+            Self::Owner => 0o600,
+            Self::OwnerExecutable => 0o700,
+            Self::Group => 0o640,
+            Self::Everyone => 0o644,
+            Self::Mode(mode) => mode,
+        }
+    }
+
+    /// Each reader of a file may also enter the directory.
+    fn directory_mode(self) -> u32 {
+        let mode = self.file_mode();
+        mode | ((mode & 0o444) >> 2)
+    }
+}
+
+/// Creates a file, and opens it for reading and writing unless `if_exists` says otherwise.
+#[cfg_attr(windows, expect(unused_variables, reason = "permissions are inherited"))]
+pub fn create(path: &Path, access: Access, if_exists: IfExists) -> io::Result<File> {
+    if if_exists == IfExists::Replace {
+        // If the file stays, the exclusive creation fails.
+        let _ = fs::remove_file(path);
+    }
+    let mut options = File::options();
+    match if_exists {
+        IfExists::Fail | IfExists::Replace => options.read(true).write(true).create_new(true),
+        IfExists::Keep => options.read(true).write(true).create(true).truncate(false),
+        IfExists::Append => options.append(true).create(true),
+        IfExists::Truncate => options.write(true).create(true).truncate(true),
+    };
+    #[cfg(unix)]
+    options.mode(access.file_mode());
+    options.open(path)
+}
+
+/// Creates a file with these contents. Does not sync it.
+pub fn write(path: &Path, access: Access, if_exists: IfExists, contents: impl AsRef<[u8]>) -> io::Result<()> {
+    create(path, access, if_exists)?.write_all(contents.as_ref())
+}
+
+/// Creates a directory, which must not exist.
+pub fn create_directory(path: &Path, access: Access) -> io::Result<()> {
+    directory_builder(access).create(path)
+}
+
+/// Creates a directory and its parents where they are missing. Existing ones keep their modes.
+pub fn create_directories(path: &Path, access: Access) -> io::Result<()> {
+    directory_builder(access).recursive(true).create(path)
+}
+
+/// Creates a directory that only its owner may enter. It is removed with its contents when the result is dropped.
+pub fn temporary_directory(prefix: &str) -> io::Result<TempDir> {
+    let mut builder = tempfile::Builder::new();
+    #[cfg(unix)]
+    builder.permissions(fs::Permissions::from_mode(Access::Owner.directory_mode()));
+    builder.prefix(prefix).tempdir()
+}
+
+#[cfg_attr(windows, expect(unused_variables, unused_mut, reason = "permissions are inherited"))]
+fn directory_builder(access: Access) -> DirBuilder {
+    let mut builder = DirBuilder::new();
+    #[cfg(unix)]
+    builder.mode(access.directory_mode());
+    builder
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    fn mode(path: &Path) -> u32 {
+        fs::symlink_metadata(path).unwrap().permissions().mode() & 0o777
+    }
+
+    #[test]
+    fn the_readers_of_a_file_may_enter_its_directory() {
+        let modes = [Access::Owner, Access::Group, Access::Everyone].map(|it| (it.file_mode(), it.directory_mode()));
+        assert_eq!(modes, [(0o600, 0o700), (0o640, 0o750), (0o644, 0o755)]);
+    }
+
+    #[test]
+    fn a_secret_does_not_enter_a_readable_file_or_the_target_of_a_link() {
+        let directory = temporary_directory("files-").unwrap();
+        assert_eq!(mode(directory.path()), 0o700);
+        let public = directory.path().join("public");
+        let link = directory.path().join("link");
+        write(&public, Access::Everyone, IfExists::Fail, "old").unwrap();
+        std::os::unix::fs::symlink(&public, &link).unwrap();
+        let reader = File::open(&public).unwrap();
+        for path in [&link, &public] {
+            assert!(write(path, Access::Owner, IfExists::Fail, "secret").is_err());
+            write(path, Access::Owner, IfExists::Replace, "secret").unwrap();
+            assert_eq!(mode(path), 0o600);
+        }
+        assert_eq!(io::read_to_string(reader).unwrap(), "old");
+    }
+
+    #[test]
+    fn an_existing_file_is_treated_as_requested() {
+        let directory = temporary_directory("files-").unwrap();
+        let path = directory.path().join("file");
+        for (if_exists, expected) in [(IfExists::Keep, "xld"), (IfExists::Append, "oldx"), (IfExists::Truncate, "x")] {
+            write(&path, Access::Owner, IfExists::Replace, "old").unwrap();
+            write(&path, Access::Owner, if_exists, "x").unwrap();
+            assert_eq!(fs::read_to_string(&path).unwrap(), expected);
+        }
+    }
+}
