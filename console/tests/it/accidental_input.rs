@@ -80,7 +80,7 @@ fn pasted_text_is_ignored_without_an_open_text_field() {
                 assert_shows(&mut scenario, &["paste ignored: no text field is open"]);
                 let after = &scenario.model;
                 assert_eq!(
-                    (after.place.screen, after.place.overlay, &after.place.dialog),
+                    (after.place.screen, after.place.overlay, &after.cluster.private.dialog),
                     (before.place.screen, before.place.overlay, &None)
                 );
             }
@@ -98,7 +98,7 @@ fn burst_of_keys_changes_nothing() {
                 scenario.press(screen);
                 let effects = type_keys(&mut scenario.model, text, 0, Msg::Burst);
                 assert_eq!(external_effects(&effects), Vec::<&Effect>::new(), "{text:?} on {screen}");
-                assert_eq!(scenario.model.place.dialog, None, "{text:?} on {screen}");
+                assert_eq!(scenario.model.cluster.private.dialog, None, "{text:?} on {screen}");
             }
         }
     }
@@ -209,7 +209,7 @@ fn node_maintenance_dialog_starts_on_cancel() {
     scenario.press("2 j j M");
     assert_shows(&mut scenario, &["into maintenance", "[ Cancel  esc ]"]);
     assert_eq!(scenario.press("enter"), []);
-    assert_eq!(scenario.model.place.dialog, None);
+    assert_eq!(scenario.model.cluster.private.dialog, None);
 }
 
 #[test]

@@ -17,7 +17,7 @@ use crate::tasks::{close_after, confirm};
 
 fn pending(scenario: &mut Scenario) -> Query {
     refresh_derived(&mut scenario.model);
-    scenario.model.cluster.keys.reading.clone().expect("a query").query
+    scenario.model.cluster.private.keys.reading.clone().expect("a query").query
 }
 
 /// Answers the pending query.

@@ -82,7 +82,7 @@ fn folders_open_and_close_and_values_have_three_formats() {
     scenario.press("enter t t t");
     assert_shows(&mut scenario, &["as hex", "00000000  7b 22 70 6f 72 74"]);
     scenario.press("esc esc");
-    assert_eq!(scenario.model.cluster.keys.folder, "");
+    assert_eq!(scenario.model.cluster.private.keys.folder, "");
     send_names(&mut scenario, "", &["readme", "config/"]);
     assert_shows(&mut scenario, &["readme", "a folder: enter opens it"]);
     assert!(scenario.press("/ r e a enter").is_empty());
@@ -166,7 +166,7 @@ fn edited_value_is_written_only_if_nobody_else_changed_it() {
     assert!(matches!(requests(&effects)[..], [ChangeRequest::WriteKey { index: 120, .. }]), "{effects:?}");
     answered(&mut scenario, &effects, "true");
     assert_shows(&mut scenario, &["written"]);
-    assert_eq!(scenario.model.cluster.keys.draft, None);
+    assert_eq!(scenario.model.cluster.private.keys.draft, None);
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn unchanged_text_is_not_written() {
     scenario.press("e");
     scenario.send(Msg::Edited { at: t(62_000), result: Ok(None) });
     assert_shows(&mut scenario, &["the value is unchanged"]);
-    assert_eq!(scenario.model.place.dialog, None);
+    assert_eq!(scenario.model.cluster.private.dialog, None);
     scenario.press("e");
     scenario.send(Msg::Edited { at: t(62_000), result: Err("there is no editor".into()) });
     assert_shows(&mut scenario, &["there is no editor"]);

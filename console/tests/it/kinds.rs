@@ -102,7 +102,7 @@ fn a_key_is_selected_when_its_folder_arrives() {
     scenario.press("enter");
     scenario.polled(61_000, Polled::Keys { folder: "app/".into(), names: vec!["app/a".into(), "app/b".into()] });
     scenario.screen(120, 36);
-    assert_eq!(scenario.model.cluster.keys.selected(), Some("app/b"));
+    assert_eq!(scenario.model.cluster.private.keys.selected(), Some("app/b"));
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn a_key_that_is_newer_than_the_last_look_at_its_folder_is_selected() {
     scenario.press("enter");
     scenario.polled(62_000, Polled::Keys { folder: String::new(), names: vec!["a".into(), "b".into()] });
     scenario.screen(120, 36);
-    assert_eq!(scenario.model.cluster.keys.selected(), Some("b"));
+    assert_eq!(scenario.model.cluster.private.keys.selected(), Some("b"));
 }
 
 #[test]

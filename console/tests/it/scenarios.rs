@@ -378,9 +378,9 @@ fn agent_of_another_datacenter_clears_the_data() {
         ..Default::default()
     };
     let deletion = KeyChange { key: "a".into(), flags: 0, before: Some(vec![1]), after: None };
-    scenario.model.cluster.keys.undo = Some(Undoable::Change(deletion));
+    scenario.model.cluster.private.keys.undo = Some(Undoable::Change(deletion));
     scenario.polled(12_000, Polled::Identity(identity));
-    assert_eq!(scenario.model.cluster.keys.undo, None);
+    assert_eq!(scenario.model.cluster.private.keys.undo, None);
     scenario.press("2");
     assert_hides(&mut scenario, &["vm"]);
     assert_shows(&mut scenario, &["dc2", "no data from"]);

@@ -5,6 +5,7 @@ use shared_i18n::t;
 
 use crate::model::Model;
 use crate::model::cluster::Cluster;
+use crate::model::private::Private;
 use crate::model::task::TaskState;
 use crate::msg::Effect;
 use crate::subjects::events::log_entries;
@@ -21,14 +22,15 @@ pub fn leave(mut model: Model) -> Cluster {
             operation.end(now, Mark::Unknown, unobserved.to_owned());
         }
     }
-    if let Some(run) = cluster.task.as_mut().filter(|run| !run.has_ended()) {
+    if let Some(run) = cluster.private.task.as_mut().filter(|run| !run.has_ended()) {
         run.step(now, Mark::Warning, unobserved.to_owned());
         run.state = TaskState::Ended { at: now, has_failed: true };
     }
     cluster.raft.connection_lost(now);
     cluster.checks.gaps.begin(now);
     cluster.doctor.is_running = false;
-    cluster.keys.reading = None;
+    cluster.private.keys.reading = None;
+    cluster.private.dialog = None;
     cluster
 }
 
@@ -40,8 +42,7 @@ pub fn resume(model: &mut Model, kept: Cluster) -> Vec<Effect> {
         active: new.active,
         discovery: new.discovery,
         compare: new.compare,
-        lookup: new.lookup,
-        forecast: new.forecast,
+        private: Private { lookup: new.private.lookup, forecast: new.private.forecast, ..kept.private },
         catalog_watch: new.catalog_watch,
         process_watch: new.process_watch,
         poll_errors: new.poll_errors,

@@ -91,7 +91,7 @@ impl Reading {
 impl Model {
     /// An old result, as after a suspension, counts as none.
     pub(crate) fn forecast_of(&self, change: &Change) -> Option<&Forecast> {
-        let reading = self.cluster.forecast.as_ref().filter(|reading| reading.change == *change)?;
+        let reading = self.cluster.private.forecast.as_ref().filter(|reading| reading.change == *change)?;
         let is_current = reading.overdue_us(self.now).is_none_or(|us| us < GRACE_US);
         reading.result.as_ref().filter(|_| is_current).map(|(forecast, _)| forecast)
     }

@@ -113,5 +113,5 @@ pub(crate) fn find_server<'m>(model: &'m Model, id: &str) -> Option<&'m ServerRo
 }
 
 pub(crate) fn selected_key(model: &Model) -> Result<String, Refusal> {
-    model.cluster.keys.selected().map(str::to_owned).ok_or(Refusal::NoKey)
+    model.cluster.private.keys.selected().map(str::to_owned).ok_or(Refusal::NoKey)
 }

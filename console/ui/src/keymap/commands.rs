@@ -399,7 +399,7 @@ fn with_arguments(model: &Model, command: &Command, text: &str) -> Vec<Command> 
         }
         Argument::Datacenter => {
             // A silent datacenter delays the list, so a name can be typed without it.
-            let all = match &model.cluster.lookup {
+            let all = match &model.cluster.private.lookup {
                 Some((Lookup::Datacenters, Some(all))) if !all.is_empty() => all,
                 _ => return vec![if text.is_empty() { command.clone() } else { with(text.to_owned()) }],
             };
@@ -443,6 +443,7 @@ fn targets(model: &Model) -> impl Iterator<Item = String> {
     let nodes = model.cluster.members.lan().map(|member| member.state.name.clone());
     let keys = model
         .cluster
+        .private
         .lookup
         .iter()
         .filter(|(lookup, _)| *lookup == Lookup::Keys)

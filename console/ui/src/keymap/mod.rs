@@ -78,7 +78,7 @@ impl Binding {
             Valid::Recovery => model.layout() != Layout::Tiny && (recovery::state::is_due(model) || is_open()),
             Valid::Notice => model.moment.is_none() && model.cluster.raft.lost_voters.is_some(),
             Valid::Timeline => has(KeySet::Timeline) && !model.is_single(),
-            Valid::Backup => model.cluster.keys.browser.backup.is_some(),
+            Valid::Backup => model.cluster.private.keys.browser.backup.is_some(),
             Valid::Saving => model.moment.is_none() && is_open(),
             Valid::Demo => {
                 model.moment.is_none() && model.setup.demo && model.layout() != Layout::Tiny && has(KeySet::Nodes)
@@ -100,7 +100,7 @@ pub fn action(model: &Model, key: KeyEvent) -> Option<Action> {
     let modifiers = modifiers(key);
     if model.is_typing() {
         let action = match model.place.overlay {
-            _ if model.place.dialog.is_some() => dialog_key(key.code, modifiers),
+            _ if model.cluster.private.dialog.is_some() => dialog_key(key.code, modifiers),
             Overlay::Palette => palette_key(key.code, modifiers),
             _ => filter_key(key.code, modifiers),
         };

@@ -75,7 +75,7 @@ impl DetailPage {
 /// The fields of the lookup. A link gets the present status of its target, and those that fail come first.
 fn looked_up(model: &Model) -> Vec<Field> {
     let wanted = (model.focused().lookup)(model);
-    let mut fields = match model.cluster.lookup.as_ref().filter(|(lookup, _)| Some(lookup) == wanted.as_ref()) {
+    let mut fields = match model.cluster.private.lookup.as_ref().filter(|(lookup, _)| Some(lookup) == wanted.as_ref()) {
         None => return Vec::new(),
         Some((_, None)) => return vec![Field::new("", t!("reading more ..."))],
         Some((_, Some(fields))) => fields.clone(),

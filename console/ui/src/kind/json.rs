@@ -74,7 +74,7 @@ pub(crate) fn text(model: &Model) -> Option<String> {
     if request(model).is_none() {
         return Some(format!("{:#}", export::selected_object(model, model.focused().list?)?));
     }
-    let (_, response) = model.cluster.lookup.as_ref()?;
+    let (_, response) = model.cluster.private.lookup.as_ref()?;
     Some(response.as_ref()?.first()?.value.clone())
 }
 

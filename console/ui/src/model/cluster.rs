@@ -12,22 +12,15 @@ use shared_events::{Event, Pool};
 use super::agent::Agent;
 use super::discovery::Discovery;
 use super::operation::Operations;
-use super::task::TaskRun;
-use crate::actions::forecast::Reading;
+use super::private::Private;
 use crate::connection::{AgentId, AgentKind, ConnectionState, Identity, Listing};
-use crate::kind::detail::Field;
 use crate::kind::resource::Resources;
-use crate::lookup::Lookup;
 use crate::msg::{CatalogWatch, PollError, Source};
-use crate::subjects::answer::state::Inquiry;
-use crate::subjects::changes::state::Changes;
 use crate::subjects::checks::state::Checks;
 use crate::subjects::compare::state::Compare;
 use crate::subjects::doctor::state::Doctor;
-use crate::subjects::events::node_log::NodeLog;
 use crate::subjects::events::state::EventLog;
 use crate::subjects::instances::state::Instances;
-use crate::subjects::keys::state::KeyValues;
 use crate::subjects::members::state::Members;
 use crate::subjects::metrics::state::Metrics;
 use crate::subjects::network::state::Network;
@@ -51,19 +44,10 @@ pub struct Cluster {
     pub checks: Checks,
     pub services: Services,
     pub instances: Instances,
-    /// Left out of recordings and of the history, because values may be secrets.
-    pub keys: KeyValues,
-    /// Left out like `keys`.
-    pub changes: Changes,
-    /// Left out like `keys`.
-    pub node_log: NodeLog,
-    /// Left out like `keys`.
-    pub inquiry: Inquiry,
+    pub private: Private,
     pub resources: Resources,
     pub doctor: Doctor,
     pub metrics: Metrics,
-    /// The lookup for the open overlay, and its result once that has arrived. Left out like `keys`.
-    pub lookup: Option<(Lookup, Option<Vec<Field>>)>,
     /// Last value sent with [`crate::msg::Effect::Watch`].
     pub catalog_watch: CatalogWatch,
     pub event_log: EventLog,
@@ -89,10 +73,6 @@ pub struct Cluster {
 
     /// Operations that were started here, with their progress.
     pub operations: Operations,
-    /// Left out like `keys`: an undo holds a value.
-    pub task: Option<TaskRun>,
-    /// Left out like `keys`.
-    pub forecast: Option<Reading>,
     /// Last value sent with [`crate::msg::Effect::WatchProcesses`].
     pub process_watch: Vec<AgentId>,
     /// A token was asked for because the agent refused. Later ones are asked for by a key.

@@ -22,7 +22,7 @@ pub enum Dialog {
     Asking(Box<Form>),
     /// Shows the operations with these IDs: one for each request.
     Sent(Range<u64>),
-    /// Shows the steps of [`Cluster::task`].
+    /// Shows the steps of [`Private::task`](super::private::Private::task).
     Running(TaskDialog),
 }
 
@@ -79,11 +79,11 @@ impl TaskDialog {
 impl Model {
     /// The open dialog, until it is confirmed.
     pub fn form(&self) -> Option<&Form> {
-        if let Some(Dialog::Asking(form)) = &self.place.dialog { Some(form) } else { None }
+        if let Some(Dialog::Asking(form)) = &self.cluster.private.dialog { Some(form) } else { None }
     }
 
     pub fn form_mut(&mut self) -> Option<&mut Form> {
-        if let Some(Dialog::Asking(form)) = &mut self.place.dialog { Some(form) } else { None }
+        if let Some(Dialog::Asking(form)) = &mut self.cluster.private.dialog { Some(form) } else { None }
     }
 }
 

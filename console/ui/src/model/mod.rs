@@ -16,6 +16,7 @@ pub mod operation;
 pub mod palette;
 pub mod panes;
 pub mod place;
+pub mod private;
 pub mod process;
 pub mod rollout;
 pub mod screens;
@@ -206,7 +207,7 @@ impl Model {
 
     /// Keys enter text, because a dialog, the palette or a filter is open.
     pub fn is_typing(&self) -> bool {
-        self.place.dialog.is_some()
+        self.cluster.private.dialog.is_some()
             || self.place.overlay == Overlay::Palette
             || self.place.overlay == Overlay::None && self.filter().is_some_and(|filter| filter.open)
     }

@@ -6,7 +6,6 @@ use shared_cluster::mark::Mark;
 use shared_cluster::timeline::Span;
 use shared_time::WallTime;
 
-use super::dialog::Dialog;
 use super::palette::Palette;
 use crate::kind::ObjectKind;
 use crate::kind::object::{Arrival, Hop, ObjectRef};
@@ -32,8 +31,6 @@ pub struct Place {
     pub overlay_top: usize,
     /// Selected line of an overlay with choices.
     pub choice: usize,
-    /// The open dialog. Left out of the history: the preview of a restore holds values.
-    pub dialog: Option<Dialog>,
     pub status_message: Option<StatusMessage>,
     /// Visible part of the timeline.
     pub span: Span,
@@ -50,7 +47,7 @@ pub enum Overlay {
     Detail,
     /// The selected object as JSON.
     Json,
-    /// [`Place::dialog`].
+    /// [`Private::dialog`](super::private::Private::dialog).
     Dialog,
     /// Effect of losing each server.
     Impact,

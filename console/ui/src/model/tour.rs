@@ -72,7 +72,7 @@ impl Tour {
             Self::RestoreQuorum if leader.is_some() && can_drain(model) => Self::Drain,
             Self::RestoreQuorum if leader.is_some() => Self::Finished(model.now),
             Self::Drain if shows_drain(model) => Self::ReadEffect,
-            Self::ReadEffect if model.place.dialog.is_none() => Self::Finished(model.now),
+            Self::ReadEffect if model.cluster.private.dialog.is_none() => Self::Finished(model.now),
             _ => return None,
         };
         (next != *self).then_some(next)

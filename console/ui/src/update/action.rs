@@ -63,24 +63,26 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::NextLevel => return events::kind::next_level(model),
         Action::NextKind => shown_log_mut(model).show_next_kind(),
         Action::ZoomPane => model.place.zoomed = !model.place.zoomed,
-        Action::NextValueFormat => model.cluster.keys.format = model.cluster.keys.format.next(),
+        Action::NextValueFormat => model.cluster.private.keys.format = model.cluster.private.keys.format.next(),
         Action::Reveal => secret::toggle(model),
         Action::FolderHistory => restore::update::open_folder_history(model),
         Action::Versions => restore::update::open_selected_history(model),
         Action::NextList => return restore::update::next_list(model),
         Action::PollNow if model.place.screen == Screen::Doctor => model.cluster.doctor.is_wanted = true,
-        Action::PollNow if model.focused() == &ANSWER => model.cluster.inquiry.ask_again(),
+        Action::PollNow if model.focused() == &ANSWER => model.cluster.private.inquiry.ask_again(),
         Action::PollNow => {
-            model.cluster.keys.reading = None;
+            model.cluster.private.keys.reading = None;
             return vec![Effect::PollNow(model.cluster.active)];
         }
         Action::OtherAgent => return next_agent(model),
         Action::Datacenter => palette::open(model, "datacenter "),
         Action::Compare => return compare::update::choose(model),
-        Action::Discover { with_token: true } if node_log::asks_for_consent(model) => model.cluster.node_log.allow(),
+        Action::Discover { with_token: true } if node_log::asks_for_consent(model) => {
+            model.cluster.private.node_log.allow()
+        }
         Action::Discover { with_token } => return discovery::begin(model, with_token),
         Action::Token => {
-            model.cluster.keys.reading = None;
+            model.cluster.private.keys.reading = None;
             return vec![Effect::AskToken];
         }
         Action::OpenDialog(kind) => return dialog::open(model, kind),
@@ -219,7 +221,7 @@ fn go(model: &mut Model, motion: Motion) {
 /// followed. Returns whether there was one.
 pub(super) fn back(model: &mut Model) -> bool {
     model.place.arrival = None;
-    if model.place.dialog.is_some() {
+    if model.cluster.private.dialog.is_some() {
         dialog::close(model);
     } else if navigation::shows_linked_details(model) {
         return navigation::back(model);
@@ -352,6 +354,6 @@ fn next_agent(model: &mut Model) -> Vec<Effect> {
     model.cluster.active = AgentId(u8::try_from(next).unwrap_or(0));
     model.cluster.is_loading_snapshot = false;
     model.cluster.poll_errors.clear();
-    model.cluster.keys.reading = None;
+    model.cluster.private.keys.reading = None;
     vec![Effect::Attach(model.cluster.active)]
 }

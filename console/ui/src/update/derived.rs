@@ -66,7 +66,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
         effects.extend(lookup::effects(model));
         effects.extend(restore::update::effects(model));
         if let Some(past) = &mut model.past {
-            past.cluster.lookup.clone_from(&model.cluster.lookup);
+            past.cluster.private.lookup.clone_from(&model.cluster.private.lookup);
         }
         effects.extend(compare::update::watch(model));
         effects.extend(catalog::watch(model));

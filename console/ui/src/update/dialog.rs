@@ -26,7 +26,7 @@ pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
     let opening = actions::definition(kind).try_open(model);
     let opened = if let Ok(Opening::Dialog(action)) = &opening { action.get().kind() } else { kind };
     // There is one task at a time.
-    let is_busy = model.cluster.task.as_ref().is_some_and(|run| !run.has_ended());
+    let is_busy = model.cluster.private.task.as_ref().is_some_and(|run| !run.has_ended());
     if is_busy && matches!(opened, OperationKind::Task(_)) {
         set(model, Some(Dialog::Running(TaskDialog::default())));
         return Vec::new();
@@ -53,7 +53,7 @@ pub(crate) fn show(model: &mut Model, action: AnyAction) {
     {
         selection::pin(model, &node);
     }
-    model.cluster.forecast = None;
+    model.cluster.private.forecast = None;
     let form = Form::new(model, action);
     set(model, Some(Dialog::Asking(Box::new(form))));
 }
@@ -61,7 +61,7 @@ pub(crate) fn show(model: &mut Model, action: AnyAction) {
 fn set(model: &mut Model, dialog: Option<Dialog>) {
     model.place.overlay = if dialog.is_some() { Overlay::Dialog } else { Overlay::None };
     model.place.overlay_top = 0;
-    model.place.dialog = dialog;
+    model.cluster.private.dialog = dialog;
 }
 
 pub(crate) fn reject(model: &mut Model, text: String) -> Vec<Effect> {
@@ -75,7 +75,7 @@ fn probe_effect(model: &Model, probe: Option<AddressProbe>) -> Vec<Effect> {
 
 /// Handles a key in the open dialog.
 pub(super) fn key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
-    match &model.place.dialog {
+    match &model.cluster.private.dialog {
         Some(Dialog::Asking(_)) => return form_key(model, key),
         Some(Dialog::Running(_)) => return task_key(model, key),
         Some(Dialog::Sent(_)) if key == DialogKey::Confirm => close(model),
@@ -87,8 +87,8 @@ pub(super) fn key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
 
 /// Handles a key in a dialog that shows the steps of a task.
 fn task_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
-    let Some(Dialog::Running(dialog)) = &mut model.place.dialog else { return Vec::new() };
-    match (key, model.cluster.task.as_ref().map(|run| &run.state)) {
+    let Some(Dialog::Running(dialog)) = &mut model.cluster.private.dialog else { return Vec::new() };
+    match (key, model.cluster.private.task.as_ref().map(|run| &run.state)) {
         (DialogKey::Char('y'), Some(TaskState::Asking { .. } | TaskState::Planned)) => return task::proceed(model),
         (DialogKey::Char('s'), _) => return task::stop(model),
         (DialogKey::Char('u'), _) if let Some((_, disclosure)) = &mut dialog.secret => *disclosure = Disclosure::Shown,
@@ -114,7 +114,7 @@ fn task_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
 
 /// Only the open dialog of its task keeps a secret.
 pub(super) fn token_created(model: &mut Model, secret: NewSecret) -> bool {
-    if let Some(Dialog::Running(dialog)) = &mut model.place.dialog {
+    if let Some(Dialog::Running(dialog)) = &mut model.cluster.private.dialog {
         dialog.secret = Some((secret, Disclosure::Hidden));
     }
     true
@@ -194,9 +194,9 @@ fn next_choice(model: &mut Model) -> Vec<Effect> {
 
 /// Changes the open form, with the rest of the model at hand.
 fn with_form<T>(model: &mut Model, change: impl FnOnce(&mut Form, &Model) -> T) -> Option<T> {
-    let mut dialog = model.place.dialog.take();
+    let mut dialog = model.cluster.private.dialog.take();
     let result = if let Some(Dialog::Asking(form)) = &mut dialog { Some(change(form, model)) } else { None };
-    model.place.dialog = dialog;
+    model.cluster.private.dialog = dialog;
     result
 }
 
@@ -240,13 +240,17 @@ fn confirm(model: &mut Model) -> Vec<Effect> {
 }
 
 pub(super) fn close(model: &mut Model) {
-    let has_failed =
-        model.cluster.task.as_ref().is_some_and(|run| matches!(run.state, TaskState::Ended { has_failed: true, .. }));
-    if let Some(warning) = model.place.dialog.as_mut().and_then(|dialog| dialog.take_warning(has_failed)) {
+    let has_failed = model
+        .cluster
+        .private
+        .task
+        .as_ref()
+        .is_some_and(|run| matches!(run.state, TaskState::Ended { has_failed: true, .. }));
+    if let Some(warning) = model.cluster.private.dialog.as_mut().and_then(|dialog| dialog.take_warning(has_failed)) {
         reject(model, warning.to_owned());
         return;
     }
-    match model.place.dialog.take() {
+    match model.cluster.private.dialog.take() {
         Some(Dialog::Asking(form)) => form.action.get().cancel(model),
         Some(Dialog::Sent(ids)) => {
             let is_unanswered = |operation: &&Operation| {
@@ -276,7 +280,7 @@ fn send(model: &mut Model) -> Vec<Effect> {
     action.get_mut().begin(model);
     actions::definition(action.get().kind()).marks.clear(model);
     if let OperationKind::Task(task) = action.get().kind() {
-        model.cluster.task = Some(TaskRun::new(task, None));
+        model.cluster.private.task = Some(TaskRun::new(task, None));
         set(
             model,
             Some(Dialog::Running(TaskDialog { action: Some(Box::new(action.clone())), ..TaskDialog::default() })),

@@ -199,7 +199,7 @@ fn apply(model: &mut Model, at: WallTime, event: Event, is_duplicate: bool) {
         Body::Check(body) => catalog::check_event(model, &node, &body),
         Body::Session(_) | Body::Lock(_) if is_duplicate => {}
         Body::Session(_) | Body::Lock(_) => {
-            model.cluster.keys.locks.record(time, &node, &body);
+            model.cluster.private.keys.locks.record(time, &node, &body);
             log_entries::lock_event(model, time, &node, &body);
         }
         Body::User(_) if is_duplicate => {}

@@ -18,7 +18,7 @@ fn wanted(model: &Model) -> Option<Change> {
 }
 
 pub(super) fn request(model: &mut Model) -> Option<Effect> {
-    let previous = model.cluster.forecast.take();
+    let previous = model.cluster.private.forecast.take();
     let of_sequence = sequence::next_change(model);
     // The agent that makes the change also reads its forecast.
     let is_task =
@@ -27,24 +27,26 @@ pub(super) fn request(model: &mut Model) -> Option<Effect> {
     let change = of_sequence.or_else(|| wanted(model))?;
     let previous = previous.filter(|reading| reading.change == change);
     if previous.as_ref().is_some_and(|reading| reading.is_pending || reading.overdue_us(model.now).is_none()) {
-        model.cluster.forecast = previous;
+        model.cluster.private.forecast = previous;
         return None;
     }
     let result = previous.and_then(|reading| reading.result);
-    model.cluster.forecast = Some(Reading { change: change.clone(), result, is_pending: true });
+    model.cluster.private.forecast = Some(Reading { change: change.clone(), result, is_pending: true });
     Some(Effect::Forecast { agent, change })
 }
 
 pub(super) fn received(model: &mut Model, change: &Change, forecast: Forecast) -> bool {
     let now = model.now;
     let must_be_read = forecast.is_severe() && model.forecast_of(change) != Some(&forecast);
-    let Some(reading) = model.cluster.forecast.take_if(|reading| reading.change == *change) else { return false };
+    let Some(reading) = model.cluster.private.forecast.take_if(|reading| reading.change == *change) else {
+        return false;
+    };
     if let Some(form) = model.form_mut() {
         form.action.get_mut().receive(&forecast);
         if must_be_read {
             form.unread_since = now;
         }
     }
-    model.cluster.forecast = Some(Reading { result: Some((forecast, now)), is_pending: false, ..reading });
+    model.cluster.private.forecast = Some(Reading { result: Some((forecast, now)), is_pending: false, ..reading });
     true
 }

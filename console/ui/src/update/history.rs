@@ -33,24 +33,7 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
     }
     let mut history = std::mem::take(&mut model.history);
     if history.is_due() {
-        // Copies of the model contain neither the displayed past, nor the history, nor keys and values.
-        let past = model.past.take();
-        let chapter = model.chapter.take();
-        let keys = std::mem::take(&mut model.cluster.keys);
-        let private = (model.cluster.lookup.take(), model.cluster.task.take(), model.place.dialog.take());
-        let changes = std::mem::take(&mut model.cluster.changes);
-        let node_log = std::mem::take(&mut model.cluster.node_log);
-        let inquiry = std::mem::take(&mut model.cluster.inquiry);
-        let mut copy = model.clone();
-        model.cluster.inquiry = inquiry;
-        copy.cluster.resources.forget_confidential();
-        copy.cluster.forecast = None;
-        copy.place.trail.clear();
-        history.store_model(copy);
-        model.cluster.changes = changes;
-        model.cluster.node_log = node_log;
-        (model.cluster.lookup, model.cluster.task, model.place.dialog) = private;
-        (model.past, model.chapter, model.cluster.keys) = (past, chapter, keys);
+        history.store_model(copy_for_history(model));
     }
     let seq = match &msg {
         Msg::Polled { agent, at, polled: Polled::CheckRows(rows) }
@@ -81,6 +64,20 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
         history.store_step(Step { seq, at: model.now, kind: kind.unwrap_or(Kind::Raft), is_leader_change });
     }
     model.history = history;
+}
+
+/// Copies the model without the displayed past and without anything private. The history must be taken out already.
+fn copy_for_history(model: &mut Model) -> Model {
+    let past = model.past.take();
+    let chapter = model.chapter.take();
+    let private = std::mem::take(&mut model.cluster.private);
+    let mut copy = model.clone();
+    model.past = past;
+    model.chapter = chapter;
+    model.cluster.private = private;
+    copy.cluster.resources.forget_confidential();
+    copy.place.trail.clear();
+    copy
 }
 
 /// Time and count of the newest event. One that happens again, such as a second failure, takes no new position in the log.
@@ -388,7 +385,8 @@ fn report(model: &mut Model, text: &str) -> Vec<Effect> {
 fn copy_view(to: &mut Model, from: &Model) {
     (to.width, to.height) = (from.width, from.height);
     to.setup = from.setup.clone();
-    to.place = Place { dialog: None, status_message: None, ..from.place.clone() };
+    to.place = Place { status_message: None, ..from.place.clone() };
+    to.cluster.private.dialog = None;
     if to.place.overlay == Overlay::Dialog {
         to.place.overlay = Overlay::None;
     }

@@ -27,31 +27,33 @@ fn wanted(model: &Model) -> Option<Lookup> {
         Overlay::Json => json::request(model).map(Lookup::Json),
         Overlay::Palette if commands::asks_for_datacenter(&model.place.palette.text) => Some(Lookup::Datacenters),
         Overlay::Palette => {
-            let is_asked = matches!(model.cluster.lookup, Some((Lookup::Keys, _)));
+            let is_asked = matches!(model.cluster.private.lookup, Some((Lookup::Keys, _)));
             (is_asked || model.place.palette.text.len() >= PALETTE_CHARS_MIN).then_some(Lookup::Keys)
         }
-        _ if model.focused() == &ANSWER => model.cluster.inquiry.pending(),
+        _ if model.focused() == &ANSWER => model.cluster.private.inquiry.pending(),
         _ => None,
     }
 }
 
 pub(super) fn effects(model: &mut Model) -> Option<Effect> {
     let wanted = wanted(model);
-    if wanted.as_ref() == model.cluster.lookup.as_ref().map(|(lookup, _)| lookup) {
+    if wanted.as_ref() == model.cluster.private.lookup.as_ref().map(|(lookup, _)| lookup) {
         return None;
     }
-    model.cluster.lookup = wanted.clone().map(|lookup| (lookup, None));
+    model.cluster.private.lookup = wanted.clone().map(|lookup| (lookup, None));
     Some(Effect::Lookup { agent: model.cluster.active, lookup: wanted? })
 }
 
 pub(super) fn found(model: &mut Model, lookup: &Lookup, details: Vec<Field>) -> bool {
-    let Some((_, result)) = model.cluster.lookup.as_mut().filter(|(wanted, _)| wanted == lookup) else { return false };
+    let Some((_, result)) = model.cluster.private.lookup.as_mut().filter(|(wanted, _)| wanted == lookup) else {
+        return false;
+    };
     *result = Some(details);
     true
 }
 
 pub(super) fn inquired(model: &mut Model, at: WallTime, lookup: &Lookup, answer: Answer) -> bool {
     // The same question may be asked again before the next frame.
-    model.cluster.lookup.take_if(|(wanted, _)| wanted == lookup);
-    model.cluster.inquiry.answered(at, lookup, answer)
+    model.cluster.private.lookup.take_if(|(wanted, _)| wanted == lookup);
+    model.cluster.private.inquiry.answered(at, lookup, answer)
 }

@@ -178,7 +178,7 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::LookedUp { lookup, details } => lookup::found(model, &lookup, details),
         Msg::Inquired { at, lookup, answer } => lookup::inquired(model, at, &lookup, answer),
         Msg::Replied { at, query, reply } => restore::update::replied(model, at, &query, reply),
-        Msg::NodeLog { at, node, report } => model.cluster.node_log.apply(&node, at, report),
+        Msg::NodeLog { at, node, report } => model.cluster.private.node_log.apply(&node, at, report),
         Msg::Saved { at, result } => recovery::update::saved(model, at, result),
         Msg::Edited { at, result } => editor::edited(model, at, result),
         Msg::NotSuspended { at } => {

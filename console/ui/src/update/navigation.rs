@@ -17,7 +17,7 @@ const TRAIL_MAX: usize = 256;
 pub(crate) fn show_screen(model: &mut Model, screen: Screen) {
     model.place.screen = screen;
     ObjectKind::on(screen).for_each(|kind| (kind.pane.opened)(model));
-    model.place.dialog = None;
+    model.cluster.private.dialog = None;
     model.place.overlay = Overlay::None;
     model.place.zoomed = false;
     model.place.trail.clear();

@@ -81,14 +81,14 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
             model.cluster.raft.sync_times = times.or(model.cluster.raft.sync_times);
             metrics(model, agent, at, sample);
         }
-        Polled::Changes(report) => model.cluster.changes.apply(report, at),
+        Polled::Changes(report) => model.cluster.private.changes.apply(report, at),
         Polled::List(response) => model.cluster.resources.set(response),
         Polled::View(view) => return compare::update::reported(model, agent, at, *view),
         Polled::AgentChecks { node, checks } => catalog::agent_checks(model, &node, &checks),
-        Polled::Keys { folder, names } => model.cluster.keys.set_names(&folder, names),
-        Polled::KeyValue { key, pair } => model.cluster.keys.set_value(&key, pair),
+        Polled::Keys { folder, names } => model.cluster.private.keys.set_names(&folder, names),
+        Polled::KeyValue { key, pair } => model.cluster.private.keys.set_value(&key, pair),
         Polled::Session { id, entry } => {
-            model.cluster.keys.set_holder(id, entry.map(|SessionEntry { name, node }| Holder { name, node }));
+            model.cluster.private.keys.set_holder(id, entry.map(|SessionEntry { name, node }| Holder { name, node }));
         }
         Polled::Unregistered(nodes) => model.cluster.members.set_unregistered(nodes.into_iter().map(|node| node.node)),
     }
@@ -153,8 +153,8 @@ pub(super) fn identity(model: &mut Model, agent: AgentId, identity: Identity) {
         model.cluster.instances.select_service("");
         (model.cluster.metrics, model.cluster.resources) = Default::default();
         model.cluster.raft = Default::default();
-        model.cluster.changes = Default::default();
-        model.cluster.keys.forget_undo();
+        model.cluster.private.changes = Default::default();
+        model.cluster.private.keys.forget_undo();
         model.cluster.last_seqs.clear();
         model.cluster.discovery = Default::default();
     }

@@ -20,7 +20,7 @@ use crate::subjects::keys::actions::delete_many;
 
 /// A rolling restart has no first job: [`advance`] looks at the cluster first.
 pub(super) fn restart(model: &mut Model, rollout: Rollout) -> Vec<Effect> {
-    if let Some(run) = &mut model.cluster.task {
+    if let Some(run) = &mut model.cluster.private.task {
         run.rollout = Some(rollout);
     }
     Vec::new()
@@ -42,13 +42,13 @@ pub(crate) fn agent_with_token(model: &Model) -> AgentId {
 }
 
 fn set_state(model: &mut Model, state: TaskState) {
-    if let Some(run) = &mut model.cluster.task {
+    if let Some(run) = &mut model.cluster.private.task {
         run.state = state;
     }
 }
 
 fn step(model: &mut Model, mark: Mark, text: String) {
-    let (at, Some(run)) = (model.now, &mut model.cluster.task) else { return };
+    let (at, Some(run)) = (model.now, &mut model.cluster.private.task) else { return };
     let level = if matches!(mark, Mark::Failed | Mark::Warning) { Level::Warn } else { Level::Info };
     if actions::definition(OperationKind::Task(run.task)).logs_steps {
         model.cluster.event_log.push(NewEntry {
@@ -65,7 +65,8 @@ fn step(model: &mut Model, mark: Mark, text: String) {
 }
 
 fn end(model: &mut Model, has_failed: bool) {
-    let remaining = model.cluster.task.as_ref().and_then(|run| run.rollout.as_ref()).map(|it| it.remaining().join(" "));
+    let remaining =
+        model.cluster.private.task.as_ref().and_then(|run| run.rollout.as_ref()).map(|it| it.remaining().join(" "));
     if let Some(remaining) = remaining.filter(|remaining| !remaining.is_empty()) {
         step(model, Mark::Warning, t!("stopped; not restarted: {remaining}", remaining));
     }
@@ -74,7 +75,7 @@ fn end(model: &mut Model, has_failed: bool) {
 
 pub(super) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> bool {
     model.now = model.now.max(at);
-    let state = model.cluster.task.as_ref().map(|run| run.state.clone());
+    let state = model.cluster.private.task.as_ref().map(|run| run.state.clone());
     if state == Some(TaskState::Running(Job::RollCall)) {
         let result = outcome.into_iter().next().map_or(RollCall::Complete, |(_, why)| RollCall::Incomplete(why));
         resume(model, |rollout| rollout.roll_called(result));
@@ -97,7 +98,7 @@ pub(super) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> boo
         Some(TaskState::Running(Job::Transfer { .. })) => set_state(model, TaskState::Waiting),
         Some(TaskState::Running(Job::Exec { .. })) => resume(model, Rollout::restarted),
         Some(TaskState::Running(Job::Undo(_))) => {
-            model.cluster.keys.undo = None;
+            model.cluster.private.keys.undo = None;
             end(model, false);
         }
         _ => end(model, false),
@@ -117,7 +118,7 @@ pub(super) fn migration_event(model: &mut Model, at: WallTime, event: MigrationE
 
 /// Gives the result of a step to the rolling restart, which then decides the next one.
 fn resume(model: &mut Model, apply: impl FnOnce(&mut Rollout)) {
-    if let Some(rollout) = model.cluster.task.as_mut().and_then(|run| run.rollout.as_mut()) {
+    if let Some(rollout) = model.cluster.private.task.as_mut().and_then(|run| run.rollout.as_mut()) {
         apply(rollout);
     }
     set_state(model, TaskState::Waiting);
@@ -125,7 +126,7 @@ fn resume(model: &mut Model, apply: impl FnOnce(&mut Rollout)) {
 
 /// The operator answers the question of the task.
 pub fn proceed(model: &mut Model) -> Vec<Effect> {
-    match model.cluster.task.as_ref().map(|run| run.state.clone()) {
+    match model.cluster.private.task.as_ref().map(|run| run.state.clone()) {
         Some(TaskState::Asking { job: Some(job), .. }) => return run(model, job),
         Some(TaskState::Asking { job: None, .. }) => resume(model, Rollout::restarted),
         Some(TaskState::Planned) => {
@@ -139,7 +140,7 @@ pub fn proceed(model: &mut Model) -> Vec<Effect> {
 
 /// Ends the task, at once or after the running job: that may be in the middle of an upgrade.
 pub fn stop(model: &mut Model) -> Vec<Effect> {
-    let Some(run) = &mut model.cluster.task else { return Vec::new() };
+    let Some(run) = &mut model.cluster.private.task else { return Vec::new() };
     run.is_stopping = true;
     match run.state {
         TaskState::Waiting | TaskState::Asking { .. } => {
@@ -154,7 +155,7 @@ pub fn stop(model: &mut Model) -> Vec<Effect> {
 
 /// Polls the processes of HashiCorp's servers during a rolling restart, and no longer.
 pub(super) fn watch_processes(model: &mut Model) -> Option<Effect> {
-    let is_rolling = model.cluster.task.as_ref().is_some_and(|run| run.rollout.is_some() && !run.has_ended());
+    let is_rolling = model.cluster.private.task.as_ref().is_some_and(|run| run.rollout.is_some() && !run.has_ended());
     let wanted = if is_rolling { process::polled_agents(model) } else { Vec::new() };
     if wanted == model.cluster.process_watch {
         return None;
@@ -168,7 +169,7 @@ pub(super) fn watch_processes(model: &mut Model) -> Option<Effect> {
 pub(super) fn port_closed(model: &mut Model, agent: AgentId) -> bool {
     let is_own_port = model.cluster.agent_mut(agent).is_some_and(|agent| agent.route == Route::Direct);
     let node = model.cluster.node_of(agent).to_owned();
-    if is_own_port && let Some(rollout) = model.cluster.task.as_mut().and_then(|run| run.rollout.as_mut()) {
+    if is_own_port && let Some(rollout) = model.cluster.private.task.as_mut().and_then(|run| run.rollout.as_mut()) {
         rollout.saw_stopped(&node);
     }
     false
@@ -180,19 +181,19 @@ pub(super) fn allocations(model: &mut Model, agent: AgentId, count: Option<u64>)
 
 /// Lets a rolling restart go on.
 pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
-    if let Some(mut run) = model.cluster.task.take() {
+    if let Some(mut run) = model.cluster.private.task.take() {
         run.rollout.iter_mut().for_each(|rollout| rollout.observe(model));
-        model.cluster.task = Some(run);
+        model.cluster.private.task = Some(run);
     }
-    if model.cluster.task.as_ref().is_some_and(|run| run.is_stopping) {
+    if model.cluster.private.task.as_ref().is_some_and(|run| run.is_stopping) {
         stop(model);
     }
-    let waiting = model.cluster.task.as_ref().filter(|run| run.state == TaskState::Waiting);
+    let waiting = model.cluster.private.task.as_ref().filter(|run| run.state == TaskState::Waiting);
     let Some(mut rollout) = waiting.and_then(|run| run.rollout.clone()) else { return Vec::new() };
     let next = rollout.next(model);
     let RestartOptions { command, limit_us, .. } = rollout.options.clone();
     let is_attached = rollout.is_attached;
-    let Some(task) = &mut model.cluster.task else { return Vec::new() };
+    let Some(task) = &mut model.cluster.private.task else { return Vec::new() };
     task.rollout = Some(rollout);
     match next {
         Move::Wait(why) => {

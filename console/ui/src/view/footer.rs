@@ -62,7 +62,9 @@ fn last_action(scene: Scene<'_>) -> Option<(Mark, String)> {
     if let Some(remark) = model.place.status_message.as_ref().filter(|remark| is_fresh(remark.at, REMARK_US)) {
         return Some((remark.mark, remark.text.clone()));
     }
-    if let Some(run) = model.cluster.task.as_ref().filter(|run| !run.has_ended() && model.place.dialog.is_none()) {
+    if let Some(run) =
+        model.cluster.private.task.as_ref().filter(|run| !run.has_ended() && model.cluster.private.dialog.is_none())
+    {
         let title = (actions::definition(OperationKind::Task(run.task)).name)();
         let name = commands::name(Action::OpenDialog(OperationKind::Task(run.task)));
         let last = run.steps.last().map_or("", |step| &step.text);
@@ -70,6 +72,7 @@ fn last_action(scene: Scene<'_>) -> Option<(Mark, String)> {
     }
     if let Some(last) = model
         .cluster
+        .private
         .task
         .as_ref()
         .filter(|run| !matches!(run.task, Task::ExplainToken | Task::Datacenters))
@@ -220,7 +223,9 @@ fn modal_keys(scene: Scene<'_>) -> Option<Vec<Hint<'static>>> {
     let model = scene.model;
     let up = if scene.theme.is_ascii() { "up" } else { "↑" };
     Some(match model.place.overlay {
-        _ if model.place.dialog.is_some() => vec![("tab", t!("next")), ("enter", t!("select")), ("esc", t!("cancel"))],
+        _ if model.cluster.private.dialog.is_some() => {
+            vec![("tab", t!("next")), ("enter", t!("select")), ("esc", t!("cancel"))]
+        }
         Overlay::Palette => {
             vec![("enter", t!("run")), ("tab", t!("complete")), (up, t!("history")), ("esc", t!("close"))]
         }

@@ -146,7 +146,7 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     let theme = scene.theme;
     let text = theme.part(Part::Text);
     let faint = theme.part(Part::Faint);
-    if model.cluster.agents.is_empty() && model.cluster.keys.browser.backup.is_some() {
+    if model.cluster.agents.is_empty() && model.cluster.private.keys.browser.backup.is_some() {
         return vec![piece(t!("no cluster: --addr compares with one, and restores into it"), text)];
     }
     let Some(agent) = model.cluster.agent() else { return vec![piece(t!("no agent is configured"), text)] };

@@ -86,7 +86,8 @@ impl DialogAction for Restart {
 impl Restart {
     /// A restart that has stopped goes on with its remaining servers.
     fn rollout(&self, model: &Model) -> Result<Rollout, PlanError> {
-        let remaining = model.cluster.task.as_ref().and_then(|run| run.rollout.as_ref()).map(Rollout::remaining);
+        let remaining =
+            model.cluster.private.task.as_ref().and_then(|run| run.rollout.as_ref()).map(Rollout::remaining);
         let command = Some(self.command.value().to_owned()).filter(|command| !command.is_empty());
         Rollout::plan(
             model,

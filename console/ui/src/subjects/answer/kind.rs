@@ -27,8 +27,8 @@ pub static ANSWER: ObjectKind = ObjectKind {
     // A link asks anew; `esc` returns to the answer as it was.
     is_watched: |_| false,
     list: Some(&AnswerRows),
-    scope: |model| &model.cluster.inquiry.text,
-    set_scope: |model, text| model.cluster.inquiry = Inquiry { text: text.to_owned(), ..Inquiry::default() },
+    scope: |model| &model.cluster.private.inquiry.text,
+    set_scope: |model, text| model.cluster.private.inquiry = Inquiry { text: text.to_owned(), ..Inquiry::default() },
     detail,
     row: |model| Some(lists::selected::<AnswerRows>(model)?.cells.to_vec()),
     pane: PaneSpec {
@@ -75,19 +75,19 @@ impl Rows for AnswerRows {
     const SORT: Option<usize> = None;
 
     fn table(model: &Model) -> &TableState<Self::Key> {
-        &model.cluster.inquiry.table
+        &model.cluster.private.inquiry.table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<Self::Key> {
-        &mut model.cluster.inquiry.table
+        &mut model.cluster.private.inquiry.table
     }
 
     fn count(model: &Model) -> usize {
-        model.cluster.inquiry.rows().len()
+        model.cluster.private.inquiry.rows().len()
     }
 
     fn row(model: &Model, at: usize) -> Option<&AnswerRow> {
-        model.cluster.inquiry.rows().get(at)
+        model.cluster.private.inquiry.rows().get(at)
     }
 
     fn key(row: &AnswerRow) -> Self::Key {
@@ -104,7 +104,7 @@ impl Rows for AnswerRows {
 }
 
 fn title(model: &Model, column: usize) -> Option<Cow<'_, str>> {
-    let (_, answer) = model.cluster.inquiry.answer.as_ref()?;
+    let (_, answer) = model.cluster.private.inquiry.answer.as_ref()?;
     Some(answer.titles[column].as_str().into())
 }
 
@@ -118,8 +118,10 @@ fn detail(model: &Model) -> Option<Detail> {
         Subject::Instance { service, node, id } => Some(instance_ref(service, node, id)),
     };
     let cell = |at: usize| Field::new(&title(model, at).unwrap_or_default().to_lowercase(), &row.cells[at]);
-    let mut detail =
-        Detail::new(&model.cluster.inquiry.text, vec![cell(0).marked(row.mark).linked(target), cell(1), cell(2)]);
+    let mut detail = Detail::new(
+        &model.cluster.private.inquiry.text,
+        vec![cell(0).marked(row.mark).linked(target), cell(1), cell(2)],
+    );
     detail.begin_section();
     detail.extend(row.details.iter().map(|(label, text)| Field::new(label, text)));
     Some(detail)

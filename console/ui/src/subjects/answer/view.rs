@@ -19,7 +19,7 @@ const FRAME_WIDTH: u16 = 6;
 
 /// The wrapped lines of the summary and a blank one. They take at most half of the pane.
 pub(super) fn summary(model: &Model) -> Vec<(Option<Mark>, String)> {
-    let Some((_, answer)) = &model.cluster.inquiry.answer else { return Vec::new() };
+    let Some((_, answer)) = &model.cluster.private.inquiry.answer else { return Vec::new() };
     let mut lines = Vec::new();
     for (mark, text) in &answer.summary {
         let marks = std::iter::once(Some(*mark)).chain(std::iter::repeat(None));
@@ -34,7 +34,7 @@ pub(super) fn summary(model: &Model) -> Vec<(Option<Mark>, String)> {
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Scene { model, theme, .. } = scene;
-    let inquiry = &model.cluster.inquiry;
+    let inquiry = &model.cluster.private.inquiry;
     let mut title = vec![piece(inquiry.text.as_str(), theme.part(Part::Strong))];
     title.extend(list::order(scene, &ANSWER));
     let time = inquiry.answer.iter().map(|(at, _)| format::clock(*at, model.setup.utc_offset_s));

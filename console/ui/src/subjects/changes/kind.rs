@@ -50,7 +50,11 @@ pub static CHANGES: ObjectKind = ObjectKind {
     },
     verb: Some(ListVerb {
         exit_code: |model, _| {
-            if model.cluster.changes.coverage.is_none() || model.cluster.changes.is_compared() { 2 } else { 0 }
+            if model.cluster.private.changes.coverage.is_none() || model.cluster.private.changes.is_compared() {
+                2
+            } else {
+                0
+            }
         },
         remark,
         extra_columns: &["id", "node", "index"],
@@ -80,7 +84,7 @@ impl Rows for ChangeRows {
         Column::<Change>::new("TIMES", &["times", "count"], (5, 11), |_, row| Value::Count(row.count)).right(),
         Column::<Change>::new("AUTHOR", &["author"], (6, 28), |_, row| authors(row))
             .more(|row, test| row.authors().any(|author| test(&author.description) || test(&author.accessor_id)))
-            .title(|model| (!model.cluster.changes.is_compared()).then_some("AUTHOR".into()))
+            .title(|model| (!model.cluster.private.changes.is_compared()).then_some("AUTHOR".into()))
             .searched()
             .shrinks()
             .rank(1),
@@ -91,19 +95,19 @@ impl Rows for ChangeRows {
     const SORT: Option<usize> = None;
 
     fn table(model: &Model) -> &TableState<ChangeKey> {
-        &model.cluster.changes.table
+        &model.cluster.private.changes.table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<ChangeKey> {
-        &mut model.cluster.changes.table
+        &mut model.cluster.private.changes.table
     }
 
     fn count(model: &Model) -> usize {
-        model.cluster.changes.rows.len()
+        model.cluster.private.changes.rows.len()
     }
 
     fn row(model: &Model, at: usize) -> Option<&Change> {
-        model.cluster.changes.rows.get(at)
+        model.cluster.private.changes.rows.get(at)
     }
 
     fn key(row: &Change) -> ChangeKey {
@@ -162,7 +166,7 @@ fn author_name(author: &Author) -> &str {
 /// The object of a change, unless its newest change has deleted it.
 fn link(model: &Model, Object { kind, id, name, node }: &Object) -> Option<ObjectRef> {
     let is_same = |other: &&Change| other.object.kind == *kind && other.object.id == *id && other.object.node == *node;
-    if model.cluster.changes.rows.iter().find(is_same).is_some_and(|newest| newest.action == Action::Deleted) {
+    if model.cluster.private.changes.rows.iter().find(is_same).is_some_and(|newest| newest.action == Action::Deleted) {
         return None;
     }
     Some(match kind {
@@ -190,7 +194,7 @@ fn detail(model: &Model) -> Option<Detail> {
         Kind::Node | Kind::Key => {}
     }
     let time = |at| format::when(at, model.now, model.setup.utc_offset_s);
-    let time_label = if model.cluster.changes.is_compared() { t!("noticed") } else { t!("time") };
+    let time_label = if model.cluster.private.changes.is_compared() { t!("noticed") } else { t!("time") };
     detail.push(Field::new(time_label, time(change.time)));
     if change.count > 1 {
         let text =
@@ -207,8 +211,8 @@ fn detail(model: &Model) -> Option<Detail> {
 }
 
 fn remark(model: &Model) -> Option<&'static str> {
-    let Some(report) = &model.cluster.changes.coverage else { return Some("the changes could not be read") };
-    if model.cluster.changes.is_compared() {
+    let Some(report) = &model.cluster.private.changes.coverage else { return Some("the changes could not be read") };
+    if model.cluster.private.changes.is_compared() {
         Some("these servers keep no past changes: the screen collects them while it is open")
     } else if report.recent.dropped_until.is_some() {
         Some("the list is incomplete: the server had no room for all changes")

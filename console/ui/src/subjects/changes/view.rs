@@ -22,7 +22,7 @@ pub(super) fn overhead(model: &Model, _: u16) -> u16 {
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Scene { model, theme, .. } = scene;
-    let changes = &model.cluster.changes;
+    let changes = &model.cluster.private.changes;
     filter_line::draw(scene, row(area, 0), buf, &CHANGES, &[]);
     let panel = draw_notes(scene, notes(model), area, buf);
     let mut title = vec![piece(t!("Changes"), theme.part(Part::Strong))];
@@ -50,7 +50,7 @@ fn notes(model: &Model) -> Vec<String> {
     if model.cluster.poll_errors.contains_key(&Source::List(&CHANGES)) {
         notes.push(t!("The last request failed: newer changes may be missing.").to_owned());
     }
-    let Some(Report { origin, recent }) = &model.cluster.changes.coverage else { return notes };
+    let Some(Report { origin, recent }) = &model.cluster.private.changes.coverage else { return notes };
     if let Origin::Comparison { unobserved } = origin {
         notes.push(t!("These servers keep no changes: times and counts are those this console saw.").to_owned());
         if !unobserved.is_empty() {

@@ -75,11 +75,15 @@ pub static EVENT_ROWS: LogRows =
 
 /// The log to which the keys of the open screen refer.
 fn shown_log(model: &Model) -> &EventLog {
-    if model.place.screen == Screen::Log { &model.cluster.node_log.lines } else { &model.cluster.event_log }
+    if model.place.screen == Screen::Log { &model.cluster.private.node_log.lines } else { &model.cluster.event_log }
 }
 
 pub(crate) fn shown_log_mut(model: &mut Model) -> &mut EventLog {
-    if model.place.screen == Screen::Log { &mut model.cluster.node_log.lines } else { &mut model.cluster.event_log }
+    if model.place.screen == Screen::Log {
+        &mut model.cluster.private.node_log.lines
+    } else {
+        &mut model.cluster.event_log
+    }
 }
 
 pub(super) const TIME: Column<Entry> =

@@ -46,7 +46,7 @@ pub(crate) fn other_cluster(model: &mut Model, at: WallTime, peers: &[Peer]) {
         None => t!("another Raft cluster begins: terms and elections start over").to_owned(),
     };
     model.cluster.raft.reset_for_new_cluster(peers);
-    model.cluster.keys.forget_undo();
+    model.cluster.private.keys.forget_undo();
     let reporter = model.cluster.agent_node().to_owned();
     raft(model, at, &reporter, Mark::Warning, text);
 }

@@ -28,7 +28,7 @@ pub(super) fn set_text(draft: &mut Draft, mut text: String) {
 
 pub(crate) fn open(model: &mut Model, draft: Draft) -> Vec<Effect> {
     let Document { name, text } = document(&draft);
-    model.cluster.keys.draft = Some(draft);
+    model.cluster.private.keys.draft = Some(draft);
     vec![Effect::Edit { name, text }]
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn edited(model: &mut Model, at: WallTime, result: Result<Option<Stri
         }
         return true;
     }
-    let Some(draft) = &mut model.cluster.keys.draft else { return false };
+    let Some(draft) = &mut model.cluster.private.keys.draft else { return false };
     let is_unwritten = draft.text != draft.original;
     let (mark, text) = match result {
         // Text that could not be written before is offered again.
@@ -67,12 +67,12 @@ pub(crate) fn edited(model: &mut Model, at: WallTime, result: Result<Option<Stri
         Err(why) => {
             model.place.status_message = Some(StatusMessage { at, mark: Mark::Warning, text: why });
             if !is_unwritten {
-                model.cluster.keys.draft = None;
+                model.cluster.private.keys.draft = None;
             }
             return true;
         }
     };
-    model.cluster.keys.draft = None;
+    model.cluster.private.keys.draft = None;
     model.place.status_message = Some(StatusMessage { at, mark, text });
     true
 }

@@ -22,24 +22,24 @@ use crate::update::navigation;
 
 pub static KEYS: ObjectKind = ObjectKind {
     sources: &[Source::Keys],
-    watch: |model, watch| watch.keys = Some(model.cluster.keys.watch()),
+    watch: |model, watch| watch.keys = Some(model.cluster.private.keys.watch()),
     is_confidential: true,
     depends_on: |_, listing| *listing == Listing::Keys,
     list: Some(&KeyRows),
     is_watched: |model| model.cluster.catalog_watch.keys.is_some(),
-    scope: |model| &model.cluster.keys.folder,
-    set_scope: |model, folder| model.cluster.keys.open(folder, None),
+    scope: |model| &model.cluster.private.keys.folder,
+    set_scope: |model, folder| model.cluster.private.keys.open(folder, None),
     actions: &[KeySet::KeyValues, KeySet::FolderHistory],
     open: |model| {
-        if let Some(folder) = model.cluster.keys.selected_folder().map(str::to_owned) {
-            model.cluster.keys.open(&folder, None);
-        } else if model.cluster.keys.selected_key().is_some() {
+        if let Some(folder) = model.cluster.private.keys.selected_folder().map(str::to_owned) {
+            model.cluster.private.keys.open(&folder, None);
+        } else if model.cluster.private.keys.selected_key().is_some() {
             navigation::focus(model, &VALUE);
         }
         Vec::new()
     },
-    up: |model| model.cluster.keys.up(),
-    row: |model| Some(vec![model.cluster.keys.selected()?.to_owned()]),
+    up: |model| model.cluster.private.keys.up(),
+    row: |model| Some(vec![model.cluster.private.keys.selected()?.to_owned()]),
     command,
     json,
     pane: PaneSpec {
@@ -54,7 +54,7 @@ pub static KEYS: ObjectKind = ObjectKind {
         // Filter line, borders and header.
         overhead: |_, _| 4,
         has_filter_line: true,
-        refreshed: |model, _, _| model.cluster.keys.follow_selection(),
+        refreshed: |model, _, _| model.cluster.private.keys.follow_selection(),
         ..PaneSpec::DEFAULT
     },
     ..ObjectKind::new("keys", Screen::Keys, || t!("keys"))
@@ -63,13 +63,13 @@ pub static KEYS: ObjectKind = ObjectKind {
 pub static VALUE: ObjectKind = ObjectKind {
     sources: &[Source::KeyValue, Source::Session],
     is_confidential: true,
-    sheet: |model| model.cluster.keys.value.as_ref().map(|it| value_sheet(&it.key, &it.value)),
+    sheet: |model| model.cluster.private.keys.value.as_ref().map(|it| value_sheet(&it.key, &it.value)),
     actions: &[KeySet::KeyValues, KeySet::FolderHistory],
-    scope: |model| model.cluster.keys.selected_key().unwrap_or_default(),
-    set_scope: |model, key| model.cluster.keys.open(&key_ref(key).scope, Some(key.to_owned())),
+    scope: |model| model.cluster.private.keys.selected_key().unwrap_or_default(),
+    set_scope: |model, key| model.cluster.private.keys.open(&key_ref(key).scope, Some(key.to_owned())),
     detail: detail::of_selected,
     up: navigation::focus_first,
-    row: |model| Some(vec![String::from_utf8_lossy(&model.cluster.keys.value.as_ref()?.value).into_owned()]),
+    row: |model| Some(vec![String::from_utf8_lossy(&model.cluster.private.keys.value.as_ref()?.value).into_owned()]),
     command,
     json,
     pane: PaneSpec {
@@ -80,16 +80,17 @@ pub static VALUE: ObjectKind = ObjectKind {
         },
         // Filter line, borders, the line with the index, and that of the lock.
         overhead: |model, _| {
-            let lock = u16::from(model.cluster.keys.lock(model.now, 0).is_some());
+            let lock = u16::from(model.cluster.private.keys.lock(model.now, 0).is_some());
             lock + if model.layout() == Layout::Wide || model.is_single() { 4 } else { 3 }
         },
         has_filter_line: true,
         select: |model, motion| {
-            model.cluster.keys.value_top = scrolled(model.cluster.keys.value_top, motion, usize::from(model.height / 2))
+            model.cluster.private.keys.value_top =
+                scrolled(model.cluster.private.keys.value_top, motion, usize::from(model.height / 2))
         },
         refreshed: |model, page, _| {
             let columns = layout::value_width(model.width, model.is_single() || model.layout() != Layout::Wide);
-            model.cluster.keys.wrap_value(columns, page);
+            model.cluster.private.keys.wrap_value(columns, page);
         },
         ..PaneSpec::DEFAULT
     },
@@ -104,26 +105,26 @@ impl Rows for KeyRows {
 
     const COLUMNS: &'static [Column<String>] =
         &[Column::<String>::new("NAME", &["name", "key"], (10, 10), |model, row| {
-            model.cluster.keys.short_name(row).into()
+            model.cluster.private.keys.short_name(row).into()
         })
         .searched()
         .grows()];
     const SORT: Option<usize> = None;
 
     fn table(model: &Model) -> &TableState<String> {
-        &model.cluster.keys.table
+        &model.cluster.private.keys.table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<String> {
-        &mut model.cluster.keys.table
+        &mut model.cluster.private.keys.table
     }
 
     fn count(model: &Model) -> usize {
-        model.cluster.keys.names().len()
+        model.cluster.private.keys.names().len()
     }
 
     fn row(model: &Model, at: usize) -> Option<&String> {
-        model.cluster.keys.names().get(at)
+        model.cluster.private.keys.names().get(at)
     }
 
     fn key(row: &String) -> String {
@@ -146,13 +147,13 @@ pub(super) fn value_sheet(key: &str, value: &[u8]) -> Sheet {
 }
 
 fn json(model: &Model) -> Option<JsonRequest> {
-    let key = model.cluster.keys.selected_key()?;
+    let key = model.cluster.private.keys.selected_key()?;
     let request = JsonRequest::new(format!("/v1/kv/{key}")).with("Key", key);
     Some(if secret::cover(model).is_some() { request.hiding("Value") } else { request })
 }
 
 fn command(model: &Model) -> Option<(&'static str, String)> {
-    Some(match (model.cluster.keys.selected_key(), model.cluster.keys.selected_folder()) {
+    Some(match (model.cluster.private.keys.selected_key(), model.cluster.private.keys.selected_folder()) {
         (Some(key), _) => ("kv get", format!(" {}", quoted(key))),
         (_, Some(folder)) => ("kv get", format!(" -keys -separator=/ {}", quoted(folder))),
         _ => return None,

@@ -9,7 +9,7 @@ use crate::update::dialog;
 
 /// The key whose value the screen would show, if its name suggests a secret.
 fn secret_key(model: &Model) -> Option<&str> {
-    let keys = &model.cluster.keys;
+    let keys = &model.cluster.private.keys;
     let key = match model.place.screen {
         Screen::Keys => keys.selected_key()?,
         Screen::KeyHistory | Screen::Backup => &keys.diff.comparison.name,
@@ -20,7 +20,7 @@ fn secret_key(model: &Model) -> Option<&str> {
 
 /// The text in place of the value, if that is hidden.
 pub(crate) fn cover(model: &Model) -> Option<&'static str> {
-    let is_hidden = model.cluster.keys.revealed.as_deref() != Some(secret_key(model)?);
+    let is_hidden = model.cluster.private.keys.revealed.as_deref() != Some(secret_key(model)?);
     is_hidden.then(|| t!("hidden, since its name suggests a secret: u uncovers it"))
 }
 
@@ -29,12 +29,12 @@ pub(crate) fn toggle(model: &mut Model) {
     if key.is_none() {
         dialog::reject(model, t!("no value is hidden here").to_owned());
     }
-    model.cluster.keys.revealed = key.filter(|_| model.cluster.keys.revealed.is_none());
+    model.cluster.private.keys.revealed = key.filter(|_| model.cluster.private.keys.revealed.is_none());
 }
 
 /// Hides the revealed value once the user has gone elsewhere.
 pub(crate) fn follow_selection(model: &mut Model) {
-    if model.cluster.keys.revealed.as_deref() != secret_key(model) {
-        model.cluster.keys.revealed = None;
+    if model.cluster.private.keys.revealed.as_deref() != secret_key(model) {
+        model.cluster.private.keys.revealed = None;
     }
 }

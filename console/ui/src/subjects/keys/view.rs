@@ -37,7 +37,7 @@ fn filter(scene: Scene<'_>, area: Rect, buf: &mut Buffer) -> Rect {
 fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let keys = &scene.model.cluster.keys;
+    let keys = &scene.model.cluster.private.keys;
     let focused = scene.focused(&KEYS);
     let count = match (keys.known, keys.table.len() == keys.total) {
         (false, _) => String::new(),
@@ -78,7 +78,7 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 fn value(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let keys = &scene.model.cluster.keys;
+    let keys = &scene.model.cluster.private.keys;
     let focused = scene.focused(&VALUE);
     let mut title = vec![piece(t!("Value"), theme.part(Part::Strong))];
     if let Some(value) = &keys.value {

@@ -36,7 +36,7 @@ pub(crate) type Line = Vec<Piece<'static>>;
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let view = DialogView::new(scene, area);
-    let (title, lines, footer, hint) = match &model.place.dialog {
+    let (title, lines, footer, hint) = match &model.cluster.private.dialog {
         None => return,
         Some(Dialog::Asking(form)) => {
             let action = form.action.get();
@@ -58,7 +58,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             (view.title(first.kind(), title), view.progress_of_all(&operations), vec![view.close()], hint)
         }
         Some(Dialog::Running(dialog)) => {
-            let Some(run) = &model.cluster.task else { return };
+            let Some(run) = &model.cluster.private.task else { return };
             let title = dialog.action.as_ref().map(|action| action.get().sent_title(model)).unwrap_or_default();
             let (lines, footer) = view.task_progress(run, dialog);
             (view.title(OperationKind::Task(run.task), title), lines, footer, "")

@@ -29,11 +29,11 @@ pub static NODE_LOG: ObjectKind = ObjectKind {
     is_watched: |model| model.cluster.catalog_watch.log.is_some(),
     is_confidential: true,
     list: Some(&LogRows {
-        log: |model| &model.cluster.node_log.lines,
-        log_mut: |model| &mut model.cluster.node_log.lines,
+        log: |model| &model.cluster.private.node_log.lines,
+        log_mut: |model| &mut model.cluster.private.node_log.lines,
         columns: &[TIME, LEVEL.mark(|_, row| Some(row.mark)), TEXT, REPETITIONS],
     }),
-    scope: |model| &model.cluster.node_log.node,
+    scope: |model| &model.cluster.private.node_log.node,
     set_scope,
     detail: EVENTS.detail,
     actions: EVENTS.actions,
@@ -109,8 +109,8 @@ pub(crate) fn open(model: &mut Model) -> Vec<Effect> {
 }
 
 fn set_scope(model: &mut Model, node: &str) {
-    let before = std::mem::take(&mut model.cluster.node_log);
-    let log = &mut model.cluster.node_log;
+    let before = std::mem::take(&mut model.cluster.private.node_log);
+    let log = &mut model.cluster.private.node_log;
     log.is_allowed = before.is_allowed && before.node == node;
     log.lines.settings = before.lines.settings;
     log.lines.settings.filter.wipe();
@@ -120,11 +120,11 @@ fn set_scope(model: &mut Model, node: &str) {
 }
 
 fn host(model: &Model) -> Option<&str> {
-    Some(&model.cluster.members.find(Pool::Lan, &model.cluster.node_log.node)?.state.address)
+    Some(&model.cluster.members.find(Pool::Lan, &model.cluster.private.node_log.node)?.state.address)
 }
 
 fn wanted(model: &Model) -> Option<LogWatch> {
-    let log = &model.cluster.node_log;
+    let log = &model.cluster.private.node_log;
     let own = (0..=u8::MAX).zip(&model.cluster.agents).find(|(_, agent)| {
         let has_token = agent.discovered.is_none_or(|discovered| discovered.with_token);
         has_token && agent.is_node(&log.node) && agent.can_be_used()
@@ -148,7 +148,7 @@ fn wanted(model: &Model) -> Option<LogWatch> {
 
 /// Whether the screen offers `D`, for the token and ssh.
 pub(crate) fn asks_for_consent(model: &Model) -> bool {
-    let log = &model.cluster.node_log;
+    let log = &model.cluster.private.node_log;
     model.place.screen == Screen::Log && matches!(log.link, Link::Failed(_)) && !log.is_allowed && host(model).is_some()
 }
 

@@ -22,7 +22,7 @@ pub(super) fn overhead(model: &Model, _: u16) -> u16 {
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Scene { model, theme, .. } = scene;
-    let log = &model.cluster.node_log;
+    let log = &model.cluster.private.node_log;
     let address = if let Link::Open { address } = &log.link { Some(address.as_str()) } else { None };
     let state = address.map(|_| follow_state(scene, &log.lines)).unwrap_or_default();
     filter_line::draw(scene, row(area, 0), buf, &NODE_LOG, &state);
@@ -48,7 +48,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 
 /// The next step, then the failed attempts, wrapped.
 fn notes(model: &Model) -> Vec<String> {
-    let Link::Failed(attempts) = &model.cluster.node_log.link else { return Vec::new() };
+    let Link::Failed(attempts) = &model.cluster.private.node_log.link else { return Vec::new() };
     let advice = match host(model) {
         None => t!("This node is no member of the LAN pool, so its agent is unknown.").to_owned(),
         Some(host) if asks_for_consent(model) => t!("D tries {host} with your token, and then by ssh.", host),

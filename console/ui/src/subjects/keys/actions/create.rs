@@ -28,7 +28,7 @@ pub struct CreateKey {
 }
 
 fn open(model: &Model) -> Result<Opening, Refusal> {
-    Ok(CreateKey { name: TextField::short(&model.cluster.keys.folder) }.into())
+    Ok(CreateKey { name: TextField::short(&model.cluster.private.keys.folder) }.into())
 }
 
 impl DialogAction for CreateKey {
@@ -71,7 +71,7 @@ impl DialogAction for CreateKey {
     fn plan(&self, model: &Model) -> Option<Plan> {
         let name = self.name.value();
         // The previous attempt to create this key failed.
-        let unwritten = model.cluster.keys.draft.clone().filter(|draft| draft.key == name && draft.index == 0);
+        let unwritten = model.cluster.private.keys.draft.clone().filter(|draft| draft.key == name && draft.index == 0);
         Some(Plan::Editor(unwritten.unwrap_or_else(|| Draft { key: name.to_owned(), ..Draft::default() })))
     }
 }

@@ -33,10 +33,10 @@ fn open(model: &Model) -> Result<Opening, Refusal> {
     if !marked.is_empty() {
         return Ok(DeleteKeys::new(marked).into());
     }
-    if let Some(folder) = model.cluster.keys.selected_folder() {
+    if let Some(folder) = model.cluster.private.keys.selected_folder() {
         return Ok(DeleteKeys::new(vec![folder.to_owned()]).into());
     }
-    let value = model.cluster.keys.value.as_ref().ok_or(Refusal::NoValue)?;
+    let value = model.cluster.private.keys.value.as_ref().ok_or(Refusal::NoValue)?;
     Ok(DeleteKey { key: value.key.clone(), index: value.modify_index }.into())
 }
 
@@ -59,9 +59,14 @@ impl DialogAction for DeleteKey {
     }
 
     fn begin(&mut self, model: &mut Model) {
-        let value =
-            model.cluster.keys.value.clone().filter(|value| value.key == self.key && value.modify_index == self.index);
-        model.cluster.keys.attempted =
+        let value = model
+            .cluster
+            .private
+            .keys
+            .value
+            .clone()
+            .filter(|value| value.key == self.key && value.modify_index == self.index);
+        model.cluster.private.keys.attempted =
             value.map(|value| KeyChange { key: value.key, flags: value.flags, before: Some(value.value), after: None });
     }
 

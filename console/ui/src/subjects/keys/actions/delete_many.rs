@@ -88,14 +88,14 @@ impl DialogAction for DeleteKeys {
 
 /// Offers deleted keys for an undo, together with those of an interrupted attempt at the same rows.
 pub(crate) fn keep_for_undo(model: &mut Model, deletion: &KeyDeletion, is_interrupted: bool) {
-    let earlier = match model.cluster.keys.undo.take() {
+    let earlier = match model.cluster.private.keys.undo.take() {
         Some(Undoable::Deletion(earlier)) if earlier.is_interrupted && overlaps(&earlier, deletion) => earlier,
         _ => Arc::default(),
     };
     let Some(keys) = &deletion.keys else { return };
     let all: BTreeMap<_, _> = earlier.keys.iter().flatten().chain(keys).map(|it| (&it.key, it)).collect();
     let names: BTreeSet<&String> = earlier.names.iter().chain(&deletion.names).collect();
-    model.cluster.keys.undo = Some(Undoable::Deletion(Arc::new(KeyDeletion {
+    model.cluster.private.keys.undo = Some(Undoable::Deletion(Arc::new(KeyDeletion {
         names: names.into_iter().cloned().collect(),
         count: all.len(),
         keys: Some(all.into_values().cloned().collect()),

@@ -33,7 +33,7 @@ fn end_when_accepted(model: &mut Model, operation: &mut Operation, result: &str)
     if operation.accepted.is_none() {
         return expire(model, operation, false);
     }
-    model.cluster.keys.draft = None;
-    model.cluster.keys.undo = model.cluster.keys.attempted.take().map(Undoable::Change);
+    model.cluster.private.keys.draft = None;
+    model.cluster.private.keys.undo = model.cluster.private.keys.attempted.take().map(Undoable::Change);
     operation.end(model.now, Mark::Good, result.to_owned());
 }

@@ -47,12 +47,12 @@ fn origin(model: &Model, task: Task) -> Result<Origin, Refusal> {
         _ if model.cluster.agents.is_empty() => {
             return Err(Refusal::NoCluster);
         }
-        Screen::Backup if model.cluster.keys.browser.section != Section::Keys => {
+        Screen::Backup if model.cluster.private.keys.browser.section != Section::Keys => {
             return Err(Refusal::NotKeys);
         }
-        Screen::Backup => model.cluster.keys.browser.origin(),
-        _ if task == Task::RestoreFolder => model.cluster.keys.history.folder_origin(),
-        _ => model.cluster.keys.history.origin(task == Task::RestoreBefore),
+        Screen::Backup => model.cluster.private.keys.browser.origin(),
+        _ if task == Task::RestoreFolder => model.cluster.private.keys.history.folder_origin(),
+        _ => model.cluster.private.keys.history.origin(task == Task::RestoreBefore),
     };
     origin.ok_or(Refusal::NoKey)
 }
@@ -163,7 +163,7 @@ fn notes(model: &Model, preview: &Preview) -> Vec<(Mark, String)> {
     if kept > 0 {
         notes.push((Mark::Quiet, t!("Keys that the backup lacks are kept: {kept}.", kept)));
     }
-    let there = model.cluster.keys.browser.backup.as_ref().map_or("", |backup| &backup.datacenter);
+    let there = model.cluster.private.keys.browser.backup.as_ref().map_or("", |backup| &backup.datacenter);
     if let Some(here) = model.cluster.datacenter.as_deref().filter(|here| !there.is_empty() && *here != there) {
         notes.push((Mark::Warning, t!("The backup is of {there}, and this cluster is {here}.", there, here)));
     }

@@ -17,7 +17,7 @@ pub struct Undo {
 }
 
 fn open(model: &Model) -> Result<Opening, Refusal> {
-    let subject = match model.cluster.keys.undo.as_ref().ok_or(Refusal::NothingToUndo)? {
+    let subject = match model.cluster.private.keys.undo.as_ref().ok_or(Refusal::NothingToUndo)? {
         Undoable::Change(change) => change.key.clone(),
         Undoable::Deletion(deletion) => deletion.names.join(", "),
     };
@@ -34,7 +34,7 @@ impl DialogAction for Undo {
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        if let Some(Undoable::Deletion(deletion)) = &view.model().cluster.keys.undo {
+        if let Some(Undoable::Deletion(deletion)) = &view.model().cluster.private.keys.undo {
             let text = t!(
                 "Writes the deleted keys again, {count} in all, without their locks. A key that exists stays as it is.",
                 count = deletion.count
@@ -46,6 +46,6 @@ impl DialogAction for Undo {
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
-        Some(Plan::Run(Job::Undo(model.cluster.keys.undo.clone()?)))
+        Some(Plan::Run(Job::Undo(model.cluster.private.keys.undo.clone()?)))
     }
 }

@@ -20,7 +20,7 @@ use crate::subjects::keys::state::{Draft, VALUE_MAX};
 use crate::view::dialog::{DialogView, Line};
 
 pub(crate) const DEFINITION: Definition = Definition {
-    offered_if: Some(|model| model.cluster.keys.value.is_some()),
+    offered_if: Some(|model| model.cluster.private.keys.value.is_some()),
     usage: |program, _| Some(format!("{program} kv put KEY @FILE")),
     ..Definition::new(|| t!("Write"), open)
 };
@@ -39,7 +39,7 @@ impl WriteKey {
 }
 
 fn open(model: &Model) -> Result<Opening, Refusal> {
-    let value = model.cluster.keys.value.as_ref().ok_or(Refusal::NoValue)?;
+    let value = model.cluster.private.keys.value.as_ref().ok_or(Refusal::NoValue)?;
     let text = String::from_utf8(value.value.clone()).map_err(|_| Refusal::BinaryValue(value.key.clone()))?;
     let mut draft = Draft {
         key: value.key.clone(),
@@ -50,7 +50,7 @@ fn open(model: &Model) -> Result<Opening, Refusal> {
         warning: None,
     };
     // The previous attempt to write this key failed.
-    if let Some(unwritten) = model.cluster.keys.draft.as_ref().filter(|unwritten| unwritten.key == draft.key) {
+    if let Some(unwritten) = model.cluster.private.keys.draft.as_ref().filter(|unwritten| unwritten.key == draft.key) {
         draft.text = if unwritten.index == draft.index || unwritten.text == draft.original {
             unwritten.text.clone()
         } else {
@@ -78,22 +78,22 @@ impl DialogAction for WriteKey {
     }
 
     fn document(&self, model: &Model) -> Option<Document> {
-        model.cluster.keys.draft.as_ref().map(editor::document)
+        model.cluster.private.keys.draft.as_ref().map(editor::document)
     }
 
     fn set_document(&mut self, model: &mut Model, text: String) {
-        if let Some(draft) = &mut model.cluster.keys.draft {
+        if let Some(draft) = &mut model.cluster.private.keys.draft {
             editor::set_text(draft, text);
             *self = Self::of(draft);
         }
     }
 
     fn blocked_reason(&self, model: &Model) -> Option<String> {
-        text_error(&model.cluster.keys.draft.as_ref()?.text)
+        text_error(&model.cluster.private.keys.draft.as_ref()?.text)
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let Some(draft) = &view.model().cluster.keys.draft else { return Vec::new() };
+        let Some(draft) = &view.model().cluster.private.keys.draft else { return Vec::new() };
         let mut lines = draft.warning.as_ref().map_or(Vec::new(), |warning| view.marked(Mark::Warning, warning));
         lines.extend(view.difference(&draft.original, &draft.text));
         lines.extend(index_note(view));
@@ -101,18 +101,18 @@ impl DialogAction for WriteKey {
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
-        let Draft { key, text, flags, index, .. } = model.cluster.keys.draft.clone()?;
+        let Draft { key, text, flags, index, .. } = model.cluster.private.keys.draft.clone()?;
         Some(Plan::request(model, ChangeRequest::WriteKey { key, value: text, flags, index }))
     }
 
     fn cancel(&self, model: &mut Model) {
-        model.cluster.keys.draft = None;
+        model.cluster.private.keys.draft = None;
         let text = t!("not written: your text was discarded").to_owned();
         model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Quiet, text });
     }
 
     fn begin(&mut self, model: &mut Model) {
-        model.cluster.keys.attempted = model.cluster.keys.draft.clone().map(|draft| KeyChange {
+        model.cluster.private.keys.attempted = model.cluster.private.keys.draft.clone().map(|draft| KeyChange {
             key: draft.key,
             flags: draft.flags,
             before: (draft.index != 0).then(|| draft.original.into()),

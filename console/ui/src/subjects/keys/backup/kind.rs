@@ -22,15 +22,15 @@ pub static BACKUP: ObjectKind = ObjectKind {
     list: Some(&BackupRows),
     actions: &[KeySet::Restore],
     open: |model| {
-        match model.cluster.keys.browser.selected().map(|row| row.keys.clone()) {
-            Some(folder) if folder.is_prefix => model.cluster.keys.browser.open(folder.name),
+        match model.cluster.private.keys.browser.selected().map(|row| row.keys.clone()) {
+            Some(folder) if folder.is_prefix => model.cluster.private.keys.browser.open(folder.name),
             Some(_) => navigation::focus(model, &BACKUP_DIFF),
             None => {}
         }
         Vec::new()
     },
-    up: |model| model.cluster.keys.browser.up(),
-    row: |model| Some(vec![model.cluster.keys.browser.selected()?.keys.name.clone()]),
+    up: |model| model.cluster.private.keys.browser.up(),
+    row: |model| Some(vec![model.cluster.private.keys.browser.selected()?.keys.name.clone()]),
     pane: PaneSpec {
         draw: restore::view::backup,
         height: |model| layout::keys_height(model.body_height()),
@@ -49,19 +49,24 @@ impl Rows for BackupRows {
     const COLUMNS: &'static [Column<BackupRow>] = &[
         Column::<BackupRow>::new("NAME", &["name", "key"], (16, 16), |model, row| {
             // A key can have the name of its folder.
-            let short =
-                row.keys.name.strip_prefix(&model.cluster.keys.browser.folder).filter(|short| !short.is_empty());
+            let short = row
+                .keys
+                .name
+                .strip_prefix(&model.cluster.private.keys.browser.folder)
+                .filter(|short| !short.is_empty());
             short.unwrap_or(".").into()
         })
         .searched()
         .grows(),
         Column::<BackupRow>::new("DESCRIPTION", &["description"], (11, 40), |_, row| row.description.as_str().into())
-            .title(|model| (model.cluster.keys.browser.section == Section::Tokens).then(|| "DESCRIPTION".into()))
+            .title(|model| {
+                (model.cluster.private.keys.browser.section == Section::Tokens).then(|| "DESCRIPTION".into())
+            })
             .searched()
             .shrinks(),
         Column::<BackupRow>::new("IN BACKUP", &["count"], (9, 11), |_, row| Value::Count(row.count)).right().rank(1),
         Column::<BackupRow>::new("IN CLUSTER", &["cluster"], (10, 44), |model, row| {
-            Value::known(model.cluster.keys.browser.live.as_ref(), |_| row.state().into())
+            Value::known(model.cluster.private.keys.browser.live.as_ref(), |_| row.state().into())
         })
         .title(|model| (!model.cluster.agents.is_empty()).then(|| "IN CLUSTER".into()))
         .mark(|_, row| (row.missing + row.changed > 0).then_some(Mark::Warning))
@@ -70,19 +75,19 @@ impl Rows for BackupRows {
     const SORT: Option<usize> = None;
 
     fn table(model: &Model) -> &TableState<String> {
-        &model.cluster.keys.browser.table
+        &model.cluster.private.keys.browser.table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<String> {
-        &mut model.cluster.keys.browser.table
+        &mut model.cluster.private.keys.browser.table
     }
 
     fn count(model: &Model) -> usize {
-        model.cluster.keys.browser.rows.len()
+        model.cluster.private.keys.browser.rows.len()
     }
 
     fn row(model: &Model, at: usize) -> Option<&BackupRow> {
-        model.cluster.keys.browser.rows.get(at)
+        model.cluster.private.keys.browser.rows.get(at)
     }
 
     fn key(row: &BackupRow) -> String {
@@ -94,6 +99,6 @@ impl Rows for BackupRows {
     }
 
     fn prepare(model: &mut Model) {
-        model.cluster.keys.browser.refresh_rows();
+        model.cluster.private.keys.browser.refresh_rows();
     }
 }

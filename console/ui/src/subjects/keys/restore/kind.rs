@@ -16,20 +16,23 @@ use crate::update::navigation;
 pub static DIFF: ObjectKind = ObjectKind {
     is_confidential: true,
     sheet: |model| {
-        let shown = &model.cluster.keys.diff.comparison;
+        let shown = &model.cluster.private.keys.diff.comparison;
         Some(value_sheet(&shown.name, &shown.after.as_ref()?.value))
     },
     up: navigation::focus_first,
     row: |model| {
-        Some(vec![String::from_utf8_lossy(&model.cluster.keys.diff.comparison.after.as_ref()?.value).into_owned()])
+        Some(vec![
+            String::from_utf8_lossy(&model.cluster.private.keys.diff.comparison.after.as_ref()?.value).into_owned(),
+        ])
     },
     pane: PaneSpec {
         draw: view::diff,
         height: |model| model.body_height().saturating_sub(layout::keys_height(model.body_height())),
         select: |model, motion| {
-            model.cluster.keys.diff.top = scrolled(model.cluster.keys.diff.top, motion, usize::from(model.height / 4))
+            model.cluster.private.keys.diff.top =
+                scrolled(model.cluster.private.keys.diff.top, motion, usize::from(model.height / 4))
         },
-        refreshed: |model, page, _| show(model, model.cluster.keys.history.comparison(), page),
+        refreshed: |model, page, _| show(model, model.cluster.private.keys.history.comparison(), page),
         ..PaneSpec::DEFAULT
     },
     ..ObjectKind::new("diff", Screen::KeyHistory, || t!("value"))
@@ -41,12 +44,16 @@ pub static BACKUP_DIFF: ObjectKind = ObjectKind {
     screen: Screen::Backup,
     mirrors: Some(&DIFF),
     pane: PaneSpec {
-        refreshed: |model, page, _| show(model, model.cluster.keys.browser.comparison(), page),
+        refreshed: |model, page, _| show(model, model.cluster.private.keys.browser.comparison(), page),
         ..DIFF.pane
     },
     ..DIFF
 };
 
 fn show(model: &mut Model, comparison: Option<Comparison>, page: usize) {
-    model.cluster.keys.diff.show(comparison.unwrap_or_default(), layout::value_width(model.width, true).into(), page);
+    model.cluster.private.keys.diff.show(
+        comparison.unwrap_or_default(),
+        layout::value_width(model.width, true).into(),
+        page,
+    );
 }

@@ -19,7 +19,7 @@ use crate::subjects::keys::versions::state::KeyHistory;
 use crate::update::{dialog, navigation, task};
 
 pub fn open_backup(model: &mut Model, backup: Arc<Backup>) {
-    model.cluster.keys.browser.backup = Some(backup);
+    model.cluster.private.keys.browser.backup = Some(backup);
     model.place.screen = Screen::Backup;
 }
 
@@ -27,23 +27,23 @@ pub fn open_backup(model: &mut Model, backup: Arc<Backup>) {
 pub(crate) fn open_folder_history(model: &mut Model) {
     let is_in_history = model.place.screen == Screen::KeyHistory;
     let folder = if is_in_history {
-        model.cluster.keys.history.keys.parent()
+        model.cluster.private.keys.history.keys.parent()
     } else {
-        Selection::prefix(&model.cluster.keys.folder)
+        Selection::prefix(&model.cluster.private.keys.folder)
     };
     open_history(model, folder);
 }
 
 pub(crate) fn open_selected_history(model: &mut Model) {
-    match model.cluster.keys.selected() {
+    match model.cluster.private.keys.selected() {
         Some(name) => open_history(model, Selection { name: name.to_owned(), is_prefix: name.ends_with('/') }),
         None => open_folder_history(model),
     }
 }
 
 fn open_history(model: &mut Model, keys: Selection) {
-    model.cluster.keys.history = KeyHistory::of(keys);
-    model.cluster.keys.reading = None;
+    model.cluster.private.keys.history = KeyHistory::of(keys);
+    model.cluster.private.keys.reading = None;
     if model.place.screen != Screen::KeyHistory {
         navigation::push(model, &VERSIONS.whole_list());
     }
@@ -53,28 +53,29 @@ fn open_history(model: &mut Model, keys: Selection) {
 
 pub(crate) fn next_list(model: &mut Model) -> Vec<Effect> {
     if model.place.screen == Screen::Backup {
-        model.cluster.keys.browser.next_section();
-    } else if model.cluster.keys.history.keys.is_prefix {
-        model.cluster.keys.history.next_view();
+        model.cluster.private.keys.browser.next_section();
+    } else if model.cluster.private.keys.history.keys.is_prefix {
+        model.cluster.private.keys.history.next_view();
     } else {
         return dialog::reject(model, t!("a key has one list: H opens its folder").to_owned());
     }
-    model.cluster.keys.reading = None;
+    model.cluster.private.keys.reading = None;
     Vec::new()
 }
 
 pub(crate) fn effects(model: &mut Model) -> Option<Effect> {
     let wanted = wanted(model);
-    if wanted.as_ref() == model.cluster.keys.reading.as_ref().map(|reading| &reading.query) {
+    if wanted.as_ref() == model.cluster.private.keys.reading.as_ref().map(|reading| &reading.query) {
         return None;
     }
-    model.cluster.keys.reading = wanted.clone().map(|query| Reading { query, answered_at: None, failure: None });
+    model.cluster.private.keys.reading =
+        wanted.clone().map(|query| Reading { query, answered_at: None, failure: None });
     Some(Effect::Query { agent: task::agent_with_token(model), query: wanted? })
 }
 
 fn wanted(model: &Model) -> Option<Query> {
-    let keys = &model.cluster.keys;
-    let is_restoring = model.cluster.task.as_ref().is_some_and(|run| run.task.is_restore() && !run.has_ended());
+    let keys = &model.cluster.private.keys;
+    let is_restoring = model.cluster.private.task.as_ref().is_some_and(|run| run.task.is_restore() && !run.has_ended());
     match (model.form().map(|form| &form.action), model.place.screen) {
         _ if is_restoring || !model.cluster.is_live() => None,
         (Some(AnyAction::Restore(restore)), _) => restore.awaited().cloned().map(Query::Preview),
@@ -91,7 +92,7 @@ pub(crate) fn replied(model: &mut Model, at: WallTime, query: &Query, reply: Rep
     if wanted(model).as_ref() != Some(query) {
         return false;
     }
-    let keys = &mut model.cluster.keys;
+    let keys = &mut model.cluster.private.keys;
     let Some(reading) = &mut keys.reading else { return false };
     reading.answered_at = Some(at);
     match (reply, query) {

@@ -33,7 +33,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 
 pub(crate) fn versions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
-    let history = &model.cluster.keys.history;
+    let history = &model.cluster.private.keys.history;
     let (name, hint) = match history.view {
         _ if !history.keys.is_prefix => (t!("Versions"), t!("H its folder")),
         View::Writes => (t!("Latest writes"), t!("enter versions  t deleted keys")),
@@ -46,7 +46,7 @@ pub(crate) fn versions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         title += &format!("   {}", t!("{shown} of {count}", shown, count = format::count(status.total as u64)));
     }
     let inner = list_panel(scene, &VERSIONS, title, hint, area, buf);
-    let text = match (&history.status, model.cluster.keys.read_failure()) {
+    let text = match (&history.status, model.cluster.private.keys.read_failure()) {
         _ if !history.rows.is_empty() => return list::draw(scene, &VERSIONS, inner, buf),
         (_, Some(why)) => why.to_owned(),
         (None, _) if model.moment.is_some() => t!("not in the history: \\ returns to the present").to_owned(),
@@ -67,7 +67,7 @@ pub(crate) fn versions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 pub(crate) fn backup(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let browser = &scene.model.cluster.keys.browser;
+    let browser = &scene.model.cluster.private.keys.browser;
     let Some(backup) = &browser.backup else {
         return placeholder::draw(scene, area, t!("not in the history: \\ returns to the present"), buf);
     };
@@ -96,7 +96,7 @@ fn list_panel(
     let theme = scene.theme;
     let mut title = vec![piece(title, theme.part(Part::Strong))];
     title.extend(list::order(scene, kind));
-    let age = scene.model.cluster.keys.reading.as_ref().map(|reading| match reading.answered_at {
+    let age = scene.model.cluster.private.keys.reading.as_ref().map(|reading| match reading.answered_at {
         Some(at) => t!("read at {time}", time = format::clock(at, scene.model.setup.utc_offset_s)),
         None => t!("reading ...").to_owned(),
     });
@@ -107,10 +107,10 @@ fn list_panel(
 pub(crate) fn diff(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let diff = &model.cluster.keys.diff;
+    let diff = &model.cluster.private.keys.diff;
     let name = if diff.comparison.name.is_empty() { t!("Value") } else { &diff.comparison.name };
     let title = vec![piece(name, theme.part(Part::Strong))];
-    let version = model.cluster.keys.history.selected().filter(|_| model.place.screen == Screen::KeyHistory);
+    let version = model.cluster.private.keys.history.selected().filter(|_| model.place.screen == Screen::KeyHistory);
     let time = version.and_then(|version| version.time);
     let note = time.into_iter().map(|at| piece(date_and_time(model, at), theme.part(Part::Faint))).collect();
     let page = usize::from(area.height.saturating_sub(2));
@@ -135,7 +135,7 @@ pub(crate) fn diff(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 
 /// For the status line: the recorded prefixes, and how far each reaches.
 pub(crate) fn history_note(model: &Model) -> String {
-    let prefixes = model.cluster.keys.history.status.iter().flat_map(|status| &status.prefixes);
+    let prefixes = model.cluster.private.keys.history.status.iter().flat_map(|status| &status.prefixes);
     let reaches = prefixes.map(|it| {
         t!("/{prefix} is recorded since {time}", prefix = it.prefix, time = date_and_time(model, it.since_time))
     });
@@ -144,8 +144,8 @@ pub(crate) fn history_note(model: &Model) -> String {
 
 /// For the status line: the age of the backup, and the limits of the comparison.
 pub(crate) fn backup_note(model: &Model) -> String {
-    let Some(backup) = &model.cluster.keys.browser.backup else { return String::new() };
-    if let Some(why) = model.cluster.keys.read_failure() {
+    let Some(backup) = &model.cluster.private.keys.browser.backup else { return String::new() };
+    if let Some(why) = model.cluster.private.keys.read_failure() {
         return t!("not compared: {why}", why);
     }
     let time = backup.time.map_or("?".to_owned(), |at| date_and_time(model, at));

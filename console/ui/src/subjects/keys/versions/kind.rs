@@ -22,26 +22,30 @@ pub static VERSIONS: ObjectKind = ObjectKind {
     list: Some(&VersionRows),
     // The versions of a key are a level below the history from which they were opened.
     scope: |model| {
-        if model.cluster.keys.history.opened_from.is_some() { &model.cluster.keys.history.keys.name } else { "" }
+        if model.cluster.private.keys.history.opened_from.is_some() {
+            &model.cluster.private.keys.history.keys.name
+        } else {
+            ""
+        }
     },
     actions: &[KeySet::FolderHistory, KeySet::Versions, KeySet::Restore],
     open: |model| {
-        if model.cluster.keys.history.keys.is_prefix {
-            model.cluster.keys.history.open_key();
+        if model.cluster.private.keys.history.keys.is_prefix {
+            model.cluster.private.keys.history.open_key();
         } else {
             navigation::focus(model, &DIFF);
         }
         Vec::new()
     },
-    up: |model| model.cluster.keys.history.close_key(),
+    up: |model| model.cluster.private.keys.history.close_key(),
     row: |model| {
-        let version = model.cluster.keys.history.selected()?.clone();
+        let version = model.cluster.private.keys.history.selected()?.clone();
         let author = version.author.unwrap_or_default();
         let operation = version.operation.to_string();
         Some(vec![version.index.to_string(), operation, version.key, author.accessor_id, author.description])
     },
     command: |model| {
-        let history = &model.cluster.keys.history;
+        let history = &model.cluster.private.keys.history;
         let deleted = if history.view == View::Deleted { " -deleted" } else { "" };
         Some(("kv history", format!("{deleted}{}", history.keys.arguments())))
     },
@@ -87,19 +91,19 @@ impl Rows for VersionRows {
     const SORT: Option<usize> = None;
 
     fn table(model: &Model) -> &TableState<VersionId> {
-        &model.cluster.keys.history.table
+        &model.cluster.private.keys.history.table
     }
 
     fn table_mut(model: &mut Model) -> &mut TableState<VersionId> {
-        &mut model.cluster.keys.history.table
+        &mut model.cluster.private.keys.history.table
     }
 
     fn count(model: &Model) -> usize {
-        model.cluster.keys.history.rows.len()
+        model.cluster.private.keys.history.rows.len()
     }
 
     fn row(model: &Model, at: usize) -> Option<&VersionRow> {
-        model.cluster.keys.history.rows.get(at)
+        model.cluster.private.keys.history.rows.get(at)
     }
 
     fn key(row: &VersionRow) -> VersionId {
