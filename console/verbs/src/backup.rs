@@ -1,6 +1,5 @@
 //! `console backup`: saves verified backups by the HTTP API, once or on a schedule.
 
-use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -17,6 +16,8 @@ use shared_api::address;
 use shared_backup::{Archive, Cause, Error, INTERVAL_MIN, Schedule, Source, Writer};
 use shared_client::{Answer, Client, Settings};
 use shared_text::{error, format};
+
+use crate::output::{print, remark};
 
 /// As that of `backup.retain`.
 const RETAIN_DEFAULT: usize = 48;
@@ -64,15 +65,14 @@ async fn follow_schedule(
     let mut schedule = Schedule::new(settings, &cluster.datacenter, writer)?;
     loop {
         let result = schedule.step(&cluster, clock::now()).await;
-        // A closed pipe does not end the backups.
-        let _ = match &result {
+        match &result {
             Ok(Some(file)) if options.json => {
-                writeln!(io::stdout(), "{}", serde_json::json!({ "file": file.to_string_lossy() }))
+                print(&format!("{}\n", serde_json::json!({ "file": file.to_string_lossy() })))
             }
-            Ok(Some(file)) => writeln!(io::stdout(), "{}", file.display()),
-            Ok(None) => Ok(()),
-            Err(failure) => writeln!(io::stderr(), "console: {}", format::clean(&error::chain(failure))),
-        };
+            Ok(Some(file)) => print(&format!("{}\n", file.display())),
+            Ok(None) => {}
+            Err(failure) => remark(&format::clean(&error::chain(failure))),
+        }
         if options.interval.is_none() {
             return Ok(match result {
                 Ok(_) => ExitCode::SUCCESS,

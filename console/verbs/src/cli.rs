@@ -1,6 +1,5 @@
 //! The command line: runs the screen or one of the verbs, prints the result and returns the exit code.
 
-use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -18,6 +17,7 @@ use shared_api::address;
 use shared_client::{Client, Settings};
 use shared_cluster::inquiry::Question;
 
+use crate::output::{print, remark};
 use crate::{
     backup, completion, datacenters, discover, doctor, help, impact, inquiry, migrate, rehearsal, replay, report,
     restart, status, tables, top, wait, why,
@@ -265,10 +265,10 @@ pub fn main(arguments: Vec<std::ffi::OsString>, demo: Option<Demo>) -> ExitCode 
     match run(arguments, demo) {
         Ok(code) => code,
         Err(error) => {
-            let _ = match std::env::var_os("RUST_LIB_BACKTRACE").filter(|value| value != "0") {
-                Some(_) => writeln!(std::io::stderr(), "console: {error:?}"),
-                None => writeln!(std::io::stderr(), "console: {error:#}"),
-            };
+            match std::env::var_os("RUST_LIB_BACKTRACE").filter(|value| value != "0") {
+                Some(_) => remark(&format!("{error:?}")),
+                None => remark(&format!("{error:#}")),
+            }
             ExitCode::FAILURE
         }
     }
@@ -441,11 +441,6 @@ fn host_and_port(address: &str) -> String {
     let authority = address.split(['/', '?', '#']).next().unwrap_or_default();
     let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
     host.chars().filter(|c| !c.is_control()).collect()
-}
-
-/// Writes to standard output. A closed pipe is not an error.
-fn print(text: &str) {
-    let _ = std::io::stdout().write_all(text.as_bytes());
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ mod help;
 pub mod impact;
 mod inquiry;
 pub mod migrate;
+mod output;
 #[cfg(test)]
 mod reference_tests;
 pub mod rehearsal;

@@ -88,5 +88,5 @@ pub(crate) fn print(Step { at, mark, text }: &Step, is_json: bool) {
     } else {
         format!("{}  {}", format::clock(*at, clock::utc_offset_s()), clean(text))
     };
-    let _ = writeln!(std::io::stdout(), "{line}");
+    crate::output::print(&format!("{line}\n"));
 }

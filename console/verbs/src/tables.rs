@@ -2,7 +2,7 @@
 //!
 //! They have the form of an exported list.
 
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 
 use color_eyre::eyre::Result;
@@ -21,6 +21,7 @@ use console_ui::msg::{Screen, Source};
 use console_ui::subjects::events::kind::{EVENT_ROWS, EVENTS};
 use shared_text::format;
 
+use crate::output::{remark, try_print};
 use crate::status::{Report, exit_code};
 
 /// Reports a list once. `recordings` may know elections and events that the agent
@@ -69,8 +70,7 @@ pub fn report(
 /// Prints the past events, then new ones as they arrive, each on a line. Ends when nobody reads them.
 pub fn follow_events(target: &Target, recordings: &[PathBuf], is_json: bool) -> Result<()> {
     let mut observer = observe_events(target, recordings)?;
-    let mut out = io::stdout().lock();
-    while write_new_events(&mut out, &mut observer.model, is_json).is_ok() {
+    while write_new_events(&mut observer.model, is_json).is_ok() {
         observer.follow();
     }
     Ok(())
@@ -105,7 +105,7 @@ fn observe_events(target: &Target, recordings: &[PathBuf]) -> Result<Observer> {
 }
 
 /// Writes the events that were added since the last call.
-fn write_new_events(out: &mut impl Write, model: &mut Model, is_json: bool) -> io::Result<()> {
+fn write_new_events(model: &mut Model, is_json: bool) -> io::Result<()> {
     arrange(model, &EVENTS);
     let log = &model.cluster.event_log;
     let count = if log.frozen_at.is_some() { log.newer() } else { log.shown() };
@@ -114,11 +114,11 @@ fn write_new_events(out: &mut impl Write, model: &mut Model, is_json: bool) -> i
     }
     let first = log.shown() - count;
     for at in first..model.cluster.event_log.shown() {
-        writeln!(out, "{}", export::line(model, &EVENT_ROWS, at, format(is_json)))?;
+        try_print(&format!("{}\n", export::line(model, &EVENT_ROWS, at, format(is_json))))?;
     }
     // A repetition of a written event becomes an event of its own.
     model.cluster.event_log.freeze();
-    out.flush()
+    Ok(())
 }
 
 /// Brings the rows in order, as before a frame.
@@ -126,11 +126,6 @@ fn arrange(model: &mut Model, kind: &'static ObjectKind) {
     if let Some(list) = kind.list {
         list.refresh(model, usize::from(u16::MAX), SelectionMode::Free);
     }
-}
-
-/// Writes to standard error, so that standard output stays a table or JSON.
-fn remark(text: &str) {
-    let _ = writeln!(io::stderr(), "console: {text}");
 }
 
 fn format(is_json: bool) -> Format {

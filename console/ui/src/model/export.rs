@@ -57,7 +57,8 @@ pub fn text(model: &Model, format: Format) -> Option<String> {
 
 /// The same for a pane that need not have the focus.
 pub fn of_kind(model: &Model, kind: &'static ObjectKind, format: Format) -> Option<String> {
-    of_list(model, kind, format).or_else(|| Some(sheet((kind.sheet)(model)?, format)))
+    let text = of_list(model, kind, format).or_else(|| Some(sheet((kind.sheet)(model)?, format)))?;
+    Some(format::clean_document(&text))
 }
 
 fn sheet((names, rows): Sheet, format: Format) -> String {
