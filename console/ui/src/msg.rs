@@ -285,7 +285,7 @@ pub enum Action {
     ZoomPane,
     /// Shows the value of a key as text, JSON or hex.
     NextValueFormat,
-    /// Shows or hides a value whose name suggests a secret.
+    /// Shows or hides a value that may be a secret.
     Reveal,
     /// Shows the latest writes in the open folder.
     FolderHistory,

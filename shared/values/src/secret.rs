@@ -1,4 +1,6 @@
-//! Guesses from a name whether a value is a secret.
+//! Decides which values, and which of their lines, are hidden because they may be secrets.
+
+use crate::key_value::ValueFormat;
 
 /// These count anywhere in a name.
 const PARTS: &[&str] = &["password", "passwd", "passphrase", "secret", "credential", "connectionstring", "keystore"];
@@ -6,8 +8,69 @@ const PARTS: &[&str] = &["password", "passwd", "passphrase", "secret", "credenti
 const ENDINGS: &[&str] = &["token", "tokens", "apikey", "accesskey", "privatekey", "privkey", "pwd"];
 const WORDS: &[&str] = &["pass", "pw", "creds", "private", "dsn", "pem", "p12", "pfx", "rsa", "salt", "jwt", "encrypt"];
 
-/// Whether the name of a key, or of one of its folders, suggests a secret.
-pub fn suggests_secret(key: &str) -> bool {
+/// The part of a value that is hidden, from the least to the most.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Hidden {
+    #[default]
+    Nothing,
+    /// The lines that contain a whole secret, such as `password = "x"` or a URL with a password.
+    Lines,
+    Whole,
+}
+
+impl Hidden {
+    pub fn of(key: &str, value: &[u8]) -> Self {
+        if suggests_secret(key) {
+            return Self::Whole;
+        }
+        String::from_utf8_lossy(value).lines().map(Self::of_line).max().unwrap_or_default()
+    }
+
+    fn of_line(line: &str) -> Self {
+        if suggests_secret(line) {
+            // A secret may follow the line that names it, as in PEM or a block of YAML.
+            return if is_whole_secret_field(line) { Self::Lines } else { Self::Whole };
+        }
+        if has_password_in_url(line) { Self::Lines } else { Self::Nothing }
+    }
+
+    /// The part that is hidden in this resolved format. The lines of a hex dump are not those of the value.
+    pub fn in_format(self, format: ValueFormat) -> Self {
+        if self == Self::Lines && format == ValueFormat::Hex { Self::Whole } else { self }
+    }
+
+    /// Whether this line of the value is hidden. The line must be neither cut nor wrapped.
+    pub fn includes(self, line: &str) -> bool {
+        match self {
+            Self::Nothing => false,
+            Self::Lines => Self::of_line(line) != Self::Nothing,
+            Self::Whole => true,
+        }
+    }
+}
+
+/// Whether a line has both the name of a secret and all of its value, as in `password = "x"`.
+fn is_whole_secret_field(line: &str) -> bool {
+    let Some((name, value)) = line.split_once([':', '=']) else { return false };
+    let value = value.trim().trim_end_matches(',');
+    let is_quoted = value.starts_with('"') && value.ends_with('"') && value.matches('"').count() == 2;
+    let is_plain = value.starts_with(char::is_alphanumeric) && value.ends_with(char::is_alphanumeric);
+    suggests_secret(name) && (is_quoted || is_plain)
+}
+
+fn has_password_in_url(line: &str) -> bool {
+    // Some encoders of JSON escape slashes.
+    let line = line.replace("\\/", "/");
+    let urls = line.split("://").skip(1).filter_map(|rest| rest.split([' ', '"']).next());
+    urls.filter_map(|url| url.rsplit_once('@')).any(|(before, _)| match before.split_once('/') {
+        None => before.contains(':'),
+        // A colon before the first slash begins a port, or a password whose slash is not escaped.
+        Some((start, _)) => start.split_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_err()),
+    })
+}
+
+/// Whether the name of a key, one of its folders, or a line of a value suggests a secret.
+fn suggests_secret(key: &str) -> bool {
     let words = words(key);
     let joined = words.concat();
     let is_telling = |word: &String| WORDS.contains(&word.as_str()) || ENDINGS.iter().any(|end| word.ends_with(end));
@@ -37,6 +100,41 @@ fn words(name: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_value_is_hidden_whole_if_the_end_of_its_secret_is_unclear() {
+        for value in [
+            "<password>x</password>",
+            "password x",
+            "password: |\n  x",
+            "\"secrets\": {\n\"db\": \"x\"}",
+            "- name: DB_PASSWORD\n  value: x",
+            "-----BEGIN PRIVATE KEY-----\nx",
+            r#"{"host": "db", "password": "x"}"#,
+        ] {
+            assert_eq!(Hidden::of("app/settings", value.as_bytes()), Hidden::Whole, "{value}");
+        }
+        assert_eq!(Hidden::of("app/db_password", b"x"), Hidden::Whole);
+    }
+
+    #[test]
+    fn only_the_line_of_a_password_is_hidden() {
+        for line in [
+            "password = \"x\"",
+            "API_KEY=x",
+            "postgres://app:x@db/shop",
+            "redis://:x@db",
+            "amqp://app:x/y+z@db/shop",
+            r#""url": "postgres:\/\/app:x@db""#,
+        ] {
+            let hidden = Hidden::of("app/settings", format!("host = db\n{line}").as_bytes());
+            assert!(hidden.includes(line) && !hidden.includes("host = db"), "{line}");
+            assert_eq!(hidden.in_format(ValueFormat::Hex), Hidden::Whole);
+        }
+        for value in ["", "http://db:5432/a@b", "ssh://git@host:22/a", "https://host/@me:x"] {
+            assert_eq!(Hidden::of("app/settings", value.as_bytes()), Hidden::Nothing, "{value}");
+        }
+    }
 
     #[test]
     fn names_of_secrets_are_told_from_similar_ones() {

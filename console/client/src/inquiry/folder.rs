@@ -7,7 +7,7 @@ use shared_api::kv::KvPair;
 use shared_client::Client;
 use shared_cluster::service_impact::Visibility;
 use shared_i18n::t;
-use shared_values::secret::suggests_secret;
+use shared_values::secret::Hidden;
 
 use super::InquiryError;
 use super::reader::Reader;
@@ -42,21 +42,10 @@ pub(super) async fn read(client: &Client, prefix: &str, datacenter: Option<&str>
 
 /// The text that stands for a value that must not be shown, or cannot be.
 pub(super) fn placeholder(key: &str, value: &[u8]) -> Option<String> {
-    if suggests_secret(key) {
+    if Hidden::of(key, value) == Hidden::Whole {
         return Some(hidden());
     }
-    let Ok(text) = std::str::from_utf8(value) else { return Some(t!("(binary, {count} bytes)", count = value.len())) };
-    // A secret may follow the line that names it, as in PEM or a block of YAML.
-    text.lines().any(|line| suggests_secret(line) && !is_whole_secret_field(line)).then(hidden)
-}
-
-/// Whether a line has both the name of a secret and all of its value, as in `password = "x"`.
-fn is_whole_secret_field(line: &str) -> bool {
-    let Some((name, value)) = line.split_once([':', '=']) else { return false };
-    let value = value.trim().trim_end_matches(',');
-    let is_quoted = value.starts_with('"') && value.ends_with('"') && value.matches('"').count() == 2;
-    let is_plain = value.starts_with(char::is_alphanumeric) && value.ends_with(char::is_alphanumeric);
-    suggests_secret(name) && (is_quoted || is_plain)
+    std::str::from_utf8(value).is_err().then(|| t!("(binary, {count} bytes)", count = value.len()))
 }
 
 fn hidden() -> String {
@@ -67,16 +56,11 @@ fn hidden() -> String {
 pub(super) fn excerpt(line: &str, at: usize) -> String {
     let start = line.floor_char_boundary(at.saturating_sub(LEAD_BYTES));
     let end = line.floor_char_boundary(start + EXCERPT_BYTES_MAX);
-    if suggests_secret(line) || has_password_in_url(line) {
+    if Hidden::Lines.includes(line) {
         return hidden();
     }
     let ellipsis = |omitted: &str| if omitted.trim().is_empty() { "" } else { "…" };
     format!("{}{}{}", ellipsis(&line[..start]), line[start..end].trim(), ellipsis(&line[end..]))
-}
-
-fn has_password_in_url(line: &str) -> bool {
-    let authorities = line.split("://").skip(1).filter_map(|rest| rest.split(['/', ' ', '"']).next());
-    authorities.filter_map(|authority| authority.rsplit_once('@')).any(|(user, _)| user.contains(':'))
 }
 
 /// The first lines as details, and the number of the others.
@@ -97,20 +81,5 @@ mod tests {
         for line in [r#"{"host": "db", "password": "x"}"#, "API_KEY=x", "postgres://app:x@db/shop"] {
             assert_eq!(excerpt(line, 0), hidden());
         }
-    }
-
-    #[test]
-    fn a_value_is_hidden_whole_if_the_end_of_its_secret_is_unclear() {
-        for value in [
-            "<password>x</password>",
-            "password x",
-            "password: |\n  x",
-            "\"secrets\": {\n\"db\": \"x\"}",
-            "- name: DB_PASSWORD\n  value: x",
-            "-----BEGIN PRIVATE KEY-----\nx",
-        ] {
-            assert_eq!(placeholder("app/settings", value.as_bytes()), Some(hidden()), "{value}");
-        }
-        assert_eq!(placeholder("app/settings", b"host = db\npassword = \"x\""), None);
     }
 }

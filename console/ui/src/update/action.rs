@@ -2,6 +2,7 @@
 
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
+use shared_values::secret::Hidden;
 
 use super::{clipboard, detail, dialog, discovery, navigation, palette, selection, user_command};
 use crate::connection::AgentId;
@@ -330,7 +331,7 @@ fn save_list(model: &mut Model) -> Vec<Effect> {
 fn copy(model: &mut Model, format: CopyFormat) -> Vec<Effect> {
     let text = clipboard::text(model, format);
     let (mark, message) = match &text {
-        Some(_) if secret::cover(model).is_some() => (Mark::Good, t!("copied without showing it").to_owned()),
+        Some(_) if secret::hidden(model) != Hidden::Nothing => (Mark::Good, t!("copied without showing it").to_owned()),
         Some(text) if text.contains('\n') => {
             let count = text.lines().count();
             let first = text.lines().next().unwrap_or_default();

@@ -18,7 +18,7 @@ use crate::model::place::{Overlay, StatusMessage};
 use crate::model::task::{TaskRun, TaskState};
 use crate::msg::{DemoAction, DemoFault, DialogKey, Effect};
 use crate::subjects::events::state::{Kind, NewEntry};
-use crate::subjects::keys::editor;
+use crate::subjects::keys::{editor, secret};
 use crate::text_field::Edit;
 
 /// Opens the dialog of an action for the selected row, or reports why that is impossible.
@@ -148,6 +148,10 @@ fn form_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
         DialogKey::Char('y') if awaits_yes && form.is_unlocked() => send(model),
         DialogKey::Char('y') if awaits_yes => Vec::new(),
         DialogKey::Char('e') if form.is_edited_by_letter() => Vec::from_iter(open_editor(model)),
+        DialogKey::Char('u') if secret::draft_in_dialog(model).is_some() => {
+            secret::toggle(model);
+            Vec::new()
+        }
         DialogKey::Char(c) => insert_char(model, c),
         DialogKey::Edit(edit) => input(model, |form, _| {
             if let Some(field) = form.text_field() {

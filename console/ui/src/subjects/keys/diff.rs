@@ -5,8 +5,9 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_values::diff::hunks;
 use shared_values::key_value::{self, ValueFormat};
+use shared_values::secret::Hidden;
 
-use super::value_text;
+use super::{secret, value_text};
 
 /// Width of `+ ` before a line.
 const SIGN_COLUMNS: usize = 2;
@@ -26,6 +27,14 @@ pub struct Comparison {
     pub after: Option<Content>,
 }
 
+impl Comparison {
+    fn hidden(&self) -> Hidden {
+        let values = self.before.iter().chain(&self.after).map(|content| &content.value);
+        let hidden = values.map(|value| Hidden::of(&self.name, value).in_format(ValueFormat::Auto.resolve(value)));
+        hidden.max().unwrap_or_default()
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LineKind {
     Note,
@@ -40,14 +49,17 @@ pub struct Diff {
     pub lines: Vec<(LineKind, String)>,
     /// First visible line.
     pub top: usize,
+    /// The part of the values that is hidden unless they are revealed.
+    pub hidden: Hidden,
+    is_revealed: bool,
     columns: usize,
 }
 
 impl Diff {
-    /// Makes the lines anew only if the comparison or the width has changed.
-    pub fn show(&mut self, comparison: Comparison, columns: usize, page: usize) {
-        if self.comparison != comparison || self.columns != columns {
-            *self = Self { columns, ..Self::default() };
+    /// Makes the lines anew only if they would differ.
+    pub fn show(&mut self, comparison: Comparison, is_revealed: bool, columns: usize, page: usize) {
+        if self.comparison != comparison || self.is_revealed != is_revealed || self.columns != columns {
+            *self = Self { hidden: comparison.hidden(), is_revealed, columns, ..Self::default() };
             self.fill(&comparison);
             self.comparison = comparison;
         }
@@ -56,14 +68,18 @@ impl Diff {
 
     fn fill(&mut self, Comparison { notes, before, after, .. }: &Comparison) {
         notes.iter().for_each(|note| self.push(LineKind::Note, &format::clean(note)));
+        let hidden = if self.is_revealed { Hidden::Nothing } else { self.hidden };
+        if hidden == Hidden::Whole {
+            return self.push(LineKind::Note, secret::cover());
+        }
         let text_after = after.as_ref().map(text).unwrap_or_default();
         if let Some(before) = before {
             let text_before = text(before);
             let hunks = hunks(&text_before, &text_after);
             for hunk in &hunks {
                 hunk.separator().iter().for_each(|line| self.push(LineKind::Note, line));
-                hunk.removed.iter().for_each(|line| self.push(LineKind::Removed, line));
-                hunk.added.iter().for_each(|line| self.push(LineKind::Added, line));
+                hunk.removed.iter().for_each(|line| self.push(LineKind::Removed, value_text::shown(line, hidden)));
+                hunk.added.iter().for_each(|line| self.push(LineKind::Added, value_text::shown(line, hidden)));
             }
             let has_other_value = after.as_ref().is_some_and(|after| after.value != before.value);
             if has_other_value && hunks.is_empty() {
@@ -78,7 +94,7 @@ impl Diff {
         let head =
             if after.flags == 0 { t!("value").to_owned() } else { format!("{}, flags {}", t!("value"), after.flags) };
         self.push(LineKind::Note, &head);
-        text_after.lines().for_each(|line| self.push(LineKind::Value, line));
+        text_after.lines().for_each(|line| self.push(LineKind::Value, value_text::shown(line, hidden)));
     }
 
     fn push(&mut self, kind: LineKind, line: &str) {

@@ -2,6 +2,7 @@
 
 use shared_cluster::change_request::quoted;
 use shared_i18n::t;
+use shared_values::secret::Hidden;
 
 use super::{detail, layout, secret, view};
 use crate::connection::Listing;
@@ -149,7 +150,7 @@ pub(super) fn value_sheet(key: &str, value: &[u8]) -> Sheet {
 fn json(model: &Model) -> Option<JsonRequest> {
     let key = model.cluster.private.keys.selected_key()?;
     let request = JsonRequest::new(format!("/v1/kv/{key}")).with("Key", key);
-    Some(if secret::cover(model).is_some() { request.hiding("Value") } else { request })
+    Some(if secret::hidden(model) == Hidden::Nothing { request } else { request.hiding("Value") })
 }
 
 fn command(model: &Model) -> Option<(&'static str, String)> {

@@ -1,40 +1,65 @@
-//! Values whose names suggest a secret stay hidden until a key press, and only while their key is on screen.
+//! Values that may be secrets stay hidden until a key press, and only while their key is on screen.
 
+use shared_cluster::operation::OperationKind;
 use shared_i18n::t;
-use shared_values::secret::suggests_secret;
+use shared_values::secret::Hidden;
 
+use super::state::Draft;
 use crate::model::Model;
 use crate::msg::Screen;
 use crate::update::dialog;
 
-/// The key whose value the screen would show, if its name suggests a secret.
-fn secret_key(model: &Model) -> Option<&str> {
-    let keys = &model.cluster.private.keys;
-    let key = match model.place.screen {
-        Screen::Keys => keys.selected_key()?,
-        Screen::KeyHistory | Screen::Backup => &keys.diff.comparison.name,
-        _ => return None,
-    };
-    suggests_secret(key).then_some(key)
+/// The text in place of a hidden value or line.
+pub(crate) fn cover() -> &'static str {
+    t!("hidden, since it may be a secret: u uncovers it")
 }
 
-/// The text in place of the value, if that is hidden.
-pub(crate) fn cover(model: &Model) -> Option<&'static str> {
-    let is_hidden = model.cluster.private.keys.revealed.as_deref() != Some(secret_key(model)?);
-    is_hidden.then(|| t!("hidden, since its name suggests a secret: u uncovers it"))
+/// The part of the value on screen that is hidden now.
+pub(crate) fn hidden(model: &Model) -> Hidden {
+    match on_screen(model) {
+        Some((key, hidden)) if !model.cluster.private.keys.is_revealed(key) => hidden,
+        _ => Hidden::Nothing,
+    }
+}
+
+/// The draft whose diff the open dialog shows.
+pub(crate) fn draft_in_dialog(model: &Model) -> Option<&Draft> {
+    let is_write = model.form()?.action.get().kind() == OperationKind::WriteKey;
+    if is_write { model.cluster.private.keys.draft.as_ref() } else { None }
 }
 
 pub(crate) fn toggle(model: &mut Model) {
-    let key = secret_key(model).map(str::to_owned);
-    if key.is_none() {
+    let secret = on_screen(model).filter(|(_, hidden)| *hidden != Hidden::Nothing);
+    let Some(key) = secret.map(|(key, _)| key.to_owned()) else {
         dialog::reject(model, t!("no value is hidden here").to_owned());
-    }
-    model.cluster.private.keys.revealed = key.filter(|_| model.cluster.private.keys.revealed.is_none());
+        return;
+    };
+    let keys = &mut model.cluster.private.keys;
+    keys.revealed = if keys.is_revealed(&key) { None } else { Some(key) };
 }
 
 /// Hides the revealed value once the user has gone elsewhere.
 pub(crate) fn follow_selection(model: &mut Model) {
-    if model.cluster.private.keys.revealed.as_deref() != secret_key(model) {
+    let keys = &model.cluster.private.keys;
+    if keys.revealed.is_some() && !on_screen(model).is_some_and(|(key, _)| keys.is_revealed(key)) {
         model.cluster.private.keys.revealed = None;
+    }
+}
+
+/// The key whose value is on screen, and the part that is hidden until it is revealed.
+fn on_screen(model: &Model) -> Option<(&str, Hidden)> {
+    if let Some(Draft { key, original, text, .. }) = draft_in_dialog(model) {
+        return Some((key, Hidden::of(key, original.as_bytes()).max(Hidden::of(key, text.as_bytes()))));
+    }
+    let keys = &model.cluster.private.keys;
+    match model.place.screen {
+        Screen::Keys => {
+            let key = keys.selected_key()?;
+            // The raw JSON may arrive before the value, which decides.
+            let value = keys.value.as_ref().filter(|value| value.key == key);
+            Some((key, value.map_or(Hidden::Whole, |value| value.hidden)))
+        }
+        Screen::KeyHistory | Screen::Backup => Some((&keys.diff.comparison.name, keys.diff.hidden)),
+        _ => None,
     }
 }

@@ -11,6 +11,7 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 use shared_values::key_value::ValueFormat;
+use shared_values::secret::Hidden;
 
 use super::backup::state::BackupBrowser;
 use super::diff::Diff;
@@ -31,6 +32,7 @@ pub const VALUE_MAX: usize = 512 * 1024;
 pub struct KeyValue {
     pub key: String,
     pub value: Vec<u8>,
+    pub hidden: Hidden,
     pub flags: u64,
     pub session: Option<String>,
     pub create_index: u64,
@@ -41,6 +43,7 @@ pub struct KeyValue {
 impl KeyValue {
     fn new(pair: KvPair) -> Self {
         Self {
+            hidden: Hidden::of(&pair.key, &pair.value),
             value: pair.value.into(),
             key: pair.key,
             flags: pair.flags,
@@ -104,8 +107,8 @@ pub struct KeyValues {
     pub format: ValueFormat,
     /// First visible line of the value.
     pub value_top: usize,
-    /// The value as wrapped lines, and the width and format for which they were made.
-    lines: (Vec<String>, Option<(u16, ValueFormat)>),
+    /// The value as wrapped lines, and the width, format and hidden part for which they were made.
+    lines: (Vec<String>, Option<(u16, ValueFormat, Hidden)>),
     /// Text that is in the editor, or was not written yet.
     pub draft: Option<Draft>,
     /// The change that was sent last, until it succeeds; then it can be undone.
@@ -242,11 +245,18 @@ impl KeyValues {
         }
     }
 
-    /// Wraps the value for a pane of this size. Does nothing if neither value, format nor width changed.
+    pub(crate) fn is_revealed(&self, key: &str) -> bool {
+        self.revealed.as_deref() == Some(key)
+    }
+
+    /// Wraps the value for a pane of this size. Does nothing if the lines would be the same.
     pub fn wrap_value(&mut self, columns: u16, page: usize) {
-        if self.lines.1 != Some((columns, self.format)) {
+        let unrevealed = self.value.as_ref().filter(|value| !self.is_revealed(&value.key));
+        let hidden = unrevealed.map_or(Hidden::Nothing, |value| value.hidden);
+        let made_for = Some((columns, self.format, hidden));
+        if self.lines.1 != made_for {
             let value = self.value.as_ref().map_or(&[][..], |value| &value.value);
-            self.lines = (value_text::lines(value, self.format, columns.into()), Some((columns, self.format)));
+            self.lines = (value_text::lines(value, self.format, hidden, columns.into()), made_for);
         }
         self.value_top = self.value_top.min(self.lines.0.len().saturating_sub(page.max(1)));
     }

@@ -1,16 +1,28 @@
 //! The value of a key in lines that fit the pane. Pure.
 
 use shared_values::key_value::{self, ValueFormat};
+use shared_values::secret::Hidden;
 
+use super::secret;
 use crate::text_width;
 
-/// The value in lines of at most `columns`.
-pub fn lines(value: &[u8], format: ValueFormat, columns: usize) -> Vec<String> {
-    let lines = key_value::lines(value, format);
-    match format.resolve(value) {
-        ValueFormat::Hex => lines,
-        _ => lines.iter().flat_map(|line| wrap(line, columns)).collect(),
+/// The value in lines of at most `columns`, without its hidden part.
+pub fn lines(value: &[u8], format: ValueFormat, hidden: Hidden, columns: usize) -> Vec<String> {
+    let format = format.resolve(value);
+    let hidden = hidden.in_format(format);
+    if hidden == Hidden::Whole {
+        return wrap(secret::cover(), columns);
     }
+    let lines = key_value::lines(value, format);
+    match format {
+        ValueFormat::Hex => lines,
+        _ => lines.iter().flat_map(|line| wrap(shown(line, hidden), columns)).collect(),
+    }
+}
+
+/// A line of a value, or the text in its place.
+pub(crate) fn shown(line: &str, hidden: Hidden) -> &str {
+    if hidden.includes(line) { secret::cover() } else { line }
 }
 
 /// Breaks a line at exactly `columns`, so that joined parts are the line.
@@ -33,8 +45,8 @@ mod tests {
 
     #[test]
     fn long_lines_wrap() {
-        assert_eq!(lines(b"abcde", ValueFormat::Text, 2), ["ab", "cd", "e"]);
-        assert_eq!(lines("北京".as_bytes(), ValueFormat::Text, 3), ["北", "京"]);
-        assert_eq!(lines(b"\xff", ValueFormat::Auto, 2).len(), 1, "a hex dump does not wrap");
+        assert_eq!(lines(b"abcde", ValueFormat::Text, Hidden::Nothing, 2), ["ab", "cd", "e"]);
+        assert_eq!(lines("北京".as_bytes(), ValueFormat::Text, Hidden::Nothing, 3), ["北", "京"]);
+        assert_eq!(lines(b"\xff", ValueFormat::Auto, Hidden::Nothing, 2).len(), 1, "a hex dump does not wrap");
     }
 }

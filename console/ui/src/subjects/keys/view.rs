@@ -6,8 +6,8 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::kind::{KEYS, VALUE};
+use super::layout;
 use super::state::NAMES_MAX;
-use super::{layout, secret};
 use crate::model::panes::Layout;
 use crate::msg::Source;
 use crate::theme::Part;
@@ -125,9 +125,6 @@ fn value(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         line(buf, row(inner, 1), &pieces, scene.ellipsis());
     }
     let first = 1 + u16::from(lock.is_some());
-    if let Some(text) = secret::cover(model) {
-        return placeholder::draw(scene, row(inner, first), text, buf);
-    }
     for (at, text) in (first..inner.height).zip(lines.iter().skip(keys.value_top)) {
         let area = row(inner, at);
         line(

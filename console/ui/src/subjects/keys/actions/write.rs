@@ -5,6 +5,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::operation::OperationKind;
 use shared_i18n::t;
 use shared_text::format;
+use shared_values::secret::Hidden;
 
 use super::{end_when_accepted, index_note, is_conflict};
 use crate::actions::document::{self, Document};
@@ -15,8 +16,8 @@ use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
 use crate::model::place::StatusMessage;
-use crate::subjects::keys::editor;
 use crate::subjects::keys::state::{Draft, VALUE_MAX};
+use crate::subjects::keys::{editor, secret};
 use crate::view::dialog::{DialogView, Line};
 
 pub(crate) const DEFINITION: Definition = Definition {
@@ -94,8 +95,14 @@ impl DialogAction for WriteKey {
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
         let Some(draft) = &view.model().cluster.private.keys.draft else { return Vec::new() };
-        let mut lines = draft.warning.as_ref().map_or(Vec::new(), |warning| view.marked(Mark::Warning, warning));
-        lines.extend(view.difference(&draft.original, &draft.text));
+        let hidden = secret::hidden(view.model());
+        let mut lines = match &draft.warning {
+            None => Vec::new(),
+            Some(warning) if hidden == Hidden::Nothing => view.marked(Mark::Warning, warning),
+            // The parser's error may quote the value.
+            Some(_) => view.marked(Mark::Warning, t!("its syntax was valid, and is no longer: u shows the error")),
+        };
+        lines.extend(view.difference_of_values(&draft.original, &draft.text, hidden));
         lines.extend(index_note(view));
         lines
     }

@@ -51,9 +51,8 @@ pub static BACKUP_DIFF: ObjectKind = ObjectKind {
 };
 
 fn show(model: &mut Model, comparison: Option<Comparison>, page: usize) {
-    model.cluster.private.keys.diff.show(
-        comparison.unwrap_or_default(),
-        layout::value_width(model.width, true).into(),
-        page,
-    );
+    let comparison = comparison.unwrap_or_default();
+    let keys = &mut model.cluster.private.keys;
+    let is_revealed = keys.is_revealed(&comparison.name);
+    keys.diff.show(comparison, is_revealed, layout::value_width(model.width, true).into(), page);
 }

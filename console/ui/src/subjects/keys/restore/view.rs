@@ -16,8 +16,8 @@ use crate::msg::Screen;
 use crate::subjects::keys::backup::contents::Section;
 use crate::subjects::keys::backup::kind::BACKUP;
 use crate::subjects::keys::diff::LineKind;
+use crate::subjects::keys::layout;
 use crate::subjects::keys::versions::kind::VERSIONS;
-use crate::subjects::keys::{layout, secret};
 use crate::text_width;
 use crate::theme::Part;
 use crate::view::{Scene, list, placeholder};
@@ -119,10 +119,7 @@ pub(crate) fn diff(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let hint = if count > page { &position } else { "" };
     let inner = Panel { title, note, hint, focused: scene.focused(&DIFF) || scene.focused(&BACKUP_DIFF) }
         .draw(theme, area, buf);
-    let has_value = diff.comparison.before.is_some() || diff.comparison.after.is_some();
-    let cover = secret::cover(model).filter(|_| has_value).map(|text| (LineKind::Note, text.to_owned()));
-    let lines = diff.lines.iter().skip(diff.top).filter(|(kind, _)| cover.is_none() || *kind == LineKind::Note);
-    for (at, (kind, text)) in (0..inner.height).zip(cover.iter().chain(lines)) {
+    for (at, (kind, text)) in (0..inner.height).zip(diff.lines.iter().skip(diff.top)) {
         let (sign, style) = match kind {
             LineKind::Note => (" ", theme.part(Part::Faint)),
             LineKind::Removed => (" - ", theme.mark(Mark::Failed)),
