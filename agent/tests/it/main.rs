@@ -54,6 +54,7 @@ mod rejoin;
 mod replica_check;
 mod request_forwarding;
 mod reregistration;
+mod secrets;
 mod self_test;
 mod server;
 mod service_metrics;

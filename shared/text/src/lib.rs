@@ -5,3 +5,4 @@ pub mod encoding;
 pub mod error;
 pub mod format;
 pub mod row_filter;
+pub mod stray_tokens;

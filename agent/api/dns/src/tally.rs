@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use agent_backend::Backend;
-use agent_backend::traffic::{Attempt, Counted, Direction, Ending, Source, Subject, SubjectKind};
+use agent_backend::traffic::{Attempt, Counted, Direction, Ending, Source, Subject, SubjectKind, Target};
 use hickory_proto::op::{Header, ResponseCode};
 use hickory_proto::rr::RecordType;
 use hickory_proto::serialize::binary::BinDecodable;
@@ -30,22 +30,31 @@ impl Exchange<'_> {
         let Self { request, client, packet, took, .. } = *self;
         let sample = backend.sample(Direction::Read, packet.len());
         if let Ok(header) = Header::from_bytes(packet) {
-            let describe = || {
-                let name = request.name.to_lowercase().to_string();
-                let code = format!("{:?}", header.metadata.response_code).to_ascii_uppercase();
-                (Attempt::new(format!("DNS {}", request.record_type), &name, "", client), code)
-            };
+            let code = || format!("{:?}", header.metadata.response_code).to_ascii_uppercase();
+            let describe = || (self.attempt(zone), code());
             backend.note_ending(Ending { outcome: self.outcome(&header), took }, sample, &describe);
         }
         let Some(sample) = sample else { return };
-        let (operation, subject) = match zone.parse(&request.name, request.record_type) {
-            Lookup::Service { service, .. } => ("DNS", Some(Subject::new(SubjectKind::Service, &service))),
-            Lookup::Node { node, .. } => ("DNS", Some(Subject::new(SubjectKind::Node, &node))),
-            Lookup::PreparedQuery { name, .. } => ("DNS", Some(Subject::new(SubjectKind::Query, &name))),
-            Lookup::OutsideZone => ("DNS recursion", None),
-            _ => ("DNS", None),
-        };
+        let lookup = zone.parse(&request.name, request.record_type);
+        let operation = if matches!(lookup, Lookup::OutsideZone) { "DNS recursion" } else { "DNS" };
+        let subject = subject_of(&lookup);
         backend.count(sample, Counted { operation, subject, source: Source::Program(client), bytes: packet.len() });
+    }
+
+    fn attempt(&self, zone: &Zone) -> Attempt {
+        let Request { name, record_type, .. } = self.request;
+        let subjects = match subject_of(&zone.parse(name, *record_type)) {
+            Some(subject) => vec![subject],
+            // A name with a missing or wrong suffix is still that of a service or node.
+            None => [SubjectKind::Service, SubjectKind::Node].map(Subject::any).into(),
+        };
+        Attempt {
+            method: format!("DNS {record_type}"),
+            client: self.client,
+            target: Target::new(&name.to_lowercase().to_string(), ""),
+            subjects,
+            outline: Target::new("*", ""),
+        }
     }
 
     fn outcome(&self, header: &Header) -> Option<Outcome> {
@@ -58,6 +67,15 @@ impl Exchange<'_> {
             ResponseCode::NoError | ResponseCode::NXDomain => Some(Outcome::Empty),
             _ => Some(Outcome::Failed),
         }
+    }
+}
+
+fn subject_of(lookup: &Lookup) -> Option<Subject> {
+    match lookup {
+        Lookup::Service { service, .. } => Some(Subject::new(SubjectKind::Service, service)),
+        Lookup::Node { node, .. } => Some(Subject::new(SubjectKind::Node, node)),
+        Lookup::PreparedQuery { name, .. } => Some(Subject::new(SubjectKind::Query, name)),
+        _ => None,
     }
 }
 

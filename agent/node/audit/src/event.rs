@@ -6,10 +6,11 @@ use agent_runtime::clock;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use shared_acl::Authorizer;
+use shared_text::stray_tokens;
 use shared_time::WallTime;
 use uuid::Uuid;
 
-use crate::text::{escape_controls, hide_tokens};
+use crate::text::escape_controls;
 
 /// Of each text that the caller chose.
 const TEXT_BYTES_MAX: usize = 2_048;
@@ -146,6 +147,6 @@ impl Event {
 
 fn cut(text: &str) -> String {
     let end = text.floor_char_boundary(TEXT_BYTES_MAX);
-    let shown = hide_tokens(&text[..end]);
+    let shown = stray_tokens::hide(&text[..end]).into_owned();
     if end < text.len() { shown + "..." } else { shown }
 }

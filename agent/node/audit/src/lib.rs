@@ -22,9 +22,7 @@ pub use self::event::Request;
 use self::event::{Change, Event};
 pub use self::rpc::{RpcResult, rpc_handler};
 use self::sink::Sink;
-pub use self::text::hide_tokens;
 
-pub const HIDDEN: &str = "<hidden>";
 /// nginx's status for a client that left before the response. The request may have taken effect.
 const ABANDONED: u16 = 499;
 

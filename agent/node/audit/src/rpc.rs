@@ -8,8 +8,9 @@ use agent_rpc::msgpack::{decode, field, items};
 use agent_rpc::{Call, Handler, HandlerResult};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use shared_text::stray_tokens::HIDDEN;
 
-use crate::{Audit, HIDDEN, Pending, Request, is_accessor};
+use crate::{Audit, Pending, Request, is_accessor};
 
 #[rustfmt::skip]
 const NAMES: [&str; 24] = [

@@ -4,25 +4,6 @@ use std::fmt::Write;
 
 use shared_text::format::is_unsafe;
 
-use crate::HIDDEN;
-
-/// Hides the secret of a `token=` that a wrong separator has made part of another text, as in `?dc=fra?token=SECRET`.
-pub fn hide_tokens(text: &str) -> String {
-    let lower = text.to_ascii_lowercase();
-    let mut shown = String::new();
-    let mut copied = 0;
-    for (at, name) in lower.match_indices("token") {
-        let rest = &lower[at + name.len()..];
-        let Some(value) = rest.strip_prefix('=').or_else(|| rest.strip_prefix("%3d")).filter(|_| at >= copied) else {
-            continue;
-        };
-        let start = text.len() - value.len();
-        shown.extend([&text[copied..start], HIDDEN]);
-        copied = start + value.find(['&', ';', '?', '"', ' ']).unwrap_or(value.len());
-    }
-    shown + &text[copied..]
-}
-
 /// Escapes the characters that JSON permits, and that terminals or readers of lines act on.
 pub(crate) fn escape_controls(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
@@ -41,18 +22,6 @@ pub(crate) fn escape_controls(json: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_token_is_hidden_after_any_separator() {
-        for (text, expected) in [
-            ("fra?token=hush", "fra?token=<hidden>"),
-            ("/v1/kv/ü&Token=hush&raw", "/v1/kv/ü&Token=<hidden>&raw"),
-            ("fra%3Ftoken%3Dtoken=hush", "fra%3Ftoken%3D<hidden>"),
-            ("/v1/acl/token/self", "/v1/acl/token/self"),
-        ] {
-            assert_eq!(hide_tokens(text), expected);
-        }
-    }
 
     #[test]
     fn an_escaped_line_has_the_same_value() {

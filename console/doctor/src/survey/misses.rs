@@ -17,7 +17,7 @@ const REPLAYED: [&str; 4] = [KEYS, "/v1/catalog/", "/v1/health/", "/v1/internal/
 pub(super) async fn empty_requests(contact: &Contact<'_>, is_here: bool, misses: &[Miss]) -> Vec<EmptyRequest> {
     let describe = async |(at, miss): (usize, &Miss)| {
         let request = Request::of_miss(miss);
-        let is_cut = miss.target.ends_with('*') || miss.query.ends_with('*');
+        let is_cut = miss.target.ends_with('*') || miss.query.split('&').any(|pair| pair.ends_with('*'));
         let may_replay = is_here && at < REPLAYS_MAX && !is_cut;
         let cause = if may_replay { cause(contact, miss, &request).await } else { Cause::Unknown };
         let outcome = match cause {

@@ -69,6 +69,11 @@ impl Endpoint {
     }
 }
 
+/// Lists the path and the methods of each endpoint, for tests that must cover all of them.
+pub fn endpoints() -> impl Iterator<Item = (&'static str, &'static [Method])> {
+    ENDPOINTS.iter().map(|endpoint| (endpoint.path, endpoint.methods))
+}
+
 /// The index of a path's endpoint, if `fast_path` may serve it.
 pub(crate) fn for_fast_path(path: &str) -> Option<usize> {
     let (at, endpoint) = candidates(path).find(|(_, endpoint)| endpoint.matches(path))?;

@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 
-use agent_audit::{HIDDEN, Pending, Request, is_accessor};
+use agent_audit::{Pending, Request, is_accessor};
 use agent_backend::Backend;
 use axum::http::header::{HOST, USER_AGENT};
 use axum::http::request::Parts;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use shared_text::stray_tokens::HIDDEN;
 
 use super::api::{Api, Caller};
 use super::request_log::secret_in;

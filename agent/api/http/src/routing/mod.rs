@@ -1,6 +1,7 @@
 //! Takes a request to its endpoint, to the web view, or to another server.
 
 pub(crate) mod api;
+mod attempt;
 mod audit;
 mod dispatch;
 mod node_path;

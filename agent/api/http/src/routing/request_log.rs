@@ -1,4 +1,5 @@
-//! The log lines of requests, without their secrets.
+//! The log lines of requests, without the secrets that only their endpoint or parameters reveal. The log itself hides
+//! the value of each `token=`.
 
 use std::net::SocketAddr;
 
@@ -21,7 +22,7 @@ pub(super) struct RequestLog<'p> {
 
 impl RequestLog<'_> {
     pub(super) fn url(&self) -> String {
-        agent_audit::hide_tokens(&redacted_url(&self.uri, self.path))
+        redacted_url(&self.uri, self.path)
     }
 }
 
@@ -60,7 +61,7 @@ pub(super) fn secret_in(path: &str) -> Option<&str> {
 
 /// The text of an error for the log, without the secrets that the request may have.
 pub(super) fn redacted_error(error: &Error, path: &str) -> String {
-    let mut text = agent_audit::hide_tokens(&error.to_string());
+    let mut text = error.to_string();
     let may_quote_request =
         matches!(error, Error::BadRequest(_) | Error::ConflictingFlags(_) | Error::DecodeBody(_) | Error::TxnBody(_));
     if may_quote_request && let Some(details) = text.find([':', '"']) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use agent_backend::traffic::{Change, Counted, Direction, Ending, Requester, Sample, Source, Subject, SubjectKind};
+use agent_backend::traffic::{Change, Counted, Direction, Ending, Requester, Sample, Source};
 use agent_backend::{Backend, SharedWatch};
 use agent_runtime::clock;
 use axum::body::HttpBody;
@@ -18,6 +18,7 @@ use shared_api::self_test::Outcome;
 use tokio_util::sync::CancellationToken;
 
 use super::api::Api;
+use super::attempt::{self, subject_in_path, subject_kind};
 use super::outcome::{self, Logged};
 use super::request_log::RequestLog;
 use crate::endpoints::table::Endpoint;
@@ -147,14 +148,13 @@ impl<'a> Tally<'a> {
     }
 
     fn note_ending(&self, sample: Option<Sample>) {
-        let RequestLog { method, uri, path, peer, .. } = self.log;
         let Some(ending) = self.ending().filter(|_| self.is_of_program) else { return };
         // A request without a response is no success.
         let sample = sample.filter(|_| self.status.is_some());
         if sample.is_some() || ending.miss().is_some() {
             let code = || self.status.map(|status| status.as_str().to_owned()).unwrap_or_default();
             let ignored = self.unread.as_ref().filter(|_| ending.outcome == Some(Outcome::Ignored));
-            let describe = || (outcome::attempt(method, path, uri, peer.ip(), ignored), code());
+            let describe = || (attempt::routed(self.endpoint, self.log, ignored), code());
             self.backend.with_requester(&self.requester).note_ending(ending, sample, &describe);
         }
     }
@@ -199,38 +199,8 @@ impl Api {
     pub(super) fn count_unrouted(&self, peer: SocketAddr, request: &Request, status: StatusCode) {
         self.count_invalid(peer);
         if !status.is_success() && !outcome::is_from_console(request.headers()) {
-            let path = || outcome::unrouted_path(request.uri());
-            let attempt = || outcome::attempt(request.method(), &path(), request.uri(), peer.ip(), None);
+            let attempt = || attempt::unrouted(request.method(), request.uri(), peer.ip());
             self.context.backend.note_miss_without_token(&|| (attempt(), status.as_str().to_owned()));
         }
     }
-}
-
-fn subject_in_path(endpoint: &Endpoint, path: &str) -> Option<Subject> {
-    let kind = subject_kind(endpoint)?;
-    let tail = path.strip_prefix(endpoint.path)?;
-    Some(Subject::new(kind, if kind == SubjectKind::Query { tail.split('/').next()? } else { tail }))
-}
-
-/// The meaning of the rest of a path. That of any other endpoint may be a secret.
-fn subject_kind(endpoint: &Endpoint) -> Option<SubjectKind> {
-    Some(match endpoint.path.strip_prefix("/v1/")? {
-        "kv/" | "kv-history/" | "kv-purge/" | "kv-restore/" => SubjectKind::Key,
-        "agent/connect/ca/leaf/"
-        | "agent/health/service/name/"
-        | "catalog/connect/"
-        | "catalog/service/"
-        | "health/checks/"
-        | "health/connect/"
-        | "health/service/" => SubjectKind::Service,
-        "catalog/node/"
-        | "catalog/node-services/"
-        | "coordinate/node/"
-        | "health/node/"
-        | "internal/ui/node/"
-        | "session/node/" => SubjectKind::Node,
-        "query/" => SubjectKind::Query,
-        "event/fire/" => SubjectKind::Event,
-        _ => return None,
-    })
 }

@@ -7,32 +7,50 @@ use std::time::Duration;
 use agent_runtime::clock;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use shared_acl::Authorizer;
 use shared_api::self_test::{Miss, Outcome, SLOW};
 use shared_time::{Moment, millis};
 use tokio::time::Instant;
 
-use super::report::{RESOLUTION_TIME_MAX, may_see_tokens};
-use super::subject::without_id;
-use super::{RNG, Sample};
+use super::report::RESOLUTION_TIME_MAX;
+use super::subject::{may_see_tokens, without_secret};
+use super::{RNG, Sample, Subject};
 use crate::{Backend, Error};
 
 const ENTRIES_MAX: usize = 128;
 /// Longer than the longest wait of a blocking query.
 const RETENTION: Duration = Duration::from_secs(15 * 60);
 
-/// A request of a program, with the fields of a [`Miss`].
+/// The `Target` and `Query` of a [`Miss`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    path: String,
+    query: String,
+}
+
+impl Target {
+    /// Cuts long texts and secrets.
+    pub fn new(path: &str, query: &str) -> Self {
+        Self { path: without_secret(path), query: without_secret(query) }
+    }
+}
+
+/// A request of a program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attempt {
-    method: String,
-    target: String,
-    query: String,
-    client: IpAddr,
+    pub method: String,
+    pub client: IpAddr,
+    pub target: Target,
+    /// Everything that `target` names.
+    pub subjects: Vec<Subject>,
+    /// The target without names, for a token that may not read one of the `subjects`.
+    pub outline: Target,
 }
 
 impl Attempt {
-    /// Cuts long texts, and IDs, which may be secrets.
-    pub fn new(method: String, target: &str, query: &str, client: IpAddr) -> Self {
-        Self { method, target: without_id(target), query: without_id(query), client }
+    fn target_for(&self, token: &Authorizer, blocked: &[String]) -> &Target {
+        let may_read_all = self.subjects.iter().all(|subject| subject.is_visible(token, blocked));
+        if may_read_all { &self.target } else { &self.outline }
     }
 }
 
@@ -51,7 +69,7 @@ impl Ending {
     }
 }
 
-/// The secret is the reason against `Debug`.
+/// Has no `Debug`, which would print the token's secret.
 #[derive(Clone)]
 struct Entry {
     attempt: Attempt,
@@ -145,10 +163,11 @@ impl Backend {
         }
     }
 
-    /// Lists the misses, newest first. The caller checks that the token may read the log, which has the same names.
+    /// Lists the misses, newest first, with the names that the token may read. The caller checks `agent:read`.
     pub fn misses<'a>(&'a self, blocked: &'a [String]) -> BoxFuture<'a, Result<Vec<Miss>, Error>> {
         async move {
-            let shows_tokens = may_see_tokens(&*self.authorizer().await?, blocked);
+            let reader = self.authorizer().await?;
+            let shows_tokens = may_see_tokens(&reader, blocked);
             let now = clock::now();
             let entries = {
                 let mut misses = self.servers.traffic().misses.lock();
@@ -161,10 +180,11 @@ impl Backend {
                 let token = self.describe_token(secret.as_deref().filter(|_| shows_tokens), deadline).await;
                 let (accessor_id, token_description) =
                     token.map(|it| (it.accessor, it.description)).unwrap_or_default();
+                let Target { path, query } = attempt.target_for(&reader, blocked).clone();
                 rows.push(Miss {
                     method: attempt.method,
-                    target: attempt.target,
-                    query: attempt.query,
+                    target: path,
+                    query,
                     outcome,
                     code,
                     milliseconds: millis(longest),
@@ -189,7 +209,13 @@ mod tests {
 
     fn entry(target: &str, outcome: Outcome, second: u64) -> Entry {
         Entry {
-            attempt: Attempt::new("GET".to_owned(), target, "", Ipv4Addr::LOCALHOST.into()),
+            attempt: Attempt {
+                method: "GET".to_owned(),
+                client: Ipv4Addr::LOCALHOST.into(),
+                target: Target::new(target, ""),
+                subjects: Vec::new(),
+                outline: Target::new("*", ""),
+            },
             secret: None,
             outcome,
             code: String::new(),
@@ -200,7 +226,7 @@ mod tests {
     }
 
     fn targets(misses: &Misses) -> Vec<&str> {
-        misses.0.iter().map(|entry| entry.attempt.target.as_str()).collect()
+        misses.0.iter().map(|entry| entry.attempt.target.path.as_str()).collect()
     }
 
     #[test]

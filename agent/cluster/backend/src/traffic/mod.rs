@@ -23,7 +23,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use self::misses::Misses;
-pub use self::misses::{Attempt, Ending};
+pub use self::misses::{Attempt, Ending, Target};
 pub use self::report::{ROWS_MAX, Selection, merge};
 use self::sampler::Sampler;
 use self::sketch::{Amount, Entry, Label, Sketch};

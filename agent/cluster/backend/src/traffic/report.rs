@@ -7,12 +7,12 @@ use agent_runtime::clock;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use shared_acl::{Access, Authorizer, Scope, TokenInfo};
+use shared_acl::{Access, Scope, TokenInfo};
 use shared_api::top::{Caller, Rate, Top};
 use tokio::time::{Instant, timeout_at};
 
 use super::sketch::{Amount, Entry, Sketch};
-use super::subject::is_blocked;
+use super::subject::may_see_tokens;
 use super::{Direction, Source, grouping};
 use crate::{Backend, Error};
 
@@ -71,10 +71,6 @@ impl Backend {
         let holder = self.with_sent_token(secret?);
         timeout_at(deadline, holder.authorizer().boxed()).await.ok()?.ok()?.token().cloned()
     }
-}
-
-pub(super) fn may_see_tokens(token: &Authorizer, blocked: &[String]) -> bool {
-    token.allows_scope(Scope::Acl, Access::Read) && !is_blocked("/v1/acl/tokens", blocked)
 }
 
 /// Adds the list of an agent to that of the datacenter.

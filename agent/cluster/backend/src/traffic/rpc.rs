@@ -6,7 +6,7 @@ use std::time::Duration;
 use shared_api::self_test::{Outcome, RPC_METHOD};
 
 use super::subject::text_at;
-use super::{Attempt, Counted, Direction, Ending, Source, Subject};
+use super::{Attempt, Counted, Direction, Ending, Source, Subject, Target};
 use crate::operations::changes::ListChanges;
 use crate::operations::session::RENEW;
 use crate::wire::Request;
@@ -90,7 +90,14 @@ impl Backend {
             _ => return,
         };
         let ending = Ending { outcome: Some(Outcome::Failed), took: Duration::ZERO };
-        self.note_ending(ending, None, &|| (Attempt::new(RPC_METHOD.to_owned(), method, "", peer), code.to_owned()));
+        let attempt = || Attempt {
+            method: RPC_METHOD.to_owned(),
+            client: peer,
+            target: Target::new(method, ""),
+            subjects: Vec::new(),
+            outline: Target::new(method, ""),
+        };
+        self.note_ending(ending, None, &|| (attempt(), code.to_owned()));
     }
 
     /// Counts a call of Consul's RPC, with the token in its arguments.

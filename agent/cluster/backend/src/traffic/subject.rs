@@ -1,9 +1,10 @@
 //! PURE: the key, service or node that a request is about, and how much of it a token may see.
 
 use agent_rpc::msgpack::{decode, field, items};
-use shared_acl::{Access, Authorizer, Resource};
+use shared_acl::{Access, Authorizer, Resource, Scope};
+use shared_text::stray_tokens;
 
-use self::SubjectKind::{Event, Key, Node, Query, Service};
+use self::SubjectKind::{Acl, Event, Key, Node, Query, Service};
 
 const NAME_BYTES_MAX: usize = 128;
 /// The start of a UUID, with `x` for a hexadecimal digit. The rest may have been cut off.
@@ -35,6 +36,13 @@ pub enum SubjectKind {
     Node,
     Query,
     Event,
+    /// A policy, role or auth method.
+    Acl,
+}
+
+impl SubjectKind {
+    /// The kinds that a text of unknown meaning may name.
+    pub const ALL: [Self; 6] = [Key, Service, Node, Query, Event, Acl];
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,8 +55,13 @@ pub struct Subject {
 
 impl Subject {
     pub fn new(kind: SubjectKind, name: &str) -> Self {
-        let kept = before_id(name);
+        let kept = before_secret(name);
         Self { kind, name: kept.into(), is_prefix: kept.len() < name.len() }
+    }
+
+    /// Stands for a name that is not known exactly. Only a token that may read all of its kind sees it.
+    pub fn any(kind: SubjectKind) -> Self {
+        Self { kind, name: "".into(), is_prefix: true }
     }
 
     pub(super) fn text(&self) -> String {
@@ -76,27 +89,33 @@ impl Subject {
             Node => (Resource::Node, "/v1/catalog/node/"),
             Query => (Resource::Query, "/v1/query/"),
             Event => (Resource::Event, "/v1/event/list?name="),
+            Acl => return may_see_tokens(token, blocked),
         };
         let allows = if self.is_prefix { Authorizer::allows_all_below } else { Authorizer::allows };
         allows(token, resource, &self.name, Access::Read) && !is_blocked(&[endpoint, &self.name].concat(), blocked)
     }
 }
 
-/// Cuts a name before a UUID: the keys of a semaphore have the IDs of sessions, and that of a query is a secret.
-fn before_id(name: &str) -> &str {
+pub(super) fn may_see_tokens(token: &Authorizer, blocked: &[String]) -> bool {
+    token.allows_scope(Scope::Acl, Access::Read) && !is_blocked("/v1/acl/tokens", blocked)
+}
+
+/// Cuts a name before a stray token, and before a UUID: the keys of a semaphore have the IDs of sessions, and that of a
+/// query is a secret.
+fn before_secret(name: &str) -> &str {
     let start = super::cut(name, NAME_BYTES_MAX);
     let fits = |(byte, shape): (&u8, &u8)| if *shape == b'x' { byte.is_ascii_hexdigit() } else { byte == shape };
     let uuid = start.as_bytes().windows(UUID_START.len()).position(|it| it.iter().zip(UUID_START).all(fits));
-    &start[..uuid.unwrap_or(start.len())]
+    &start[..uuid.into_iter().chain(stray_tokens::find(start)).min().unwrap_or(start.len())]
 }
 
 /// The same, with `*` for what was cut.
-pub(super) fn without_id(name: &str) -> String {
-    let kept = before_id(name);
+pub(super) fn without_secret(name: &str) -> String {
+    let kept = before_secret(name);
     [kept, if kept.len() < name.len() { "*" } else { "" }].concat()
 }
 
-pub(super) fn is_blocked(path: &str, blocked: &[String]) -> bool {
+fn is_blocked(path: &str, blocked: &[String]) -> bool {
     blocked.iter().any(|prefix| path.starts_with(prefix))
 }
 

@@ -422,7 +422,9 @@ struct Text {
 }
 
 impl Text {
+    /// Every text of every log line passes here, so no caller has to remember to hide a token.
     fn push(&mut self, field: &Field, value: &str) {
+        let value = &*shared_text::stray_tokens::hide(value);
         if field.name() == "message" {
             escape(value, &mut self.message);
             return;
