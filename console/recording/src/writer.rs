@@ -19,6 +19,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use shared_client::Settings;
 use shared_files::{Access, IfExists};
+use shared_text::format::clean_document;
 use shared_time::WallTime;
 
 use crate::check_changes::CheckChanges;
@@ -217,7 +218,7 @@ impl Writer {
             return;
         }
         // Writing to memory does not fail.
-        let _ = writeln!(self.buffer, "{encoded}");
+        let _ = writeln!(self.buffer, "{}", clean_document(&encoded.to_string()));
     }
 
     /// Writes what was added, and starts the next segment when it is time. `steps` are the newest steps of the history.
@@ -295,7 +296,7 @@ impl Writer {
         let mut text = serde_json::to_vec(&HeaderLine { recording: header }).map_err(io::Error::other)?;
         text.push(b'\n');
         for line in lines {
-            text.extend_from_slice(line.as_bytes());
+            text.extend_from_slice(clean_document(&line).as_bytes());
             text.push(b'\n');
         }
         // Not in append mode, in which Windows cannot truncate.

@@ -6,11 +6,10 @@ use agent_runtime::clock;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use shared_acl::Authorizer;
+use shared_text::format::clean_document;
 use shared_text::stray_tokens;
 use shared_time::WallTime;
 use uuid::Uuid;
-
-use crate::text::escape_controls;
 
 /// Of each text that the caller chose.
 const TEXT_BYTES_MAX: usize = 2_048;
@@ -141,7 +140,7 @@ impl Event {
         let payload = Payload { id: Uuid::new_v4(), timestamp, event: self, changes, response, stage };
         let line = Line { created_at: timestamp, event_type: "audit", payload };
         // serde_json fails only for a map whose keys are no texts.
-        escape_controls(&serde_json::to_string(&line).expect("all keys are texts"))
+        clean_document(&serde_json::to_string(&line).expect("all keys are texts"))
     }
 }
 

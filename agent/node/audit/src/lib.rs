@@ -5,7 +5,6 @@
 mod event;
 mod rpc;
 mod sink;
-mod text;
 
 use std::io;
 use std::sync::Arc;
