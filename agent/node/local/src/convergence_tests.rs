@@ -279,7 +279,8 @@ impl World {
                 self.local.update_check(CHECK_IDS[id], status, output.to_string());
             }
             Step::Maintain { id, on } => {
-                if let Ok(Some(change)) = self.local.maintenance_change(Some(IDS[id]), on.then_some("why")) {
+                if let Ok(Some(change)) = self.local.maintenance_change(Some(IDS[id]), on.then_some("why"), &"".into())
+                {
                     let _ = self.local.change_now(change);
                 }
             }

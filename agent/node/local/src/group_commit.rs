@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use agent_config::check_definition::Check;
 use agent_config::service_definition::ServiceDefinition;
+use agent_store::command::Secret;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
@@ -29,10 +30,10 @@ pub enum Change {
     RegisterService { service: Box<ServiceDefinition>, replace_existing_checks: bool },
     /// Replaces the check with this ID.
     RegisterCheck(Box<Check>),
-    /// By ID, with its checks.
-    DeregisterService(String),
-    /// By ID.
-    DeregisterCheck(String),
+    /// Removes its checks too. `token` is that of the request.
+    DeregisterService { id: String, token: Secret },
+    /// `token` is that of the request.
+    DeregisterCheck { id: String, token: Secret },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +50,7 @@ impl Change {
         match self {
             Self::RegisterService { replace_existing_checks: true, .. } => Kind::Alone,
             Self::RegisterService { .. } | Self::RegisterCheck(_) => Kind::Register,
-            Self::DeregisterService(_) | Self::DeregisterCheck(_) => Kind::Deregister,
+            Self::DeregisterService { .. } | Self::DeregisterCheck { .. } => Kind::Deregister,
         }
     }
 }
@@ -160,15 +161,15 @@ impl Registry {
                 }
                 (&check.id, RecordRef { checks: vec![check], ..RecordRef::default() })
             }
-            Change::DeregisterService(id) if self.has_service(id) => {
+            Change::DeregisterService { id, .. } if self.has_service(id) => {
                 let gone_services = vec![id.clone()];
                 let gone_checks = self.check_ids_of(id);
                 (id, RecordRef { gone_services, gone_checks, ..RecordRef::default() })
             }
-            Change::DeregisterCheck(id) if self.has_check(id) => {
+            Change::DeregisterCheck { id, .. } if self.has_check(id) => {
                 (id, RecordRef { gone_checks: vec![id.clone()], ..RecordRef::default() })
             }
-            Change::DeregisterService(_) | Change::DeregisterCheck(_) => return Ok(()),
+            Change::DeregisterService { .. } | Change::DeregisterCheck { .. } => return Ok(()),
         };
         if self.is_persistent() {
             append_line(id, &record, lines)?;
@@ -189,7 +190,7 @@ impl Registry {
                 require_persisted(&service.fields.id)?;
                 if replace_existing_checks {
                     for id in self.replaced_checks(&service) {
-                        self.remove_check(&id);
+                        self.remove_check(&id, Some(&service.token));
                     }
                     self.drop_suspended(|check| check.service_id == service.fields.id);
                 }
@@ -202,13 +203,13 @@ impl Registry {
                 self.put_check(*check, Source::Request, InitialStatus::Inherited);
                 Ok(true)
             }
-            Change::DeregisterService(id) => {
+            Change::DeregisterService { id, token } => {
                 self.note_removal_persisted(persisted);
-                Ok(self.remove_service(&id))
+                Ok(self.remove_service(&id, Some(&token)))
             }
-            Change::DeregisterCheck(id) => {
+            Change::DeregisterCheck { id, token } => {
                 self.note_removal_persisted(persisted);
-                Ok(self.remove_check(&id))
+                Ok(self.remove_check(&id, Some(&token)))
             }
         }
     }
@@ -239,7 +240,7 @@ mod tests {
     use super::*;
 
     fn change() -> Change {
-        Change::DeregisterCheck("c".to_owned())
+        Change::DeregisterCheck { id: "c".to_owned(), token: Secret::default() }
     }
 
     #[test]

@@ -47,11 +47,14 @@ async fn concurrent_changes_are_on_disk_when_they_are_answered() {
     let there = registered(&local);
     assert_eq!(there.len(), 600);
     assert_eq!(registered(&restarted(&dir)), there);
-    let changes = (0..199).map(|n| local.change(Change::DeregisterService(format!("s{n}"))));
+    let changes = (0..199).map(|n| local.change(Change::DeregisterService { id: format!("s{n}"), token: "".into() }));
     assert!(soon(join_all(changes)).await.iter().all(|outcome| matches!(outcome, Ok(true))));
     assert_eq!(registered(&restarted(&dir)), registered(&local));
     assert_eq!(registered(&local).len(), 3);
-    assert!(matches!(soon(local.change(Change::DeregisterService("s0".to_owned()))).await, Ok(false)));
+    assert!(matches!(
+        soon(local.change(Change::DeregisterService { id: "s0".to_owned(), token: "".into() })).await,
+        Ok(false)
+    ));
 }
 
 #[tokio::test]
@@ -60,7 +63,7 @@ async fn concurrent_changes_of_one_service_leave_the_last_on_disk_and_in_memory(
     let local = restarted(&dir);
     let changes = (1..100_u16).map(|n| {
         let change = match n % 4 {
-            0 => Change::DeregisterService("s".to_owned()),
+            0 => Change::DeregisterService { id: "s".to_owned(), token: "".into() },
             1 => Change::RegisterService { service: Box::new(service("s", n, 1)), replace_existing_checks: true },
             _ => register("s", n, usize::from(n % 3)),
         };
@@ -91,7 +94,9 @@ fn a_failing_disk_refuses_registrations_and_keeps_nothing_of_them() {
     assert_eq!(registered(&local), there);
     assert_eq!(registered(&restarted(&dir)), there);
     // A removal takes effect. It is undone by a restart now, but not after the next successful write.
-    assert!(local.change_now(Change::DeregisterService("b".to_owned())).expect("never refused"));
+    assert!(
+        local.change_now(Change::DeregisterService { id: "b".to_owned(), token: "".into() }).expect("never refused")
+    );
     assert_eq!(registered(&restarted(&dir)), there);
     std::fs::remove_dir(dir.path().join("registrations.tmp")).expect("out of the way");
     local.change_now(register("new", 3, 1)).expect("registered");
@@ -168,8 +173,8 @@ fn changed((kind, id, port, checks): (u8, usize, u16, usize)) -> Change {
         2 => Change::RegisterService { service: Box::new(service(id, port, checks)), replace_existing_checks: true },
         3 => Change::RegisterCheck(Box::new(Check { service_id: id.to_owned(), ..of })),
         4 => Change::RegisterCheck(Box::new(of)),
-        5 => Change::DeregisterService(id.to_owned()),
-        _ => Change::DeregisterCheck(check_id),
+        5 => Change::DeregisterService { id: id.to_owned(), token: "".into() },
+        _ => Change::DeregisterCheck { id: check_id, token: "".into() },
     }
 }
 

@@ -306,10 +306,7 @@ impl Local {
         reason: Option<&str>,
         token: &Secret,
     ) -> Result<(), RegistrationError> {
-        let Some(mut change) = self.maintenance_change(service, reason)? else { return Ok(()) };
-        if let Change::RegisterCheck(check) = &mut change {
-            check.token.clone_from(token);
-        }
+        let Some(change) = self.maintenance_change(service, reason, token)? else { return Ok(()) };
         self.change(change).await?;
         match (service, reason.is_some()) {
             (None, true) => info!(target: "agent", "Node entered maintenance mode"),
@@ -325,8 +322,10 @@ impl Local {
         &self,
         service: Option<&str>,
         reason: Option<&str>,
+        token: &Secret,
     ) -> Result<Option<Change>, RegistrationError> {
-        let check = Check::maintenance(service, reason.unwrap_or_default());
+        let mut check = Check::maintenance(service, reason.unwrap_or_default());
+        check.token.clone_from(token);
         // Not from the registry, whose lock may be held for as long as the disk takes.
         let state = self.0.shared.lock();
         if let Some(id) = service.filter(|id| !state.services().contains_key(*id)) {
@@ -336,7 +335,7 @@ impl Local {
         Ok(match (reason.is_some(), is_on) {
             (true, true) | (false, false) => None,
             (true, false) => Some(Change::RegisterCheck(Box::new(check))),
-            (false, true) => Some(Change::DeregisterCheck(check.id)),
+            (false, true) => Some(Change::DeregisterCheck { id: check.id, token: check.token }),
         })
     }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use agent_config::check_definition::{Check, DEREGISTER_AFTER_MIN, INTERVAL_MIN};
 use agent_config::service_definition::ServiceDefinition;
 use agent_runtime::clock;
-use agent_store::command::{CheckFields, CheckStatus, ServiceFields};
+use agent_store::command::{CheckFields, CheckStatus, Secret, ServiceFields};
 use shared_events::consul_server::{CRITICAL_SERVICE_MESSAGE, REPLACED_SERVICE_MESSAGE};
 use shared_events::{CheckEvent, ServiceEvent};
 use shared_go::addr::host_port;
@@ -234,7 +234,7 @@ impl Registry {
         let gone_checks = self.checks.iter().filter(|(id, c)| is_gone(c.source, check_ids.contains(id.as_str())));
         let gone_checks: Vec<_> = gone_checks.map(|(id, _)| id.clone()).collect();
         for id in gone_checks {
-            self.remove_check(&id);
+            self.remove_check(&id, None);
         }
         for id in gone_services {
             // Requests may have registered checks of this service.
@@ -242,7 +242,7 @@ impl Registry {
             if !gone_checks.is_empty() {
                 self.persist_removal(&RecordRef { gone_checks, ..RecordRef::default() });
             }
-            self.remove_service(&id);
+            self.remove_service(&id, None);
         }
     }
 
@@ -262,7 +262,7 @@ impl Registry {
                 let gone_checks = self.check_ids_of(service);
                 self.persist_removal(&RecordRef { gone_services, gone_checks, ..RecordRef::default() });
             }
-            if self.remove_service(service) {
+            if self.remove_service(service, None) {
                 let timeout = shared_go::duration::format(timeout.unwrap_or_default());
                 info!(target: "agent", service = %service, check = %check, timeout, "{CRITICAL_SERVICE_MESSAGE}");
             }
@@ -336,16 +336,17 @@ impl Registry {
         }
     }
 
-    /// Removes a service with its checks. Returns whether it was registered.
-    pub(super) fn remove_service(&mut self, id: &str) -> bool {
+    /// Removes a service with its checks. Returns whether it was registered. `requester` is none if no request asked for it.
+    pub(super) fn remove_service(&mut self, id: &str, requester: Option<&Secret>) -> bool {
         if !self.has_service(id) {
             return false;
         }
         self.drop_suspended(|check| check.service_id == id);
         for check in self.check_ids_of(id) {
-            self.remove_check(&check);
+            self.remove_check(&check, requester);
         }
         let Some(Registered { source, definition }) = self.services.remove(id) else { return false };
+        self.shared.lock().set_remover(EntryId::Service(id.to_owned()), requester);
         self.shared.lock().remove_service(id);
         self.shared.send_service_event(&definition.fields, source, ServiceEvent::Deregistered);
         debug!(target: "agent", service = %id, "removed service");
@@ -353,7 +354,7 @@ impl Registry {
     }
 
     /// Stops and removes a check. Returns whether it was registered.
-    pub(super) fn remove_check(&mut self, id: &str) -> bool {
+    pub(super) fn remove_check(&mut self, id: &str, requester: Option<&Secret>) -> bool {
         if !self.has_check(id) {
             return false;
         }
@@ -362,6 +363,7 @@ impl Registry {
         }
         self.shared.send_check_event(id, CheckEvent::Deregistered);
         self.checks.remove(id);
+        self.shared.lock().set_remover(EntryId::Check(id.to_owned()), requester);
         // Before its report: one that arrives now is no longer saved.
         self.shared.lock().remove_check(id);
         self.shared.remove_report(id);

@@ -32,6 +32,8 @@ pub struct LocalState {
     critical_since: BTreeMap<String, Moment>,
     /// The tokens of registrations that have one. Kept until the entry is gone from the catalog.
     tokens: BTreeMap<EntryId, EntryToken>,
+    /// The tokens of the requests that deregistered entries, kept as long. Empty: the agent's `default` token.
+    removers: BTreeMap<EntryId, Secret>,
 }
 
 /// An entry of this node in the catalog. Ordered as entries are written: the node first, services before checks.
@@ -97,6 +99,7 @@ impl LocalState {
             outputs_due: BTreeMap::new(),
             critical_since: BTreeMap::new(),
             tokens: BTreeMap::new(),
+            removers: BTreeMap::new(),
         }
     }
 
@@ -107,6 +110,18 @@ impl LocalState {
             (true, Source::File) => drop(self.tokens.insert(entry, EntryToken::OfFiles)),
             (true, _) => drop(self.tokens.remove(&entry)),
         }
+    }
+
+    /// Sets the token of the request that is about to remove the entry. None: the agent removes it by itself.
+    pub fn set_remover(&mut self, entry: EntryId, token: Option<&Secret>) {
+        match token {
+            Some(token) => self.removers.insert(entry, token.clone()),
+            None => self.removers.remove(&entry),
+        };
+    }
+
+    pub fn remover_of(&self, entry: &EntryId) -> Option<&Secret> {
+        self.removers.get(entry)
     }
 
     pub fn token_of(&self, entry: &EntryId) -> Option<&EntryToken> {
@@ -230,6 +245,9 @@ impl LocalState {
         let mut tokens = std::mem::take(&mut self.tokens);
         tokens.retain(|entry, _| self.is_registered(entry) || self.orphans.contains(entry));
         self.tokens = tokens;
+        let mut removers = std::mem::take(&mut self.removers);
+        removers.retain(|entry, _| self.is_registered(entry) || self.orphans.contains(entry));
+        self.removers = removers;
     }
 
     pub fn is_in_sync(&self, entry: &EntryId) -> bool {
@@ -269,6 +287,7 @@ impl LocalState {
         self.orphans.remove(entry);
         if !self.is_registered(entry) {
             self.tokens.remove(entry);
+            self.removers.remove(entry);
         }
     }
 

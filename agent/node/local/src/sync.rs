@@ -260,17 +260,29 @@ impl Syncer {
         }
     }
 
+    /// The backend for a write, and those to try after a denial: a token may be deleted before its removal is written.
+    fn writers(&self, write: &CatalogWrite) -> (Backend, Vec<Backend>) {
+        let entry = entry_of(write);
+        let registrant = self.backend_of(entry);
+        if !write.is_removal {
+            return (registrant, Vec::new());
+        }
+        // The servers record the writer as the author, so the registration's token comes last if another one asked.
+        match self.shared.lock().remover_of(entry) {
+            Some(token) => (self.backend.with_token(token.as_str()), vec![self.own_backend(), registrant]),
+            None => (registrant, vec![self.own_backend()]),
+        }
+    }
+
     async fn write(&self, write: &CatalogWrite) -> Result<(), Error> {
-        let backend = self.backend_of(entry_of(write));
+        let (backend, fallbacks) = self.writers(write);
         backend.count_sync(&write.command);
-        let written = backend.write(write.command.clone()).await;
-        let written = match written {
-            // The token of a service may be deleted before the service.
-            Err(error) if write.is_removal && error.is_denied() => {
-                self.own_backend().write(write.command.clone()).await
+        let mut written = backend.write(write.command.clone()).await;
+        for fallback in fallbacks {
+            if written.as_ref().is_err_and(Error::is_denied) {
+                written = fallback.write(write.command.clone()).await;
             }
-            written => written,
-        };
+        }
         match written {
             // The removal of a service has taken its checks along.
             Err(error) if write.is_removal && error.is_already_deregistered() => Ok(()),

@@ -22,11 +22,11 @@ impl Local {
     }
 
     pub(super) fn deregister_service(&self, id: &str) -> bool {
-        self.change_now(Change::DeregisterService(id.to_owned())).expect("never refused")
+        self.change_now(Change::DeregisterService { id: id.to_owned(), token: "".into() }).expect("never refused")
     }
 
     pub(super) fn deregister_check(&self, id: &str) -> bool {
-        self.change_now(Change::DeregisterCheck(id.to_owned())).expect("never refused")
+        self.change_now(Change::DeregisterCheck { id: id.to_owned(), token: "".into() }).expect("never refused")
     }
 }
 

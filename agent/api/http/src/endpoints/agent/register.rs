@@ -45,7 +45,8 @@ pub(crate) async fn deregister_service(request: ApiRequest) -> Result<Response, 
     if id.is_empty() {
         return Err(Error::MissingId("ServiceID missing").into());
     }
-    if !request.context.local.change(Change::DeregisterService(id.clone())).await? {
+    let change = Change::DeregisterService { id: id.clone(), token: request.own_token() };
+    if !request.context.local.change(change).await? {
         return Err(Error::UnknownServiceId(id).into());
     }
     synced(&request).await
@@ -109,7 +110,8 @@ pub(crate) async fn deregister_check(request: ApiRequest) -> Result<Response, Er
     if id.is_empty() {
         return Err(Error::MissingId("CheckID missing").into());
     }
-    if !request.context.local.change(Change::DeregisterCheck(id.clone())).await? {
+    let change = Change::DeregisterCheck { id: id.clone(), token: request.own_token() };
+    if !request.context.local.change(change).await? {
         return Err(Error::UnknownCheckId(id).into());
     }
     synced(&request).await
