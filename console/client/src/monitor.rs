@@ -29,6 +29,7 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) const LASTING: Duration = Duration::from_secs(2);
 /// Endpoints that this console polls. A test compares them with the code.
 const POLLED_PATHS: &[&str] = &[
+    "/v1/acl/token/self",
     "/v1/agent/events",
     "/v1/agent/members",
     "/v1/agent/metrics",

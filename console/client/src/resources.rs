@@ -5,6 +5,7 @@ use console_ui::kind::ObjectKind;
 use console_ui::kind::resource::{ListRequest, ListResponse};
 use console_ui::msg::{CatalogWatch, Source};
 use console_ui::polled::Polled;
+use console_ui::subjects::access::tokens::{self, TOKENS};
 use futures_util::FutureExt;
 use futures_util::future::select_all;
 use serde_json::Value;
@@ -12,6 +13,7 @@ use shared_client::{Answer, Error};
 
 use crate::agent_session::AgentSession;
 use crate::blocking_query::BlockingQuery;
+use crate::inquiry::dependents::{OWN_TOKEN, own_accessor};
 use crate::request_error::decode_error;
 use crate::selection;
 
@@ -25,11 +27,17 @@ async fn watch(session: &AgentSession, kind: &'static ObjectKind, request: ListR
     let select = |watch: &CatalogWatch| watch.lists.contains(&kind).then_some(());
     let decode = move |answer: Answer| {
         async move {
-            let response = if request.more_paths.is_empty() {
+            let mut response = if request.more_paths.is_empty() {
                 answer.large_json_by(|mut body| (request.decode)(&mut body), request.decode).await?
             } else {
                 joined(session, answer, request).await?
             };
+            // The list is of use without the mark.
+            if kind == &TOKENS
+                && let Ok(accessor) = own_accessor(session.get(OWN_TOKEN).query("stale", "")).await
+            {
+                tokens::mark_in_use(&mut response, &accessor);
+            }
             Ok(Polled::List(response).into())
         }
         .boxed()

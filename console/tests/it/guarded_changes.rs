@@ -197,7 +197,7 @@ fn secret_of_a_new_token_is_shown_once_on_request() {
 fn deploy_token(operator: &mut Operator) -> Value {
     operator.put("acl/role", &json!({"Name": "ci"}));
     let identity = json!({"ServiceName": "web", "Datacenters": ["dc1"]});
-    let token = json!({"Description": "deploy", "Roles": [{"Name": "ci"}], "ServiceIdentities": [identity], "ExpirationTTL": "1h"});
+    let token = json!({"Name": "ci-7", "Description": "deploy", "Roles": [{"Name": "ci"}], "ServiceIdentities": [identity], "ExpirationTTL": "1h"});
     let token = operator.put("acl/token", &token);
     operator.open(&TOKENS, "deploy");
     token
@@ -213,6 +213,7 @@ fn rotation_deletes_the_old_token_only_after_the_secret_and_another_confirmation
     let new = operator.tokens("deploy").remove(1);
     assert_eq!([&new["Roles"], &new["ServiceIdentities"]], [&old["Roles"], &old["ServiceIdentities"]]);
     assert!(new["ExpirationTime"].is_string(), "{new}");
+    assert_eq!(new["Name"], "ci-7");
     operator.fill(&text(&old, "AccessorID")[..8], "enter");
     assert_eq!(operator.tokens("deploy"), [new]);
 }

@@ -1,9 +1,11 @@
 //! The questions and the effects of actions, against a real agent.
 
-use console_client::inquiry::{dependents, service_impact};
+use console_client::Contexts;
+use console_client::inquiry::{self, dependents, service_impact};
 use serde_json::{Value, json};
 use shared_client::{Client, Settings};
 use shared_cluster::dependents::AclObject;
+use shared_cluster::inquiry::Question;
 use shared_cluster::service_impact::{Disruption, Visibility};
 
 use crate::dev_agent::{DevAgent, TOKEN};
@@ -138,6 +140,55 @@ fn holders_of_a_permission_are_listed_with_the_deciding_rule() {
     let found =
         with_client(&agent.address, TOKEN, async |client| dependents::read(client, &[AclObject::Policy(wide)]).await);
     assert_eq!((found.tokens.len(), found.roles, found.has_own_token), (2, vec!["ops".to_owned()], false));
+}
+
+#[test]
+fn a_pasted_denial_is_about_the_refused_name() {
+    let agent = DevAgent::start("");
+    let rules = r#"key_prefix "app/" { policy = "read" } key "app/c\\d" { policy = "deny" }"#;
+    let secret = token(&agent, "app", rules);
+    let refused = with_client(&agent.address, &secret, async |client| client.get(r"/v1/kv/app/c\d").send().await.err());
+    let Some(shared_client::Error::Status { body: of_quorate, .. }) = refused else { panic!("{refused:?}") };
+    let verdict = r#"1 of 3 tokens have key:read "app/c\\d""#;
+    let note = r#"if Consul wrote this error, ask for key:read "app/c\\\\d""#;
+    check(&agent, &format!("who-may {of_quorate}"), 0, &[verdict, note]);
+    let of_consul = of_quorate.replace(r"\\", r"\");
+    assert!(!check(&agent, &format!("who-may {of_consul}"), 0, &[verdict]).contains("wrote this error"));
+}
+
+#[test]
+fn a_denial_that_is_pasted_at_consul_has_no_escapes() {
+    let fake = FakeAgent::new(|request| match request.path() {
+        "/v1/agent/events" => fake_agent::status(404, ""),
+        _ => fake_agent::status(401, "ACL support disabled"),
+    });
+    let error = r#"Permission denied: provided token lacks permission 'key:read' on "c\new""#;
+    let contexts = Contexts::new();
+    let answer =
+        with_client(&fake.address, "", async |client| inquiry::ask(client, Question::WhoMay, error, &contexts).await);
+    assert_eq!(answer.expect("an answer").summary[0].1, r#"ACLs are off: everybody has key:read "c\\new""#);
+}
+
+/// With work for each line or colon times the length of the argument, these would exceed the limit of a question.
+#[test]
+fn a_long_argument_is_answered() {
+    let agent = DevAgent::start("");
+    agent.put("kv/lines", &"a\n".repeat(200_000));
+    check(&agent, &format!("search {}", "a".repeat(100_000)), 2, &["found in 0 of 1"]);
+    check(&agent, &format!("who-may {} key:read a", ":".repeat(100_000)), 0, &["1 of 2 tokens"]);
+}
+
+#[test]
+fn the_list_of_tokens_has_name_and_age_and_marks_the_one_in_use() {
+    let agent = DevAgent::start("");
+    let body = json!({"Name": "ci-7", "Policies": [{"Name": "global-management"}]});
+    let [_, second] = [(); 2].map(|()| agent.put("acl/token", &body.to_string()));
+    let secret = second["SecretID"].as_str().expect("a secret");
+    let rows: Vec<Value> =
+        serde_json::from_str(&check(&agent, &format!("tokens --json --token {secret}"), 0, &[])).expect("a list");
+    let [used] = rows.iter().filter(|row| row["in_use"] == "here").collect::<Vec<_>>()[..] else { panic!("{rows:?}") };
+    assert_eq!([&used["accessor"], &used["name"]], [&second["AccessorID"], &second["Name"]]);
+    assert!(used["created"].as_str().is_some_and(|time| time.starts_with("20")), "{used}");
 }
 
 #[test]

@@ -4,6 +4,7 @@
 mod authorizer;
 mod denial;
 mod permission;
+mod permission_text;
 mod read_filter;
 mod rules;
 mod templates;
@@ -14,6 +15,7 @@ mod validation;
 pub use self::authorizer::{Authorizer, DefaultPolicy, DownPolicy, TokenInfo};
 pub use self::denial::{Denial, Holder};
 pub use self::permission::{MatchingRule, Permission};
+pub use self::permission_text::Quoting;
 pub use self::read_filter::ReadFilter;
 pub use self::rules::{Rules, RulesError, SyntaxError};
 pub use self::templates::{TEMPLATES, Template};

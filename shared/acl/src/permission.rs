@@ -12,29 +12,6 @@ pub enum Permission {
 }
 
 impl Permission {
-    /// Takes `key:write app/db`, or Consul's `… lacks permission 'key:write' on "app/db"`.
-    pub fn parse(text: &str) -> Option<Self> {
-        let (kind, word, end) = text.match_indices(':').find_map(|(at, _)| {
-            let kind = text[..at].rsplit([' ', '\'']).next()?;
-            let word = text[at + 1..].split([' ', '\'']).next()?;
-            let is_known = Resource::named(kind).is_some() || Scope::named(kind).is_some();
-            is_known.then_some((kind, word, at + 1 + word.len()))
-        })?;
-        let access = [Access::Read, Access::List, Access::Write].into_iter().find(|access| access.name() == word)?;
-        let rest = text[end..].trim_start_matches('\'').trim();
-        let name = rest.strip_prefix("on \"").and_then(|rest| rest.split('"').next()).unwrap_or(rest.trim_matches('"'));
-        // The empty name is written `""`.
-        let lacks_name = rest.is_empty() && Resource::named(kind).is_some();
-        let is_access_valid = access != Access::List || kind == "key";
-        if lacks_name || !is_access_valid {
-            return None;
-        }
-        Some(match Resource::named(kind) {
-            Some(resource) => Self::Named(resource, name.to_owned(), access),
-            None => Self::Scope(Scope::named(kind)?, access),
-        })
-    }
-
     pub fn is_granted<'a>(&self, rules: impl IntoIterator<Item = &'a Rules>, default: DefaultPolicy) -> bool {
         let authorizer = Authorizer::new(rules, default);
         match self {
@@ -96,6 +73,11 @@ pub struct MatchingRule {
 }
 
 impl MatchingRule {
+    /// Whether it denies, and no further rule can take precedence over it.
+    pub fn is_final_denial(&self) -> bool {
+        self.is_exact && self.denies
+    }
+
     fn named(rule: &NamedRule) -> Self {
         let NamedRule { resource, ref name, is_prefix, access } = *rule;
         let suffix = if is_prefix { "_prefix" } else { "" };
@@ -114,18 +96,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-
-    #[test]
-    fn a_permission_is_typed_or_taken_from_an_error() {
-        let write = Some(Permission::Named(Resource::Key, "app/a b".into(), Access::Write));
-        assert_eq!(Permission::parse("key:write app/a b"), write);
-        let error = "Permission denied: token with AccessorID '1' lacks permission 'key:write' on \"app/a b\" in partition \"x\"";
-        assert_eq!(Permission::parse(error), write);
-        assert_eq!(Permission::parse("operator:read"), Some(Permission::Scope(Scope::Operator, Access::Read)));
-        for invalid in ["key:eat x", "Permission denied", "operator:list", "service:list web", "key:write"] {
-            assert_eq!(Permission::parse(invalid), None, "{invalid}");
-        }
-    }
 
     proptest! {
         #[test]

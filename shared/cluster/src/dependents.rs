@@ -153,12 +153,29 @@ fn rule_label(rule: &BindingRule) -> String {
 }
 
 /// Whether some login can turn a bind name such as `team-${value.team}` into this name.
+///
+/// Servers find roles and policies without regard to case. Each variable stands for any text, also a repeated one.
 pub fn can_bind(bind_name: &str, name: &str) -> bool {
-    let Some((start, variables)) = bind_name.split_once("${") else { return bind_name.eq_ignore_ascii_case(name) };
-    let mut literals = variables.split("${").map(|part| part.split_once('}').map_or("", |(_, after)| after));
-    let end = variables.rsplit_once('}').map_or("", |(_, end)| end);
-    let rest = name.strip_prefix(start).filter(|rest| rest.ends_with(end));
-    rest.and_then(|rest| literals.try_fold(rest, |rest, literal| Some(rest.split_once(literal)?.1))).is_some()
+    // Consul: a claim cannot supply the slash of a policy's name.
+    if name.contains('/') && !bind_name.contains('/') {
+        return false;
+    }
+    let bind_name = bind_name.to_ascii_lowercase();
+    let name = name.to_ascii_lowercase();
+    match bind_name_literals(&bind_name)[..] {
+        [start, ref middle @ .., end] => {
+            let rest = name.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
+            rest.and_then(|rest| middle.iter().try_fold(rest, |rest, it| Some(rest.split_once(it)?.1))).is_some()
+        }
+        _ => bind_name == name,
+    }
+}
+
+/// The texts before, between and after the variables of a bind name.
+pub fn bind_name_literals(bind_name: &str) -> Vec<&str> {
+    let mut parts = bind_name.split("${");
+    let start = parts.next();
+    start.into_iter().chain(parts.map(|part| part.split_once('}').map_or("", |(_, after)| after))).collect()
 }
 
 #[cfg(test)]
@@ -212,8 +229,11 @@ mod tests {
             ("a-${x}-${y}", true),
             ("${x}-b", false),
             ("${x}_${y}", false),
+            ("A-${x}", true),
+            ("a-b${x}b-c", false),
         ] {
             assert_eq!(can_bind(bind_name, "a-b-c"), can, "{bind_name}");
         }
+        assert!(can_bind("team/${x}", "Team/A") && !can_bind("${x}", "team/a"));
     }
 }

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
-use shared_client::{Client, Error};
+use shared_client::{Client, Error, Request};
 use shared_cluster::dependents::{ANONYMOUS, AclObject, AclRecords, Dependents};
 
 use super::InquiryError;
 use super::reader::{datacenters, within};
 use crate::json;
 
+pub(crate) const OWN_TOKEN: &str = "/v1/acl/token/self";
 /// A dialog waits for the result.
 const TIME_LIMIT: Duration = Duration::from_secs(15);
 
@@ -22,13 +23,18 @@ pub fn read<'a>(client: &'a Client, changed: &'a [AclObject]) -> BoxFuture<'a, D
 
 async fn try_read(client: &Client, changed: &[AclObject]) -> Result<Dependents, InquiryError> {
     let records = records(client).await?;
-    let own_accessor = match json::token(client.get("/v1/acl/token/self")).await {
-        Err(Error::Status { code: 403, .. }) => ANONYMOUS.to_owned(),
-        token => token?.accessor_id,
-    };
+    let own_accessor = own_accessor(client.get(OWN_TOKEN)).await?;
     let can_be_linked = changed.iter().any(|it| !matches!(it, AclObject::Token(_)));
     let has_unseen_local_tokens = can_be_linked && datacenters(client).await?.len() > 1;
     Ok(Dependents { has_unseen_local_tokens, ..Dependents::of(changed, &records, &own_accessor) })
+}
+
+/// Sends a request for [`OWN_TOKEN`]. Consul: one without a token is refused.
+pub(crate) async fn own_accessor(request: Request<'_>) -> Result<String, Error> {
+    match json::token(request).await {
+        Err(Error::Status { code: 403, .. }) => Ok(ANONYMOUS.to_owned()),
+        token => Ok(token?.accessor_id),
+    }
 }
 
 pub(super) async fn records(client: &Client) -> Result<AclRecords, Error> {

@@ -2,13 +2,13 @@
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use shared_acl::{DefaultPolicy, Permission};
+use shared_acl::{DefaultPolicy, Permission, Scope};
 use shared_client::Client;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
-use super::InquiryError;
-use super::grants::{Decision, Grant, Resolver, decide, parse_permission};
+use super::grants::{Decision, Grant, Resolver, decide};
+use super::{InquiryError, permission};
 use crate::json;
 
 /// The verdict comes first, with [`Mark::Good`] if the token has the permission.
@@ -18,10 +18,12 @@ pub fn run<'a>(
     question: &'a str,
 ) -> BoxFuture<'a, Result<Vec<(Mark, String)>, InquiryError>> {
     async move {
-        let permission = parse_permission(question)?;
+        let (permission, other_reading) = permission::read(client, question).await?;
         let token = json::token(client.get(&format!("/v1/acl/token/{accessor}"))).await?;
         let resolver = Resolver::for_token(client, &token, None).await?;
-        explain(&permission, &resolver.grants(&token), resolver.default)
+        let mut lines = explain(&permission, &resolver.grants(&token), resolver.default)?;
+        lines.extend(other_reading);
+        Ok(lines)
     }
     .boxed()
 }
@@ -38,13 +40,22 @@ fn explain(
         (Mark::Warning, t!("the token lacks this permission").to_owned())
     }];
     lines.extend(grants.iter().map(|grant| (Mark::Quiet, grant.describe(permission))));
-    let precedence = match rule {
-        Some(_) => t!("the rule with the longest name decides; among equal ones, deny wins"),
-        None => t!("no rule matches, so the default policy decides"),
-    };
-    lines.push((Mark::Quiet, precedence.to_owned()));
-    if !is_granted {
-        lines.push((Mark::Quiet, t!("this rule grants it: {rule}", rule = permission.granting_rule())));
+    let mut add = |text: String| lines.push((Mark::Quiet, text));
+    match &rule {
+        Some((rule, grant)) => {
+            add(t!("{name} decides, with: {rule}", name = grant.origin(), rule = rule.text));
+            add(t!("an exact name counts first, then the longest prefix; among equal rules, deny wins").to_owned());
+        }
+        None if matches!(permission, Permission::Scope(Scope::Acl, _)) => {
+            add(t!("no rule matches, and the default policy never grants access to ACLs").to_owned());
+        }
+        None => add(t!("no rule matches, so the default policy decides").to_owned()),
+    }
+    let proposal = permission.granting_rule();
+    if rule.is_some_and(|(rule, _)| rule.is_final_denial()) {
+        add(t!("to grant it, replace the deny rule with: {rule}", rule = proposal));
+    } else if !is_granted {
+        add(t!("to grant it, add: {rule}", rule = proposal));
     }
     Ok(lines)
 }
@@ -73,9 +84,24 @@ mod tests {
             "narrow has a rule for it that grants less or denies",
             "other has no rule for it",
             "remote is not valid in this datacenter",
-            "the rule with the longest name decides; among equal ones, deny wins",
-            r#"this rule grants it: key "app/db" { policy = "write" }"#,
+            r#"narrow decides, with: key_prefix "app/" { policy = "read" }"#,
+            "an exact name counts first, then the longest prefix; among equal rules, deny wins",
+            r#"to grant it, add: key "app/db" { policy = "write" }"#,
         ];
         assert_eq!(lines, expected);
+    }
+
+    #[test]
+    fn no_added_rule_is_proposed_against_an_exact_deny() {
+        for (rules, asked, proposal) in [
+            (r#"key "a" { policy = "deny" }"#, "key:read a", "to grant it, replace"),
+            (r#"operator = "deny""#, "operator:read", "to grant it, replace"),
+            (r#"key_prefix "a" { policy = "deny" }"#, "key:read a", "to grant it, add"),
+        ] {
+            let grants = [Grant::new("it".into(), Rules::parse(rules).ok(), true)];
+            let lines = explain(&Permission::parse(asked).unwrap(), &grants, DefaultPolicy::Allow).unwrap();
+            assert_eq!(lines[2].1, format!("it decides, with: {rules}"));
+            assert!(lines[4].1.starts_with(proposal), "{lines:?}");
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::Value;
-use shared_acl::{Authorizer, DefaultPolicy, Permission, Resource, Rules, Template};
+use shared_acl::{Authorizer, DefaultPolicy, MatchingRule, Permission, Resource, Rules, Template};
 use shared_api::acl::{Link, NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy, Token};
 use shared_client::{Client, Error};
 use shared_cluster::dependents::ANONYMOUS;
@@ -12,16 +12,6 @@ use shared_i18n::t;
 
 use super::InquiryError;
 use super::reader::{own_datacenter, read_all};
-
-/// The kinds of permissions that only Consul's service mesh uses. Parsed rules omit them.
-const OF_MESH: [&str; 4] = ["mesh", "peering", "intention", "identity"];
-
-pub(super) fn parse_permission(text: &str) -> Result<Permission, InquiryError> {
-    Permission::parse(text).ok_or_else(|| {
-        let of_mesh = OF_MESH.into_iter().find(|kind| text.contains(&format!("{kind}:")));
-        of_mesh.map_or(InquiryError::InvalidPermission, InquiryError::UnevaluatedPermission)
-    })
-}
 
 /// A policy or identity of a token.
 #[derive(Clone)]
@@ -38,6 +28,14 @@ pub(super) struct Grant {
 impl Grant {
     pub(super) fn new(name: String, rules: Option<Rules>, is_valid: bool) -> Self {
         Self { name, role: None, rules: rules.map(Arc::new), is_valid }
+    }
+
+    /// Its name, with the role through which the token has it.
+    pub(super) fn origin(&self) -> String {
+        match &self.role {
+            Some(role) => t!("{name} of the role {role}", name = self.name, role),
+            None => self.name.clone(),
+        }
     }
 
     /// Whether its own rules grant the permission, wherever they are valid.
@@ -60,10 +58,41 @@ impl Grant {
     }
 }
 
+/// A grant whose rules follow from a name.
+#[derive(Clone, Copy)]
+pub(super) enum Identity<'a> {
+    Service,
+    Node,
+    Template(&'a str),
+}
+
+impl Identity<'_> {
+    pub(super) fn grant(self, name: &str, is_valid: bool) -> Grant {
+        Grant::new(self.label(name), self.rules(name), is_valid)
+    }
+
+    pub(super) fn label(self, name: &str) -> String {
+        match self {
+            Self::Service => t!("the service identity {name}", name),
+            Self::Node => t!("the node identity {name}", name),
+            Self::Template(template) if name.is_empty() => t!("the policy {name}", name = template),
+            Self::Template(template) => t!("the policy {name}", name = format!("{template}:{name}")),
+        }
+    }
+
+    pub(super) fn rules(self, name: &str) -> Option<Rules> {
+        match self {
+            Self::Service => Some(Rules::of_service(name)),
+            Self::Node => Some(Rules::of_node(name)),
+            Self::Template(template) => Rules::parse_stored(&Template::named(template)?.render(name)?).ok(),
+        }
+    }
+}
+
 pub(super) struct Decision<'a> {
     pub(super) is_granted: bool,
     /// The deciding rule with its origin. None if the default policy decides.
-    pub(super) rule: Option<(String, &'a Grant)>,
+    pub(super) rule: Option<(MatchingRule, &'a Grant)>,
 }
 
 pub(super) fn decide<'a>(
@@ -74,8 +103,8 @@ pub(super) fn decide<'a>(
     let is_granted = permission.is_granted(valid_rules(grants)?, default);
     let valid = grants.iter().filter(|grant| grant.is_valid);
     let matching = valid.filter_map(|grant| Some((permission.deciding_rule(grant.rules.as_ref()?)?, grant)));
-    let deciding = matching.max_by(|(one, _), (other, _)| one.cmp(other));
-    Ok(Decision { is_granted, rule: deciding.map(|(rule, grant)| (rule.text, grant)) })
+    let rule = matching.max_by(|(one, _), (other, _)| one.cmp(other));
+    Ok(Decision { is_granted, rule })
 }
 
 fn valid_rules(grants: &[Grant]) -> Result<Vec<&Rules>, InquiryError> {
@@ -167,19 +196,11 @@ impl Resolver {
         templated: &[TemplatedPolicy],
     ) -> Vec<Grant> {
         let policies = policies.iter().filter_map(|link| self.policies.get(&link.id).cloned());
-        let services = services.iter().map(|it| {
-            let name = t!("the service identity {name}", name = it.service);
-            Grant::new(name, Some(Rules::of_service(&it.service)), self.is_in(&it.datacenters))
-        });
-        let nodes = nodes.iter().map(|it| {
-            let name = t!("the node identity {name}", name = it.node);
-            Grant::new(name, Some(Rules::of_node(&it.node)), it.datacenter == self.datacenter)
-        });
-        let templated = templated.iter().map(|it| {
-            let text = Template::named(&it.template_name).and_then(|template| template.render(it.name()));
-            let rules = text.and_then(|text| Rules::parse_stored(&text).ok());
-            Grant::new(t!("the policy {name}", name = it.label()), rules, self.is_in(&it.datacenters))
-        });
+        let services = services.iter().map(|it| Identity::Service.grant(&it.service, self.is_in(&it.datacenters)));
+        let nodes = nodes.iter().map(|it| Identity::Node.grant(&it.node, it.datacenter == self.datacenter));
+        let templated = templated
+            .iter()
+            .map(|it| Identity::Template(&it.template_name).grant(it.name(), self.is_in(&it.datacenters)));
         policies.chain(services).chain(nodes).chain(templated).collect()
     }
 

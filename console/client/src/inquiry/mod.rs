@@ -8,6 +8,8 @@ pub mod explain_token;
 mod folder;
 mod folder_diff;
 mod grants;
+mod logins;
+mod permission;
 mod reader;
 mod search;
 pub mod service_impact;

@@ -33,9 +33,12 @@ fn parse(argument: &str) -> Option<(String, &str)> {
 fn row(key: &str, value: &[u8], text: &str) -> Option<AnswerRow> {
     let has_capital = text.bytes().any(|byte| byte.is_ascii_uppercase());
     let find = |line: &str| if has_capital { line.find(text) } else { line.to_ascii_lowercase().find(text) };
+    // Each `find` first reads the whole text, also for a line that is too short to have it.
+    let is_long_enough = |(_, line): &(usize, &str)| line.len() >= text.len();
     let content = String::from_utf8_lossy(value);
+    let lines = (1..).zip(content.lines()).filter(is_long_enough);
     let matches: Vec<(usize, &str, usize)> =
-        (1..).zip(content.lines()).filter_map(|(number, line)| Some((number, line, find(line)?))).collect();
+        lines.filter_map(|(number, line)| Some((number, line, find(line)?))).collect();
     let &(number, line, at) = matches.first()?;
     let detail = |&(number, line, at): &(usize, &str, usize)| (t!("line {number}", number), folder::excerpt(line, at));
     let (shown, details) = match folder::placeholder(key, value) {

@@ -2,22 +2,22 @@
 
 use console_platform::clock;
 use shared_acl::{DefaultPolicy, Permission};
-use shared_api::acl::{Link, NodeIdentity, ServiceIdentity, TemplateVariables, TemplatedPolicy, Token};
+use shared_api::acl::Token;
 use shared_api::login::BindingRule;
 use shared_client::{Client, Error};
-use shared_cluster::dependents::{ANONYMOUS, AclRecords, can_bind, token_label};
+use shared_cluster::dependents::{ANONYMOUS, token_label};
 use shared_cluster::inquiry::{Answer, AnswerRow, Subject};
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::grants::{Decision, Grant, Resolver, decide, parse_permission};
+use super::grants::{Decision, Grant, Resolver, decide};
 use super::reader::{are_acls_off, own_datacenter, read_all};
-use super::{InquiryError, dependents, labelled};
+use super::{InquiryError, dependents, labelled, logins, permission};
 use crate::json;
 
 pub(super) async fn ask(client: &Client, argument: &str) -> Result<Answer, InquiryError> {
-    let permission = parse_permission(argument)?;
+    let (permission, other_reading) = permission::read(client, argument).await?;
     let titles = ["TOKEN", "THROUGH", "RULE"].map(str::to_owned);
     let mut records = match dependents::records(client).await {
         Err(error) if are_acls_off(&error) => {
@@ -28,24 +28,27 @@ pub(super) async fn ask(client: &Client, argument: &str) -> Result<Answer, Inqui
     };
     read_all(records.tokens.iter_mut().map(|token| add_legacy_rules(client, token)).collect()).await?;
     let datacenter = own_datacenter(client).await?;
-    let logins: Vec<Vec<Token>> =
-        records.binding_rules.iter().map(|rule| possible_tokens(rule, &records, &permission, &datacenter)).collect();
-    let all: Vec<&Token> = records.tokens.iter().chain(logins.iter().flatten()).collect();
+    let linked: Vec<Vec<Token>> =
+        records.binding_rules.iter().map(|rule| logins::linked_tokens(rule, &records)).collect();
+    let all: Vec<&Token> = records.tokens.iter().chain(linked.iter().flatten()).collect();
     let resolver = Resolver::read(client, &all, records.roles, datacenter).await?;
     let now = clock::now();
     let row = |token: &Token| token_row(&permission, token, &resolver.grants(token), resolver.default, now);
     let mut rows: Vec<AnswerRow> = records.tokens.iter().filter_map(row).collect();
     let mut summary = summary(&permission, &rows, records.tokens.len(), &resolver);
-    let token_rows = rows.len();
-    for (rule, tokens) in records.binding_rules.iter().zip(&logins) {
-        rows.extend(tokens.iter().filter_map(row).find(|row| row.mark == Mark::Good).map(|row| login_row(rule, row)));
+    let login = |(rule, tokens): (&BindingRule, &Vec<Token>)| {
+        let identities = logins::identities(rule, &permission).into_iter().map(|grant| vec![grant]);
+        let outcomes = tokens.iter().map(|token| resolver.grants(token)).chain(identities);
+        let rows =
+            outcomes.filter_map(|grants| token_row(&permission, &Token::default(), &grants, resolver.default, now));
+        login_row(rule, rows)
+    };
+    rows.extend(records.binding_rules.iter().zip(&linked).filter_map(login));
+    let count = rows.iter().filter(|row| row.mark == Mark::Warning).count();
+    if count > 0 {
+        summary.push((Mark::Warning, t!("binding rules that can grant it at a login: {count}", count)));
     }
-    if rows.len() > token_rows {
-        summary.push((
-            Mark::Warning,
-            t!("binding rules that can grant it at a login: {count}", count = rows.len() - token_rows),
-        ));
-    }
+    summary.extend(other_reading);
     rows.sort_by_cached_key(|row| (row.mark, row.cells[0].to_lowercase()));
     Ok(Answer { summary, titles, rows })
 }
@@ -101,14 +104,14 @@ fn token_row(
         Ok(Decision { is_granted: true, .. }) if has_expired => {
             (Mark::Quiet, "-".to_owned(), t!("no: the token has expired").to_owned())
         }
-        Ok(Decision { is_granted: true, rule: Some((rule, grant)) }) => (Mark::Good, origin(grant), rule),
+        Ok(Decision { is_granted: true, rule: Some((rule, grant)) }) => (Mark::Good, grant.origin(), rule.text),
         Ok(Decision { is_granted: true, rule: None }) => {
             (Mark::Good, t!("the default policy").to_owned(), "allow".to_owned())
         }
         Ok(Decision { rule: Some((rule, grant)), .. }) if is_overridden() => {
-            (Mark::Quiet, origin(grant), t!("no: {reason}", reason = rule))
+            (Mark::Quiet, grant.origin(), t!("no: {reason}", reason = rule.text))
         }
-        Ok(_) => (Mark::Quiet, origin(granting().next()?), t!("no: only in other datacenters").to_owned()),
+        Ok(_) => (Mark::Quiet, granting().next()?.origin(), t!("no: only in other datacenters").to_owned()),
     };
     let mut details = labelled("accessor", [token.accessor_id.clone()]);
     details.extend(labelled(t!("expires"), token.expiration_time.iter().map(|time| time.0.clone())));
@@ -117,54 +120,17 @@ fn token_row(
     Some(AnswerRow { mark, cells: [token_label(token), through, rule], subject, details })
 }
 
-fn origin(grant: &Grant) -> String {
-    match &grant.role {
-        Some(role) => t!("{name} of the role {role}", name = grant.name, role),
-        None => grant.name.clone(),
-    }
-}
-
-fn login_row(rule: &BindingRule, of_token: AnswerRow) -> AnswerRow {
+/// The row of a binding rule, from those of the tokens that it can give. None if they all lack the permission.
+fn login_row(rule: &BindingRule, of_tokens: impl Iterator<Item = AnswerRow>) -> Option<AnswerRow> {
+    let of_token = of_tokens.filter(|row| row.mark != Mark::Quiet).min_by_key(|row| row.mark != Mark::Good)?;
     let [_, through, deciding] = of_token.cells;
     let details = [("ID", rule.id.clone()), ("binds", rule.target()), ("selector", rule.selector.clone())];
-    AnswerRow {
-        mark: Mark::Warning,
+    Some(AnswerRow {
+        mark: if of_token.mark == Mark::Good { Mark::Warning } else { Mark::Unknown },
         cells: [t!("a login by {method}", method = rule.auth_method), through, deciding],
         subject: Subject::None,
         details: details.map(|(label, text)| (label.to_owned(), text)).into(),
-    }
-}
-
-/// The tokens that a login could get by this rule. An identity with variables takes the name that is asked about.
-fn possible_tokens(rule: &BindingRule, records: &AclRecords, permission: &Permission, datacenter: &str) -> Vec<Token> {
-    let identity = |bind_name: &str| match permission {
-        Permission::Named(_, name, _) if bind_name.contains("${") && can_bind(bind_name, name) => name.clone(),
-        _ => bind_name.to_owned(),
-    };
-    let link = |id: &String| vec![Link { id: id.clone(), name: String::new() }];
-    let mut token = Token::default();
-    match rule.bind_type.as_str() {
-        "role" => {
-            let roles = records.roles.iter().filter(|role| can_bind(&rule.bind_name, &role.name));
-            return roles.map(|role| Token { roles: link(&role.id), ..Token::default() }).collect();
-        }
-        "policy" => {
-            let policies = records.policies.iter().filter(|policy| can_bind(&rule.bind_name, &policy.name));
-            return policies.map(|policy| Token { policies: link(&policy.id), ..Token::default() }).collect();
-        }
-        "service" => token
-            .service_identities
-            .push(ServiceIdentity { service: identity(&rule.bind_name), datacenters: Vec::new() }),
-        "node" => token
-            .node_identities
-            .push(NodeIdentity { node: identity(&rule.bind_name), datacenter: datacenter.to_owned() }),
-        _ => token.templated_policies.push(TemplatedPolicy {
-            template_name: rule.bind_name.clone(),
-            template_variables: rule.bind_vars.as_ref().map(|it| TemplateVariables { name: identity(&it.name) }),
-            ..TemplatedPolicy::default()
-        }),
-    }
-    vec![token]
+    })
 }
 
 #[cfg(test)]

@@ -151,6 +151,13 @@ impl ListResponse {
     pub(crate) fn count(&self) -> usize {
         self.rows.count()
     }
+
+    /// Empty for rows of another kind, and once the response has been cloned.
+    pub(crate) fn rows_mut<R: Resource>(&mut self) -> &mut [R] {
+        let Some(rows) = Arc::get_mut(&mut self.rows) else { return &mut [] };
+        let rows: &mut dyn Any = rows;
+        rows.downcast_mut::<Vec<R>>().map_or(&mut [], Vec::as_mut_slice)
+    }
 }
 
 impl PartialEq for ListResponse {

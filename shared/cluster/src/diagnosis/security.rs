@@ -10,6 +10,7 @@ use shared_text::format;
 use super::Severity::{Advice, Critical, Warning};
 use super::{AgentFacts, Binding, ExpiringToken, Facts, Finding, joined, names};
 use crate::change_request::quoted;
+use crate::dependents::can_bind;
 
 const DAY_US: u64 = 24 * 3_600 * 1_000_000;
 const CERTIFICATE_NOTICE_US: u64 = 30 * DAY_US;
@@ -104,7 +105,7 @@ pub(super) fn binding_rules(facts: &Facts<'_>) -> Vec<Finding> {
             "policy" => &logins.policies,
             _ => return None,
         };
-        if existing.iter().any(|name| can_name(&rule.bind_name, name)) {
+        if existing.iter().any(|name| can_bind(&rule.bind_name, name)) {
             return None;
         }
         let evidence = t!(
@@ -120,16 +121,6 @@ pub(super) fn binding_rules(facts: &Facts<'_>) -> Vec<Finding> {
         Some(Finding::new(Warning, &rule.auth_method, evidence, fix))
     };
     logins.rules.iter().filter_map(finding).collect()
-}
-
-/// Whether some claims make this name of the pattern. Only the text around all of its variables is compared.
-fn can_name(pattern: &str, name: &str) -> bool {
-    let pattern = pattern.to_lowercase();
-    let name = name.to_lowercase();
-    match (pattern.split_once("${"), pattern.rsplit_once('}')) {
-        (Some((start, _)), Some((_, end))) => name.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
-        _ => pattern == name,
-    }
 }
 
 fn address(agent: &AgentFacts) -> Option<IpAddr> {

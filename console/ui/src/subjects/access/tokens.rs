@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
+use shared_time::WallTime;
 
 use super::auth_methods::AUTH_METHODS;
 use super::grants::Grants;
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
-use crate::kind::column::Column;
+use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, Field};
 use crate::kind::json::JsonRequest;
-use crate::kind::resource::Resource;
+use crate::kind::resource::{ListResponse, Resource};
 use crate::kind::verb::ListVerb;
 
 pub static TOKENS: ObjectKind = ObjectKind {
@@ -49,6 +50,16 @@ impl Resource for TokenRow {
         Column::<Self>::new("LOGIN", &["login", "method"], (5, 20), |_, row| row.auth_method.as_str().into())
             .searched()
             .rank(1),
+        Column::<Self>::new("NAME", &["name"], (4, 32), |_, row| row.name.as_str().into()).searched().shrinks().rank(3),
+        // These two tell a rotated token from its successor.
+        Column::<Self>::new("AGE", &["created", "age"], (3, 6), |_, row| Value::known(row.created_at(), Value::Age))
+            .right(),
+        Column::<Self>::new(
+            "IN USE",
+            &["in_use"],
+            (6, 6),
+            |_, row| if row.is_in_use { "here".into() } else { Value::Empty },
+        ),
     ];
 
     fn kind() -> &'static ObjectKind {
@@ -66,6 +77,8 @@ impl Resource for TokenRow {
     fn detail(&self) -> Detail {
         let mut fields = vec![
             Field::new("accessor", &self.accessor),
+            Field::new(t!("name"), &self.name),
+            Field::new(t!("in use"), if self.is_in_use { t!("by this console") } else { "" }),
             Field::new(t!("login by"), &self.auth_method).linked(AUTH_METHODS.object(&self.auth_method)),
             Field::new(t!("created"), &self.create_time),
             Field::new(t!("expires"), self.expiration_time.clone().unwrap_or_default()),
@@ -83,12 +96,20 @@ impl Resource for TokenRow {
     }
 }
 
+/// Marks the token with which the console has read the list.
+pub fn mark_in_use(response: &mut ListResponse, accessor: &str) {
+    for row in response.rows_mut::<TokenRow>() {
+        row.is_in_use = row.accessor == accessor;
+    }
+}
+
 /// It has no field for the secret, which the agent lists.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct TokenRow {
     #[serde(rename = "AccessorID")]
     pub(crate) accessor: String,
+    pub(super) name: String,
     pub(super) description: String,
     #[serde(flatten)]
     pub(super) grants: Grants,
@@ -100,9 +121,16 @@ pub(crate) struct TokenRow {
     /// It has rules of its own, as before Consul 1.4.
     pub(super) legacy: bool,
     pub(super) modify_index: u64,
+    /// Set by [`mark_in_use`].
+    is_in_use: bool,
 }
 
 impl TokenRow {
+    /// Consul: a token from before 1.4 has Go's zero time.
+    fn created_at(&self) -> Option<WallTime> {
+        shared_go::time::parse(&self.create_time).filter(|micros| *micros > 0).map(WallTime::from_micros)
+    }
+
     /// The time from its creation to its expiry, in whole seconds.
     pub(super) fn lifetime(&self) -> Option<Duration> {
         let created_us = shared_go::time::parse(&self.create_time)?;

@@ -50,6 +50,9 @@ pub(crate) const EDIT: Definition = Definition {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct TokenDraft {
+    /// That of the original. Earlier versions of Consul know no names.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    name: String,
     description: String,
     #[serde(flatten)]
     grants: Grants,
@@ -215,7 +218,7 @@ impl WriteToken {
         if !is_copy && grants == self.original.grants && description == self.original.description {
             return Err(DraftError::Unchanged);
         }
-        Ok(TokenDraft { description, grants, local: self.is_local, lifetime })
+        Ok(TokenDraft { name: self.original.name.clone(), description, grants, local: self.is_local, lifetime })
     }
 
     /// The policies whose names contain the word that is being typed.
