@@ -2,6 +2,7 @@
 
 mod dependencies;
 mod documents;
+mod file_creation;
 mod project;
 mod tidy;
 mod translations;
