@@ -6,5 +6,8 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if let Some(code) = shared_client::answer_ssh_prompt() {
+        return code;
+    }
     agent::cli::main("agent", std::env::args_os().skip(1).collect())
 }

@@ -9,6 +9,9 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if let Some(code) = shared_client::answer_ssh_prompt() {
+        return code;
+    }
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();
     #[cfg(feature = "demo")]
     match arguments.first() {

@@ -14,7 +14,6 @@ use shared_cluster::mark::Mark;
 use shared_text::format;
 use tokio::time::Instant;
 
-use crate::discovery::anonymous;
 use crate::member_status::ALIVE;
 use crate::request_error::classify;
 
@@ -106,7 +105,7 @@ pub fn reverse_error<'a>(
 ) -> LocalBoxFuture<'a, Option<String>> {
     async move {
         let ask = async |server: &Settings| {
-            let client = Client::new(&anonymous(server.clone())).ok()?;
+            let client = Client::new(&server.anonymous()).ok()?;
             let names = client.get("/v1/catalog/datacenters").within(limit).json::<Vec<String>>();
             let leader = client.get("/v1/status/leader").query("dc", local_datacenter).within(limit).json::<String>();
             let (names, leader) = tokio::join!(names, leader);
@@ -132,7 +131,7 @@ pub fn lines(all: &[Datacenter]) -> Vec<(Mark, String)> {
 pub fn is_any_in_reach<'a>(servers: &'a [Settings], name: &'a str, limit: Duration) -> LocalBoxFuture<'a, bool> {
     async move {
         let is_in_reach = async |server: &Settings| {
-            let Ok(client) = Client::new(&anonymous(server.clone())) else { return false };
+            let Ok(client) = Client::new(&server.anonymous()) else { return false };
             let names = client.get("/v1/catalog/datacenters").within(limit).json::<Vec<String>>().await;
             names.is_ok_and(|names| names.first().is_some_and(|own| own == name))
         };
@@ -149,7 +148,7 @@ pub fn servers<'a>(
 ) -> LocalBoxFuture<'a, Result<Vec<Settings>, Error>> {
     async move {
         let client = Client::new(agent)?;
-        let at = |host: &str| Settings { address: at_host(&agent.address, host), ..agent.clone() };
+        let at = |host: &str| agent.at(at_host(&agent.address, host));
         // Only servers have this list, and it needs no answer from the datacenter.
         let members = client.get("/v1/agent/members").query("wan", 1).within(limit).json::<Vec<AgentMember>>().await;
         let is_there = |it: &&AgentMember| it.status == ALIVE && it.tags.get("dc").is_some_and(|dc| dc == name);

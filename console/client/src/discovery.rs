@@ -86,28 +86,13 @@ pub(crate) async fn probe(ports: Vec<RaftPort>) -> Msg {
     Msg::RaftPorts { at: clock::now(), open, closed }
 }
 
-/// The settings of an agent for an address from the member list.
-pub(crate) fn settings_for(agent: &Settings, address: &str, with_token: bool) -> Settings {
-    let is_through_agent = address::gateway(address) == address::gateway(&agent.address);
-    if with_token || is_through_agent {
-        return agent.at(address);
-    }
-    anonymous(agent.at(address))
-}
-
-pub(crate) fn anonymous(settings: Settings) -> Settings {
-    Settings { token: None, token_file: None, basic_auth: None, ..settings }
-}
-
-/// The settings for the agent on another host. Logging in there by ssh needs the same consent as the token.
-pub fn settings_at_host(agent: &Settings, host: &str, with_token: bool) -> Result<Settings, ConnectionError> {
-    if address::is_ssh(&agent.address) && !with_token {
-        return Err(ConnectionError::Unreachable("ssh is used for other hosts only with --ssh-servers".to_owned()));
-    }
+/// The settings for the agent on another host. `is_accepted` is the operator's consent to the addresses of members.
+pub fn settings_at_host(agent: &Settings, host: &str, is_accepted: bool) -> Result<Settings, ConnectionError> {
     if host.parse::<IpAddr>().is_err() {
         return Err(ConnectionError::Other("is no IP address".to_owned()));
     }
-    Ok(settings_for(agent, &at_host(&agent.address, host), with_token))
+    let address = at_host(&agent.address, host);
+    Ok(if is_accepted { agent.accepted_at(&address) } else { agent.at(address) })
 }
 
 /// Returns the name that the server has proven, if it got the token for that.
@@ -117,10 +102,9 @@ async fn ask_directly(
     with_token: bool,
 ) -> Result<Option<String>, ConnectionError> {
     let settings = settings_at_host(agent, &server.host, with_token)?;
-    if !with_token
-        && let Some(name) = server_proof::server_name(agent).await
-        && let Some(proving) = server_proof::settings(agent, &settings.address, &name)
-    {
+    if !with_token && let Some(name) = server_proof::server_name(agent).await {
+        let mut proving = settings.clone();
+        proving.demand_proof(&settings.address, &name);
         match identify(&proving, server).await {
             Err(ConnectionError::TlsFailed(_)) => {}
             result => return result.map(|()| Some(name)),
@@ -147,19 +131,5 @@ async fn ask_through(agent: &Settings, node: &str) -> Option<Sample> {
         Ok(sample) => Some(sample).filter(|sample| sample.identity.node == node),
         Err(ConnectionError::Refused | ConnectionError::TimedOut) => None,
         Err(_) => route::sample_node(&client, node).await.ok(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_token_is_sent_only_if_the_operator_agreed() {
-        let auth = Some(("user".to_owned(), "password".to_owned()));
-        let agent = Settings { token: Some("secret".to_owned()), basic_auth: auth, ..Settings::default() };
-        let settings = settings_for(&agent, "10.0.0.2:8500", false);
-        assert_eq!((settings.token, settings.token_file, settings.basic_auth), (None, None, None));
-        assert_eq!(settings_for(&agent, "10.0.0.2:8500", true).token.as_deref(), Some("secret"));
     }
 }

@@ -93,7 +93,7 @@ pub struct Client {
     refresh: Vec<watch::Sender<u64>>,
     /// One sender per agent. A new client has another token.
     http: Vec<watch::Sender<shared_client::Client>>,
-    /// Number of agents that were given at the start. These and proven servers get a token that is typed.
+    /// Number of agents that were given at the start.
     configured: usize,
     log_level: watch::Sender<Level>,
     interest: watch::Sender<CatalogWatch>,
@@ -175,9 +175,15 @@ impl Client {
         Some(self.http.get(usize::from(agent.0))?.borrow().clone())
     }
 
-    /// Uses this token for the agents that were given at the start, and connects to them again.
-    pub fn authenticate(&mut self, token: &Secret) -> Result<(), shared_client::Error> {
-        for (at, settings) in self.requests.authenticate(self.configured, token) {
+    /// Uses this token for the trusted agents, and connects to them again. `named` is the agent in the prompt.
+    pub fn authenticate(&mut self, token: &Secret, named: AgentId) -> Result<(), shared_client::Error> {
+        // With `--datacenter` and no token, the first agents are servers that the operator has not given.
+        if usize::from(named.0) < self.configured
+            && let Some(agent) = self.agents_starting_with(named).first()
+        {
+            self.requests.accept(&agent.address);
+        }
+        for (at, settings) in self.requests.authenticate(token) {
             if let Some(http) = self.http.get(at) {
                 http.send_replace(shared_client::Client::new(&settings)?);
             }
@@ -215,6 +221,7 @@ impl Client {
             Effect::Lookup { agent, lookup } => self.requests.look_up(agent, self.contexts.clone(), lookup),
             Effect::Query { agent, query } => self.requests.query(agent, query),
             Effect::Forecast { agent, change } => self.requests.forecast(agent, change),
+            Effect::Accept(addresses) => addresses.iter().for_each(|address| self.requests.accept(address)),
             Effect::Probe { agent, probe } => self.requests.probe(agent, probe),
             Effect::Watch(interest) => {
                 self.requests.follow_check_policies(interest.agent.as_ref());

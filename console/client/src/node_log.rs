@@ -175,7 +175,7 @@ fn ways_to_host(agent: &Settings, LogWatch { host, consent, .. }: &LogWatch) -> 
     let Some(host) = host else { return Vec::new() };
     let alike = settings_at_host(agent, host, *consent != Consent::None).ok();
     let adds_ssh = *consent == Consent::TokenAndSsh && !address::is_ssh(&agent.address) && alike.is_some();
-    let ssh = adds_ssh.then(|| agent.at(address::at_host("ssh://", host)));
+    let ssh = adds_ssh.then(|| agent.accepted_at(&address::at_host("ssh://", host)));
     alike.into_iter().chain(ssh).collect()
 }
 
@@ -186,7 +186,7 @@ mod tests {
 
     use super::*;
 
-    /// Expects each address, and whether it gets the token.
+    /// Expects each address, and whether it gets the token and a login.
     #[track_caller]
     fn check(address: &str, host: &str, consent: Consent, expected: &[(&str, bool)]) {
         let agent = Settings { address: address.to_owned(), token: Some("t".to_owned()), ..Settings::default() };
@@ -200,7 +200,7 @@ mod tests {
             consent,
         };
         let ways = ways_to_host(&agent, &watch);
-        assert_eq!(ways.iter().map(|way| (way.address.as_str(), way.token.is_some())).collect::<Vec<_>>(), expected);
+        assert_eq!(ways.iter().map(|way| (way.address.as_str(), way.is_trusted())).collect::<Vec<_>>(), expected);
     }
 
     #[test]
@@ -208,7 +208,7 @@ mod tests {
         check("127.0.0.1:8500", "10.0.0.4", Consent::None, &[("10.0.0.4:8500", false)]);
         check("https://a:8501", "10.0.0.4", Consent::Token, &[("https://10.0.0.4:8501", true)]);
         check("127.0.0.1:8500", "10.0.0.4", Consent::TokenAndSsh, &[("10.0.0.4:8500", true), ("ssh://10.0.0.4", true)]);
-        check("ssh://ops@a", "10.0.0.4", Consent::None, &[]);
+        check("ssh://ops@a", "10.0.0.4", Consent::None, &[("ssh://ops@10.0.0.4", false)]);
         check("ssh://ops@a", "10.0.0.4", Consent::TokenAndSsh, &[("ssh://ops@10.0.0.4", true)]);
         check("127.0.0.1:8500", "no-address", Consent::TokenAndSsh, &[]);
     }

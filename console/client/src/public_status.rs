@@ -10,7 +10,7 @@ use shared_api::address;
 use shared_client::{Client, Settings};
 use tokio::time::timeout;
 
-use crate::discovery::{SERVERS_MAX, anonymous, settings_at_host};
+use crate::discovery::{SERVERS_MAX, settings_at_host};
 
 /// For both requests to a server. A round waits this long for one that hangs.
 const LIMIT: Duration = Duration::from_secs(2);
@@ -24,7 +24,7 @@ pub(crate) async fn read(like: Settings, servers: Vec<String>) -> Msg {
 
 async fn read_one(like: &Settings, server: String) -> Option<ServerStatus> {
     let settings = settings_at_host(like, address::host(&server), false).ok()?;
-    let client = Client::new(&anonymous(settings)).ok()?;
+    let client = Client::new(&settings.anonymous()).ok()?;
     let peers: Vec<String> = client.get("/v1/status/peers").json().await.ok()?;
     let leader = client.get("/v1/status/leader").json().await.ok()?;
     (peers.len() <= SERVERS_MAX).then_some(ServerStatus { server, leader, peers })

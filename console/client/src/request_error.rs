@@ -3,7 +3,7 @@
 
 use console_ui::connection::ConnectionError;
 use console_ui::msg::PollError;
-use shared_client::{Error, Failure};
+use shared_client::{Client, Error, Failure};
 
 /// Characters kept of the reason for an unknown token.
 const REASON_MAX: usize = 200;
@@ -63,7 +63,16 @@ pub fn classify(error: &Error) -> ConnectionError {
         },
         Error::Status { code: 401 | 403, .. } => unknown_token(error).unwrap_or(ConnectionError::Forbidden),
         Error::Status { .. } => ConnectionError::Other(format!("returned {}", summary(error))),
+        Error::LoginWithheld => ConnectionError::Unreachable(error.to_string()),
         other => ConnectionError::Other(other.to_string()),
+    }
+}
+
+/// Keeps a 403 from being blamed on a token that this client has not sent.
+pub(crate) fn attribute(client: &Client, error: ConnectionError) -> ConnectionError {
+    match error {
+        ConnectionError::Forbidden if client.withholds_secrets() => ConnectionError::Withheld,
+        error => error,
     }
 }
 

@@ -14,7 +14,7 @@ use console_ui::msg::{ListedServer, Msg, NodeAgent, RaftPort};
 use console_ui::subjects::keys::restore::query::Query;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
-use shared_api::{address, query};
+use shared_api::query;
 use shared_client::{Client, Error, Settings};
 use shared_cluster::change_request::{ChangeRequest, JOIN_ADDRESSES_MAX, Method};
 use shared_files::{Access, IfExists};
@@ -29,7 +29,6 @@ use crate::request_error::classify;
 use crate::secret::Secret;
 use crate::{
     Contexts, check_policies, compare, discovery, jobs, lookups, permissions, process, public_status, restore,
-    server_proof,
 };
 
 /// Timeout of a change request. A join tries several addresses, and a leave is gossiped before the agent responds.
@@ -48,8 +47,6 @@ const TEXT_MAX: usize = 1_000;
 #[derive(Debug)]
 pub(crate) struct RequestTasks {
     agents: Vec<Settings>,
-    /// The addresses of the agents that TLS proves to be servers of this cluster.
-    proven: Vec<String>,
     messages: mpsc::Sender<Msg>,
     tasks: JoinSet<()>,
     /// Searches for servers, and probes of their ports. The model starts one of each at a time.
@@ -71,7 +68,6 @@ impl RequestTasks {
     pub(crate) fn new(agents: &[Settings], messages: &mpsc::Sender<Msg>) -> Self {
         Self {
             agents: agents.to_vec(),
-            proven: Vec::new(),
             messages: messages.clone(),
             tasks: JoinSet::new(),
             searches: JoinSet::new(),
@@ -88,25 +84,22 @@ impl RequestTasks {
 
     /// The settings of a configured agent, with another address if one is given.
     fn settings(&self, agent: AgentId, address: Option<&str>) -> Option<Settings> {
-        let settings = self.agents.get(usize::from(agent.0))?.clone();
-        Some(match address {
-            Some(address) => Settings { address: address.to_owned(), ..settings },
-            None => settings,
-        })
+        let settings = self.agents.get(usize::from(agent.0))?;
+        Some(settings.at(address.unwrap_or(&settings.address)))
     }
 
-    /// Gives another token to the first `count` agents, to proven servers, and to those that are reached through
-    /// them. Returns their positions and settings.
-    pub(crate) fn authenticate(&mut self, count: usize, token: &Secret) -> Vec<(usize, Settings)> {
-        let gateway = |agent: &Settings| address::gateway(&agent.address).to_owned();
-        let given: Vec<String> = self.agents.iter().take(count).map(gateway).chain(self.proven.clone()).collect();
-        let mut changed = Vec::new();
-        for (at, agent) in self.agents.iter_mut().enumerate().filter(|(_, agent)| given.contains(&gateway(agent))) {
+    /// Lets this address have the token, whichever agent is in use.
+    pub(crate) fn accept(&mut self, address: &str) {
+        self.agents.iter_mut().for_each(|agent| agent.accept(address));
+    }
+
+    /// Replaces the token. Returns the positions and settings of the agents that get it.
+    pub(crate) fn authenticate(&mut self, token: &Secret) -> Vec<(usize, Settings)> {
+        for agent in &mut self.agents {
             agent.token = Some(token.reveal().to_owned());
             agent.token_file = None;
-            changed.push((at, agent.clone()));
         }
-        changed
+        self.agents.iter().cloned().enumerate().filter(|(_, agent)| agent.is_trusted()).collect()
     }
 
     /// Adds an agent with the settings of another one, and returns its settings.
@@ -117,10 +110,12 @@ impl RequestTasks {
         with_token: bool,
         proven_name: Option<&str>,
     ) -> Option<Settings> {
-        let like = self.agents.get(usize::from(like.0))?;
-        let proving = proven_name.and_then(|name| server_proof::settings(like, address, name));
-        self.proven.extend(proving.as_ref().map(|settings| settings.address.clone()));
-        let settings = proving.unwrap_or_else(|| discovery::settings_for(like, address, with_token));
+        match proven_name {
+            Some(name) => self.agents.iter_mut().for_each(|agent| agent.demand_proof(address, name)),
+            None if with_token => self.accept(address),
+            None => {}
+        }
+        let settings = self.settings(like, Some(address))?;
         self.agents.push(settings.clone());
         Some(settings)
     }
@@ -270,8 +265,7 @@ impl RequestTasks {
         let settings = self.settings(agent, None);
         let messages = self.messages.clone();
         self.probe = Some(self.tasks.spawn(async move {
-            tokio::time::sleep(TYPING_PAUSE).await;
-            let result = run_probe(settings.as_ref(), &probe).await;
+            let result = check_addresses(settings.as_ref(), &probe).await;
             let _ = messages.send(Msg::Probed { at: clock::now(), probe, result }).await;
         }));
     }
@@ -286,14 +280,8 @@ impl RequestTasks {
         }
         self.reap();
         let Some(agent) = agent else { return };
-        let Some(like) = self.agents.get(usize::from(agent.destination.agent.0)) else { return };
-        let address = agent.destination.address.as_deref().unwrap_or(&like.address);
-        let settings = match self.agents.iter().find(|known| known.address == address) {
-            Some(known) => known.clone(),
-            // Moving the cursor is no request to log in to a host.
-            None if address::is_ssh(address) => return,
-            None => discovery::settings_for(like, address, false),
-        };
+        let Destination { agent: like, address } = &agent.destination;
+        let Some(settings) = self.settings(*like, address.as_deref()) else { return };
         let task = check_policies::follow(settings, agent.destination.agent, agent.node.clone(), self.messages.clone());
         self.check_policies = Some((agent.clone(), self.tasks.spawn(task)));
     }
@@ -364,6 +352,19 @@ async fn send_change(settings: &Settings, node: Option<&str>, change: &ChangeReq
     }
 }
 
+/// Sends nothing while an address lacks trust: an answer without the token says nothing about a request with it.
+async fn check_addresses(settings: Option<&Settings>, probe: &AddressProbe) -> ProbeResult {
+    let mut withheld = probe.recipients();
+    withheld.retain(|address| settings.is_some_and(|settings| settings.at(address).withholds_secrets()));
+    if !withheld.is_empty() {
+        return ProbeResult::Withheld(withheld.into_iter().collect());
+    }
+    if !matches!(probe, AddressProbe::Trust { .. }) {
+        tokio::time::sleep(TYPING_PAUSE).await;
+    }
+    run_probe(settings, probe).await
+}
+
 fn run_probe<'a>(settings: Option<&'a Settings>, probe: &'a AddressProbe) -> BoxFuture<'a, ProbeResult> {
     match probe {
         AddressProbe::Gossip { addresses } => {
@@ -372,6 +373,7 @@ fn run_probe<'a>(settings: Option<&'a Settings>, probe: &'a AddressProbe) -> Box
         AddressProbe::Agent { address, node } => {
             probe_agent(settings.map(|settings| settings.at(address)), node).boxed()
         }
+        AddressProbe::Trust { .. } => std::future::ready(ProbeResult::Trusted).boxed(),
         AddressProbe::Each(probes) => {
             join_all(probes.iter().map(|probe| run_probe(settings, probe))).map(ProbeResult::Each).boxed()
         }

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use crate::agent_self::parse_identity;
 use crate::agent_session::REQUEST_TIMEOUT;
 use crate::detect::is_temporary;
-use crate::request_error::classify;
+use crate::request_error::{attribute, classify};
 
 /// New connections that test an address for a balancer. Later polls find one that they miss.
 const SAMPLES: usize = 6;
@@ -42,7 +42,8 @@ pub struct Sample {
 
 pub fn sample(client: &Client, limit: Duration) -> BoxFuture<'_, Result<Sample, ConnectionError>> {
     async move {
-        let answer = client.get("/v1/agent/self").within(limit).send().await.map_err(|error| classify(&error))?;
+        let answer = client.get("/v1/agent/self").within(limit).send().await;
+        let answer = answer.map_err(|error| attribute(client, classify(&error)))?;
         // With `HTTP_PROXY`, the connection ends at a proxy that goes where the URL says.
         let literal = address::host(client.address()).parse().ok().map(|ip| SocketAddr::new(ip, client.port()));
         let peer = literal.or(answer.peer_address()).filter(|_| !address::is_ssh(client.address()));
@@ -97,9 +98,7 @@ pub(crate) async fn sample_node(balancer: &Client, node: &str) -> Result<Sample,
                 Ok(found) if found.identity.node == node => return Some(found),
                 Ok(found) if is_one_agent(balancer, &found) => return None,
                 Ok(found) => others.push(found.identity.node),
-                Err(ConnectionError::Refused | ConnectionError::Forbidden | ConnectionError::UnknownToken(_)) => {
-                    return None;
-                }
+                Err(error) if error == ConnectionError::Refused || error.needs_token() => return None,
                 Err(_) => balancer.reconnect(),
             }
             match others.iter().rev().take_while(|other| Some(*other) == others.last()).count() {

@@ -259,7 +259,7 @@ impl Configuration {
     }
 
     pub fn contexts(&self) -> Contexts {
-        let first_agent = |context: &Context| Some(context.settings().at(with_port(context.addresses.first()?)));
+        let first_agent = |context: &Context| context.settings().given([with_port(context.addresses.first()?)]).pop();
         self.contexts.iter().filter_map(|(name, context)| Some((name.clone(), first_agent(context)?))).collect()
     }
 
@@ -347,7 +347,7 @@ mod tests {
             (settings.token.as_deref(), settings.ca_path.as_deref()),
             (Some("secret"), Some(Path::new("/run/ca")))
         );
-        assert_eq!(configuration.contexts()["prod"], settings.at("10.0.0.1:8500"));
+        assert_eq!(configuration.contexts()["prod"], settings.given(["10.0.0.1:8500".to_owned()])[0]);
         assert!(!format!("{configuration:?}").contains("secret"));
         let error = configuration.context("x").expect_err("it is not there");
         assert_eq!(error.to_string(), "there is no context \"x\"; there are prod");

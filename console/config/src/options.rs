@@ -516,11 +516,9 @@ impl Options {
             tls_server_name: self.tls_server_name.clone().or(environment.tls_server_name.clone()),
             ..environment
         };
-        let agent = |address: &String| Settings { address: with_port(address), ..settings.clone() };
-        match self.addresses.as_slice() {
-            [] => vec![agent(&settings.address)],
-            addresses => addresses.iter().take(usize::from(u8::MAX)).map(agent).collect(),
-        }
+        let addresses =
+            if self.addresses.is_empty() { std::slice::from_ref(&settings.address) } else { &self.addresses };
+        settings.given(addresses.iter().take(usize::from(u8::MAX)).map(|address| with_port(address)))
     }
 }
 
@@ -631,7 +629,7 @@ mod tests {
             client_key: path("k"),
             ..Settings::default()
         };
-        assert_eq!(options.agents(environment), [expected]);
+        assert_eq!(options.agents(environment), expected.given([expected.address.clone()]));
         let options = Options::parse(&["--token=secret".to_owned()]).expect("a token");
         assert!(!format!("{options:?}").contains("secret"));
     }

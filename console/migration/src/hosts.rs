@@ -88,7 +88,7 @@ impl<'a> LiveHosts<'a> {
         journal: &'a Journal,
         servers: &'a [Server],
     ) -> Result<Self, shared_client::Error> {
-        let clients = servers.iter().map(|server| Client::new(&settings.at(&server.http_address)));
+        let clients = servers.iter().map(|server| Client::new(&settings.accepted_at(&server.http_address)));
         Ok(Self { options, journal, servers, clients: clients.collect::<Result<_, _>>()? })
     }
 

@@ -36,7 +36,7 @@ pub(crate) async fn servers(
     peers.sort_by_key(|peer| (peer.leader, peer.node.clone()));
     let surveys = peers.iter().map(|peer| async {
         let server = locate(target, given, peer).await?;
-        examine(&Client::new(&given.at(&server.http_address))?, peer, to).await?;
+        examine(&Client::new(&given.accepted_at(&server.http_address))?, peer, to).await?;
         Ok::<_, Error>(server)
     });
     let servers = try_join_all(surveys).await?;

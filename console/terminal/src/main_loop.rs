@@ -596,7 +596,7 @@ impl Console<'_> {
         let token = self.guard.outside(|| token_prompt::ask(&agent));
         self.keys = Some(EventStream::new());
         self.handle(Msg::Tick { now: clock::now() })?;
-        if let Some(Err(error)) = token.map(|token| self.client.authenticate(&token)) {
+        if let Some(Err(error)) = token.map(|token| self.client.authenticate(&token, self.model.cluster.active)) {
             self.handle(Msg::Unbound { text: error.to_string() })?;
         }
         self.resize()

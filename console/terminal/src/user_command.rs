@@ -27,7 +27,7 @@ fn shell(invocation: &Invocation, agent: Option<&Settings>) -> Command {
         shell.env_remove(name);
     }
     shell.envs(invocation.variables.iter().map(|(name, value)| (format!("{PREFIX}{name}"), value)));
-    for (name, value) in connection(agent.cloned().unwrap_or_default(), invocation.command.gets_token) {
+    for (name, value) in connection(agent.map(Settings::as_sent).unwrap_or_default(), invocation.command.gets_token) {
         match value {
             Some(value) => shell.env(name, value),
             None => shell.env_remove(name),

@@ -110,7 +110,7 @@ fn agents_of_another_cluster_give_no_verdict() {
 async fn the_status_is_asked_without_the_token() {
     let fake = FakeAgent::new(|request| if request.token.is_some() { status(500, "") } else { hashicorp(request) });
     let mut client = TestClient::new(&[&fake.address]);
-    client.client.authenticate(&console_client::secret::Secret::new(TOKEN)).expect("a valid token");
+    client.client.authenticate(&console_client::secret::Secret::new(TOKEN), AGENT).expect("a valid token");
     client.client.perform(Effect::AskPublicStatus { like: AGENT, servers: vec!["127.0.0.1:8300".into()] });
     let leader = client.wait_for("the round", |msg| match msg {
         Msg::PublicStatus { statuses, .. } => Some(statuses.first().map(|status| status.leader.clone())),
@@ -143,5 +143,5 @@ fn the_certificate_of_a_server_gets_the_token_and_that_of_a_client_does_not() {
     let listed = [&server, &client].map(|agent| ListedServer { node: "two".into(), host: host(agent) });
     let found = Executor::new().expect("a runtime").block_on(discovery::find(&settings, listed.into(), false));
     let errors: Vec<_> = found.into_iter().filter_map(|server| server.error).collect();
-    assert_eq!(errors, [ConnectionError::Other("is the agent of one".into()), ConnectionError::Forbidden]);
+    assert_eq!(errors, [ConnectionError::Other("is the agent of one".into()), ConnectionError::Withheld]);
 }

@@ -7,6 +7,7 @@ mod agent_restarts;
 mod alerts;
 mod backup;
 mod balancer;
+mod bystander;
 mod catalog_lists;
 mod changes;
 mod chinese;

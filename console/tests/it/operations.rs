@@ -2,8 +2,11 @@
 
 use console_ui::change_request::{AddressProbe, OpenPort, ProbeResult, Response};
 use console_ui::connection::{AgentId, ConnectionError, ConnectionState, Destination, Identity};
-use console_ui::msg::{Effect, Msg};
+use console_ui::msg::{Action, DialogKey, Effect, Msg};
 use console_ui::polled::Polled;
+use console_ui::update::update;
+use ratatui::Terminal;
+use ratatui::backend::TestBackend;
 use serde_json::json;
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::operation::Confirmation;
@@ -96,6 +99,32 @@ fn leave_is_locked_if_another_agent_answers() {
     );
     send_probed_agent(&mut scenario, 60_200, "172.20.20.31:8500", "db-1");
     assert_shows(&mut scenario, &["checking which agent answers", "Leave (locked)"]);
+}
+
+#[test]
+fn one_key_accepts_only_the_addresses_in_sight() {
+    let addresses: Vec<String> = (100..130).map(|byte| format!("https://172.20.20.{byte}:8501")).collect();
+    for (width, height, count) in [(120, 36, 8), (60, 15, 5)] {
+        let mut scenario = fixture::three();
+        let [Effect::Probe { probe, .. }] = &scenario.press("2 j j j L")[..] else { panic!("one probe") };
+        scenario.send(Msg::Resize { width, height });
+        scenario.send(Msg::Probed {
+            at: t(60_100),
+            probe: probe.clone(),
+            result: ProbeResult::Withheld(addresses.clone()),
+        });
+        let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a terminal");
+        terminal.draw(|frame| _ = console_ui::view::draw(&scenario.model, frame)).expect("a frame");
+        let screen = terminal.backend().to_string();
+        let shown: Vec<String> = addresses.iter().filter(|address| screen.contains(*address)).cloned().collect();
+        assert_eq!(shown.len(), count, "{screen}");
+        let accept = Action::Dialog(DialogKey::Accept);
+        assert_eq!(update(&mut scenario.model, Msg::Action(accept)), [], "the note cannot have been read");
+        scenario.send(Msg::Tick { now: t(600_000) });
+        assert_eq!(update(&mut scenario.model, Msg::Burst(accept)), []);
+        let expected = [Effect::Accept(shown), Effect::Probe { agent: AGENT, probe: probe.clone() }];
+        assert_eq!(scenario.press("C-t"), expected);
+    }
 }
 
 #[test]

@@ -2,6 +2,8 @@
 //!
 //! Plain data. `actions` creates the requests and `client` sends them.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
 
@@ -32,6 +34,20 @@ pub enum AddressProbe {
     Agent { address: String, node: String },
     /// Several probes at the same time.
     Each(Vec<AddressProbe>),
+    /// May these addresses get the token? Nothing is sent to them.
+    Trust { addresses: Vec<String> },
+}
+
+impl AddressProbe {
+    /// The addresses that would get the token.
+    pub fn recipients(&self) -> BTreeSet<String> {
+        match self {
+            Self::Gossip { .. } => BTreeSet::new(),
+            Self::Agent { address, .. } => [address.clone()].into(),
+            Self::Each(probes) => probes.iter().flat_map(Self::recipients).collect(),
+            Self::Trust { addresses } => addresses.iter().cloned().collect(),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +60,10 @@ pub enum ProbeResult {
     Unreachable(ConnectionError),
     /// One result for each probe of [`AddressProbe::Each`].
     Each(Vec<ProbeResult>),
+    /// Nothing was sent, because the operator has not accepted these addresses.
+    Withheld(Vec<String>),
+    /// All addresses of [`AddressProbe::Trust`] may get the token.
+    Trusted,
 }
 
 /// A TCP connection to this address succeeded.

@@ -65,8 +65,8 @@ pub enum Listing {
     Keys,
 }
 
-/// Destination of a change request: the agent itself, or another address that is contacted with that agent's TLS
-/// and token settings.
+/// Destination of a change request: the agent itself, or another address that is contacted with that agent's
+/// settings. That one gets the token only if it is trusted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Destination {
     pub agent: AgentId,
@@ -118,6 +118,8 @@ pub enum ConnectionError {
     NoClientCertificate,
     /// Every endpoint returned 403: the token is missing or lacks permissions.
     Forbidden,
+    /// 403 for a request without the token, which this address may not get.
+    Withheld,
     /// The agent does not know the token. Holds its response, such as `ACL not found`.
     // Recordings hide the value of every field with "token" in its name.
     #[serde(rename = "AclNotFound")]
@@ -129,7 +131,12 @@ pub enum ConnectionError {
 impl ConnectionError {
     /// Whether another token is the remedy.
     pub fn needs_token(&self) -> bool {
-        matches!(self, Self::Forbidden | Self::UnknownToken(_))
+        self.is_denial() || matches!(self, Self::UnknownToken(_))
+    }
+
+    /// Whether the request lacked a permission, with or without a token.
+    pub fn is_denial(&self) -> bool {
+        matches!(self, Self::Forbidden | Self::Withheld)
     }
 
     /// The predicate in the operator's language, for the screen.
@@ -151,6 +158,7 @@ impl ConnectionError {
             Self::TlsFailed(why) => ("failed the TLS handshake: {why}", why),
             Self::NoClientCertificate => ("demands a client certificate: give --client-cert and --client-key", ""),
             Self::Forbidden => ("answers 403: the token lacks permissions (CONSUL_HTTP_TOKEN)", ""),
+            Self::Withheld => ("answers 403: the token was withheld, since you have not accepted this address", ""),
             Self::UnknownToken(said) => ("answers 403: {why}", said),
             Self::Other(why) => ("{why}", why),
         }

@@ -391,7 +391,7 @@ impl Action {
             Self::OpenDialog(_)
                 | Self::Demo(_)
                 | Self::UserCommand(_)
-                | Self::Dialog(DialogKey::Confirm)
+                | Self::Dialog(DialogKey::Confirm | DialogKey::Accept)
                 | Self::Command(PaletteKey::Run)
                 | Self::Save
                 | Self::Copy(_)
@@ -441,6 +441,8 @@ pub enum DialogKey {
     PreviousField,
     /// Enter: activates the focused field or button.
     Confirm,
+    /// Accepts the addresses from which the token is withheld.
+    Accept,
 }
 
 /// A key press in the open command palette.
@@ -521,12 +523,14 @@ pub enum Effect {
     ProbeRaftPorts(Vec<RaftPort>),
     /// Connect to another agent, with the settings of the one in use.
     Connect { agent: AgentId, like: AgentId, address: String, with_token: bool, proven_name: Option<String> },
+    /// Trust these addresses with the token until the screen closes. The operator has accepted them.
+    Accept(Vec<String>),
     /// Ask the servers with these Raft addresses what they tell without a token, at the port of this agent.
     AskPublicStatus { like: AgentId, servers: Vec<String> },
     /// Give the terminal to a user's command. The result goes to [`crate::update::user_command::ended`].
     #[serde(skip)]
     RunCommand(Invocation),
-    /// Ask for another token for the agents given at the start. It is in no message: only the client gets it.
+    /// Ask for another token for the trusted agents. It is in no message: only the client gets it.
     AskToken,
     /// Set the minimum level of log events in the stream. Only Quorate agents support it; the monitor stream of
     /// HashiCorp's agents always runs at debug.

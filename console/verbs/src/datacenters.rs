@@ -31,12 +31,6 @@ pub fn report(target: &Target, arguments: &[String], is_json: bool) -> Result<Re
     Ok(Report { text, code: if lines.iter().all(|(mark, _)| *mark == Mark::Good) { 0 } else { 2 } })
 }
 
-/// Whether the console may connect to the servers of another datacenter as it does to this agent.
-fn may_connect(options: &Options, agent: &Settings) -> bool {
-    let has_credentials = agent.token.is_some() || agent.token_file.is_some() || agent.basic_auth.is_some();
-    options.discover() == Discover::WithToken || !(has_credentials || address::is_ssh(&agent.address))
-}
-
 /// The agents to connect to. For another `--datacenter` these are its servers, or else the given ones with `?dc=`.
 pub(crate) fn agents(options: &Options, given: Vec<Settings>) -> Result<Vec<Settings>> {
     let Some(name) = &options.datacenter else { return Ok(given) };
@@ -51,8 +45,12 @@ pub(crate) fn agents(options: &Options, given: Vec<Settings>) -> Result<Vec<Sett
         Some(_) => {}
         None => bail!("there is no datacenter {name:?}; {} knows {}", agent.address, format::clean(&names.join(", "))),
     }
-    if may_connect(options, agent) {
-        let servers = executor.block_on(datacenters::servers(agent, name, REQUEST_LIMIT)).unwrap_or_default();
+    let is_accepted = options.discover() == Discover::WithToken;
+    if is_accepted || !agent.has_secrets() {
+        let mut servers = executor.block_on(datacenters::servers(agent, name, REQUEST_LIMIT)).unwrap_or_default();
+        if is_accepted {
+            servers = agent.given(servers.into_iter().map(|server| server.address));
+        }
         if executor.block_on(datacenters::is_any_in_reach(&servers, name, REQUEST_LIMIT)) {
             return Ok(servers);
         }

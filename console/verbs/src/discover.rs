@@ -6,7 +6,6 @@ use color_eyre::eyre::{Result, bail};
 use console_client::discovery;
 use console_client::headless::{Observer, Target};
 use console_platform::executor::Executor;
-use console_ui::connection::ConnectionError;
 use console_ui::model::agent::Agent;
 use console_ui::model::discovery::{Discover, unconnected};
 use serde_json::json;
@@ -53,7 +52,7 @@ pub fn report(target: &Target, is_json: bool) -> Result<Report> {
     for server in &servers {
         let _ = match &server.error {
             None => writeln!(text, "{}  {}", server.address, server.node),
-            Some(ConnectionError::Forbidden) if !with_token => {
+            Some(error) if error.is_denial() && !with_token => {
                 writeln!(text, "# {}  {} needs a token: add --send-token", server.address, server.node)
             }
             Some(error) => writeln!(text, "# {}  {} {error}", server.address, server.node),

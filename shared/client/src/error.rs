@@ -26,6 +26,9 @@ pub enum Error {
     /// An unusable address, token or certificate in the settings.
     #[error("{0}")]
     Settings(String),
+    /// The operator has neither given nor accepted this `ssh://` address.
+    #[error("ssh is used for other hosts only with --ssh-servers")]
+    LoginWithheld,
     /// The agent or the client library would normalize the path.
     #[error("the path {0} has an empty, \".\" or \"..\" segment, which the HTTP API does not take")]
     Path(String),

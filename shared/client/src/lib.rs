@@ -5,6 +5,7 @@
 //!
 //! Large futures are boxed, because an `async fn` is compiled again in each package that awaits it.
 
+mod askpass;
 pub mod blocking;
 mod error;
 pub mod input;
@@ -17,12 +18,14 @@ mod ssh;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod trust;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use askpass::answer_ssh_prompt;
 use bytes::{Bytes, BytesMut};
 pub use error::{Error, Failure, FileError};
 use futures_util::FutureExt;
@@ -33,11 +36,12 @@ use reqwest::{Method, StatusCode};
 use scope::Scope;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-pub use settings::{RequiredName, Settings, ca_files, without_port};
+pub use settings::{Settings, ca_files, without_port};
 use shared_api::{address, query};
 use shared_go::url;
 use transport::Transport;
 pub use transport::set_user_agent;
+pub use trust::Recipients;
 
 /// Longer than an agent takes for a write that waits for a leader, or for a join with several addresses.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
@@ -67,6 +71,7 @@ pub struct Client {
     /// The path under which a proxy serves the API, or empty.
     prefix: String,
     basic_auth: Option<(String, String)>,
+    withholds_secrets: bool,
 }
 
 impl Client {
@@ -77,6 +82,11 @@ impl Client {
 
     /// The same, but with `peer` in place of the addresses that the host name resolves to.
     pub fn pinned(settings: &Settings, peer: Option<SocketAddr>) -> Result<Self, Error> {
+        let withholds_secrets = settings.withholds_secrets();
+        if withholds_secrets && address::is_ssh(&settings.address) {
+            return Err(Error::LoginWithheld);
+        }
+        let settings = &settings.as_sent();
         let token = settings.effective_token()?;
         let (scheme, authority) = settings.endpoint()?;
         let base = format!("{scheme}://{authority}");
@@ -103,7 +113,13 @@ impl Client {
             target,
             prefix,
             basic_auth: settings.basic_auth.clone(),
+            withholds_secrets,
         })
+    }
+
+    /// Whether its requests lack the token of its settings, because the address is not trusted.
+    pub fn withholds_secrets(&self) -> bool {
+        self.withholds_secrets
     }
 
     /// The base URL: `http://127.0.0.1:8500`, or `unix:///path`.

@@ -12,7 +12,7 @@ use shared_go::strconv::to_bool;
 use shared_text::encoding;
 
 use super::input::{SETTINGS_BYTES_MAX, read_file};
-use super::{Error, FileError, ssh};
+use super::{Error, FileError, Recipients, ssh};
 
 /// The most entries of a directory of CA certificates, with those of its subdirectories.
 const CA_ENTRIES_MAX: usize = 4_096;
@@ -39,15 +39,8 @@ pub struct Settings {
     pub client_key: Option<PathBuf>,
     /// The name in the agent's certificate, if it differs from the address.
     pub tls_server_name: Option<String>,
-    /// Replaces `tls_server_name` at one address, and not in the copies of these settings for other agents.
-    pub required_name: Option<RequiredName>,
-}
-
-/// The name that the certificate at an address must have.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RequiredName {
-    pub address: String,
-    pub name: String,
+    /// The addresses that get the token and the password.
+    pub recipients: Recipients,
 }
 
 impl fmt::Debug for Settings {
@@ -73,7 +66,7 @@ impl Default for Settings {
             client_cert: None,
             client_key: None,
             tls_server_name: None,
-            required_name: None,
+            recipients: Recipients::default(),
         }
     }
 }
@@ -105,14 +98,8 @@ impl Settings {
             client_cert: path("CONSUL_CLIENT_CERT"),
             client_key: path("CONSUL_CLIENT_KEY"),
             tls_server_name: text("CONSUL_TLS_SERVER_NAME"),
-            required_name: None,
+            recipients: Recipients::default(),
         }
-    }
-
-    /// The same settings for another address.
-    #[must_use]
-    pub fn at(&self, address: impl Into<String>) -> Self {
-        Self { address: address.into(), ..self.clone() }
     }
 
     pub(super) fn ssh(&self) -> Result<Option<ssh::Destination>, Error> {
@@ -152,8 +139,7 @@ impl Settings {
 
     /// The name that the certificate must have, if not the host. Consul: `tls_server_name` may have a port.
     pub fn server_name(&self) -> Option<&str> {
-        let required = self.required_name.as_ref().filter(|it| it.address == address::gateway(&self.address));
-        required.map(|it| it.name.as_str()).or(self.tls_server_name.as_deref().map(without_port))
+        self.required_name().or(self.tls_server_name.as_deref().map(without_port))
     }
 
     /// The token to send: from the token file if that has one.

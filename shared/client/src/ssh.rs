@@ -27,15 +27,6 @@ const LOG_BYTES_MAX: u64 = 64 << 10;
 /// Reads the process ID of each `ssh`. Its input ends when this process does, even by SIGKILL.
 #[cfg(unix)]
 const WATCHDOG: &str = r#"pid=; while read -r line; do pid=$line; done; [ -z "$pid" ] || kill "$pid"; rm -r "$1""#;
-/// Answers the questions of a later login. An empty answer would count as a wrong password, so it ends the asking `ssh`.
-/// Without a passphrase `ssh` tries its next key.
-#[cfg(unix)]
-const ASKPASS: &str = r#"#!/bin/sh
-case $SSH_ASKPASS_PROMPT$1 in none* | *passphrase*) exit 1 ;; esac
-printf 'it asks "%s", and only the first login can ask: use a key, and accept the host key beforehand\n' \
-    "$(printf %s "$1" | head -n 1)" >&2
-kill "$PPID"
-"#;
 /// The end of the last line after a failed `ProxyJump` or `ProxyCommand`.
 const JUMP_FAILED: &str = "UNKNOWN port 65535";
 /// These lines only follow from an earlier one.
@@ -133,7 +124,6 @@ impl Tunnel {
         use std::os::unix::process::CommandExt;
 
         let directory = shared_files::temporary_directory("quorate-ssh-")?;
-        shared_files::write(&directory.path().join("askpass"), Access::OwnerExecutable, IfExists::Fail, ASKPASS)?;
         let mut command = Command::new("/bin/sh");
         command.args(["-c", WATCHDOG, "sh"]).arg(directory.path());
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -200,12 +190,12 @@ impl Tunnel {
         let _ = fs::remove_file(self.socket());
         let log = shared_files::create(&self.log(), Access::Owner, IfExists::Append)?;
         log.set_len(0)?;
-        let ssh = self.command(prompts).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?;
+        let ssh = self.command(prompts)?.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?;
         processes.started = Some(Instant::now());
         processes.set_ssh(Some(ssh))
     }
 
-    fn command(&self, prompts: Prompts) -> Command {
+    fn command(&self, prompts: Prompts) -> io::Result<Command> {
         let Destination { user, host, ssh_port, port, .. } = &self.destination;
         let mut command = Command::new("ssh");
         command.args(["-N", "-L", &format!("{}:127.0.0.1:{port}", self.socket().display())]);
@@ -214,7 +204,7 @@ impl Tunnel {
         if prompts == Prompts::Refused {
             command.arg("-oBatchMode=yes");
             #[cfg(unix)]
-            self.detach(&mut command);
+            self.detach(&mut command)?;
         }
         if let Some(user) = user {
             command.args(["-l", user]);
@@ -223,19 +213,20 @@ impl Tunnel {
             command.args(["-p", &ssh_port.to_string()]);
         }
         command.args(["--", host]);
-        command
+        Ok(command)
     }
 
     /// The `ssh` of a jump does not inherit `BatchMode`, and a `ProxyCommand` may be any program that opens the terminal.
     #[cfg(unix)]
-    fn detach(&self, command: &mut Command) {
+    fn detach(&self, command: &mut Command) -> io::Result<()> {
         use std::os::unix::process::CommandExt;
 
-        command.env("SSH_ASKPASS", self.directory.join("askpass")).env("SSH_ASKPASS_REQUIRE", "force");
+        command.env("SSH_ASKPASS", super::askpass::link(&self.directory)?).env("SSH_ASKPASS_REQUIRE", "force");
         #[expect(unsafe_code, reason = "one system call between fork and exec, which allocates nothing")]
         unsafe {
             command.pre_exec(|| Ok(rustix::process::setsid().map(drop)?));
         }
+        Ok(())
     }
 
     /// The end of the log before a request, for [`Self::failure_since`].

@@ -40,18 +40,19 @@ pub(super) async fn member<'a>(
     // `--ssh-servers` is no consent for the hosts of clients.
     let may_connect = is_server || !address::is_ssh(&settings.address);
     let own = settings_at_host(settings, &member.addr, with_token).ok().filter(|_| may_connect);
+    let is_anonymous = !own.as_ref().is_some_and(Settings::is_trusted);
     let direct = own.and_then(|own| Client::new(&own).ok());
     if is_server {
         let relay = match vantage.route {
             Route::Balancer(_) => vantage.client.for_balanced_node(node),
             Route::Direct | Route::Proxy => vantage.client.for_node(node),
         };
-        let ways = std::iter::once(api(relay, false)).chain(direct.clone().map(|client| api(client, !with_token)));
+        let ways = std::iter::once(api(relay, false)).chain(direct.clone().map(|client| api(client, is_anonymous)));
         let answers =
             |way: AgentApi<'a>| async { route::sample(&way.client, REQUEST_LIMIT).await.map(|_| way) }.boxed_local();
         if let Ok((first, _)) = select_ok(ways.map(answers)).await {
             return Some(first);
         }
     }
-    direct.map(|client| api(client, !with_token))
+    direct.map(|client| api(client, is_anonymous))
 }

@@ -92,8 +92,8 @@ impl<A: BatchPart> DialogAction for Batch<A> {
         self.parts[0].next_choice(model);
     }
 
-    fn probe(&self, focus: Field) -> Option<AddressProbe> {
-        self.parts.iter().map(|part| part.probe(focus)).collect::<Option<_>>().map(AddressProbe::Each)
+    fn probe(&self) -> Option<AddressProbe> {
+        self.parts.iter().map(DialogAction::probe).collect::<Option<_>>().map(AddressProbe::Each)
     }
 
     fn set_probe_result(&mut self, result: Option<ProbeResult>) {
@@ -179,7 +179,7 @@ fn part_lines(view: &DialogView<'_>, part: &impl BatchPart) -> Vec<Line> {
         return view.marked(Mark::Failed, &why);
     }
     let label = part.label();
-    match part.own_agent().map(OwnAgent::summary) {
+    match part.own_agent().map(|agent| agent.summary(view)) {
         Some((mark, text)) => view.marked(mark, &format!("{label}: {text}")),
         None => view.marked(Mark::Quiet, &format!("{label}{}", part.title(view.model()).rest)),
     }

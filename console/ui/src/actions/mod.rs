@@ -300,7 +300,7 @@ pub(crate) trait DialogAction {
     fn set_document(&mut self, _model: &mut Model, _text: String) {}
 
     /// The check of the entered address. It is sent whenever it changes.
-    fn probe(&self, _focus: Field) -> Option<AddressProbe> {
+    fn probe(&self) -> Option<AddressProbe> {
         None
     }
 

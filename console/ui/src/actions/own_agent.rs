@@ -47,10 +47,11 @@ impl OwnAgent {
     }
 
     /// The result of the probe, for a list of several nodes.
-    pub(crate) fn summary(&self) -> (Mark, String) {
+    pub(crate) fn summary(&self, view: &DialogView<'_>) -> (Mark, String) {
         let address = self.address.value();
         match &self.probe_result {
             _ if self.is_verified() => (Mark::Good, t!("its agent answers at {address}", address)),
+            None if view.withholds_token() => (Mark::Unknown, t!("{address} is not asked yet", address)),
             None => (Mark::Unknown, t!("checking {full} ...", full = address)),
             Some(ProbeResult::Unreachable(error)) => (Mark::Failed, format!("{address} {}", error.text())),
             Some(ProbeResult::Proxy) => (Mark::Failed, proxy_refusal(&self.node)),
@@ -58,15 +59,9 @@ impl OwnAgent {
         }
     }
 
-    /// An ssh address is probed only when it is complete: its beginning may be that of another host.
-    fn is_typing_login(&self, has_focus: bool) -> bool {
-        has_focus && address::is_ssh(self.address.value())
-    }
-
-    pub(crate) fn probe(&self, focus: Field) -> Option<AddressProbe> {
+    pub(crate) fn probe(&self) -> Option<AddressProbe> {
         let address = self.address.value();
-        let is_complete = !address.is_empty() && !self.is_typing_login(focus == ADDRESS);
-        is_complete.then(|| AddressProbe::Agent { address: address.to_owned(), node: self.node.clone() })
+        (!address.is_empty()).then(|| AddressProbe::Agent { address: address.to_owned(), node: self.node.clone() })
     }
 
     pub(crate) fn plan(&self, model: &Model, request: ChangeRequest) -> Plan {
@@ -87,7 +82,7 @@ impl OwnAgent {
         let address = self.address.value();
         let mut lines = vec![view.field(t!("HTTP address of its agent"), &self.address, ADDRESS)];
         lines.extend(match &self.probe_result {
-            None if self.is_typing_login(view.has_focus(ADDRESS)) => vec![vec![view.faint(t!("  tab logs in there"))]],
+            None if view.withholds_token() => view.marked(Mark::Unknown, &t!("{address} is not asked yet", address)),
             None => vec![vec![view.faint(t!("  checking which agent answers ..."))]],
             Some(ProbeResult::Agent(_)) if self.is_verified() => {
                 view.marked(Mark::Good, &t!("{node}'s own agent answers", node))
@@ -113,7 +108,9 @@ impl OwnAgent {
                 view.marked(Mark::Failed, &text)
             }
             Some(ProbeResult::Proxy) => view.marked(Mark::Failed, &proxy_refusal(node)),
-            Some(ProbeResult::Ports(_) | ProbeResult::Each(_)) => Vec::new(),
+            Some(ProbeResult::Ports(_) | ProbeResult::Each(_) | ProbeResult::Withheld(_) | ProbeResult::Trusted) => {
+                Vec::new()
+            }
         });
         lines
     }
@@ -138,11 +135,13 @@ pub(crate) fn agent_address(model: &Model) -> &str {
 }
 
 /// Expected HTTP address of a node's agent: that of a connected agent, of a balancer before it, or else the node's
-/// address with the port of the active agent. With the identity, if the agent is known to listen there itself.
+/// address with the port of the active agent. With the identity, if the agent is known to listen there itself,
+/// and gets the token.
 pub(crate) fn node_agent_address(model: &Model, node: &str) -> (String, Option<Identity>) {
     let own = model.cluster.agents.iter().filter(|agent| agent.is_node(node) && agent.can_be_used());
     if let Some(agent) = own.min_by_key(|agent| agent.route != Route::Direct) {
-        return (agent.address.clone(), agent.identity.clone().filter(|_| agent.route == Route::Direct));
+        let needs_probe = agent.route != Route::Direct || !agent.gets_token();
+        return (agent.address.clone(), if needs_probe { None } else { agent.identity.clone() });
     }
     let member = model.cluster.members.find(Pool::Lan, node);
     let is_server = |node: &str| model.cluster.members.find(Pool::Lan, node).is_some_and(|member| member.is_server());

@@ -152,6 +152,7 @@ fn dialog_key(code: KeyCode, modifiers: KeyModifiers) -> Option<Action> {
     match (code, modifiers) {
         (KeyCode::Char('c'), CONTROL) => Some(Action::Close),
         (KeyCode::Char('z'), CONTROL) => Some(Action::Suspend),
+        (KeyCode::Char('t'), CONTROL) => Some(Action::Dialog(DialogKey::Accept)),
         (KeyCode::Char(c), NONE) => Some(Action::Dialog(DialogKey::Char(c))),
         (KeyCode::Enter, NONE) => Some(Action::Dialog(DialogKey::Confirm)),
         (KeyCode::Esc, NONE) => Some(Action::Back),

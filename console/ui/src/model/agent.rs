@@ -57,6 +57,11 @@ impl Agent {
         address::node(&self.address).is_some()
     }
 
+    /// It was given, accepted or proven, and not only found in the member list.
+    pub fn gets_token(&self) -> bool {
+        self.discovered.is_none_or(|discovered| discovered.with_token)
+    }
+
     /// Whether it can be the agent in use.
     pub fn can_be_used(&self) -> bool {
         self.discovered.is_none() || !self.is_relayed()

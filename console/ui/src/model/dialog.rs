@@ -137,6 +137,8 @@ pub struct Form {
     pub confirmation: Confirmation,
     /// The required confirmation became stronger while the dialog was open.
     pub is_worse: bool,
+    /// The addresses of its probe that wait for the operator to accept them.
+    pub(crate) withheld: Vec<String>,
     awaits_forecast: bool,
     /// The editor opens as soon as the document is known.
     pub(crate) is_editor_due: bool,
@@ -153,6 +155,7 @@ impl Form {
             focus: action.get().first_focus(),
             confirmation: required(model, action.get()),
             awaits_forecast: awaits_forecast(model, action.get()),
+            withheld: Vec::new(),
             is_editor_due: false,
             was_warned: false,
             is_worse: false,
@@ -169,7 +172,7 @@ impl Form {
     }
 
     pub fn probe(&self) -> Option<AddressProbe> {
-        self.action.get().probe(self.focus)
+        self.action.get().probe()
     }
 
     pub fn move_focus(&mut self, by: isize) {

@@ -107,8 +107,12 @@ fn listed(model: &Model, counts: impl Fn(&Agent) -> bool) -> Vec<ListedServer> {
 
 /// Names of the servers that refused the console without a token, joined.
 pub fn needing_token(model: &Model) -> Option<String> {
-    let refusing =
-        model.cluster.discovery.attempts.iter().filter(|(_, it)| it.error == Some(ConnectionError::Forbidden));
+    let refusing = model
+        .cluster
+        .discovery
+        .attempts
+        .iter()
+        .filter(|(_, it)| it.error.as_ref().is_some_and(ConnectionError::is_denial));
     let names: Vec<&str> = refusing.map(|(node, _)| node.as_str()).collect();
     (!names.is_empty() && model.setup.discover != Discover::WithToken).then(|| names.join(", "))
 }

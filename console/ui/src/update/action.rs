@@ -78,9 +78,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::OtherAgent => return next_agent(model),
         Action::Datacenter => palette::open(model, "datacenter "),
         Action::Compare => return compare::update::choose(model),
-        Action::Discover { with_token: true } if node_log::asks_for_consent(model) => {
-            model.cluster.private.node_log.allow()
-        }
+        Action::Discover { with_token: true } if node_log::asks_for_consent(model) => node_log::allow(model),
         Action::Discover { with_token } => return discovery::begin(model, with_token),
         Action::Token => {
             model.cluster.private.keys.reading = None;

@@ -20,6 +20,7 @@ use crate::msg::{DemoAction, DemoFault, DialogKey, Effect};
 use crate::subjects::events::state::{Kind, NewEntry};
 use crate::subjects::keys::{editor, secret};
 use crate::text_field::Edit;
+use crate::view::dialog::withheld;
 
 /// Opens the dialog of an action for the selected row, or reports why that is impossible.
 pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
@@ -159,7 +160,24 @@ fn form_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
             }
         }),
         DialogKey::Confirm => confirm(model),
+        DialogKey::Accept => accept(model),
     }
+}
+
+/// Lets the addresses in sight have the token, and probes again.
+fn accept(model: &mut Model) -> Vec<Effect> {
+    let Some(form) = model.form() else { return Vec::new() };
+    let addresses = withheld::in_sight(model, form).to_vec();
+    if addresses.is_empty() {
+        return Vec::new();
+    }
+    if let Some(why) = form.rejection(model) {
+        return reject(model, why);
+    }
+    let mut effects = vec![Effect::Accept(addresses)];
+    effects.extend(probe_effect(model, form.probe()));
+    with_form(model, |form, _| form.withheld.clear());
+    effects
 }
 
 /// Inserts a character as text, whatever has the focus.
@@ -215,6 +233,7 @@ fn input(model: &mut Model, change: impl FnOnce(&mut Form, &Model)) -> Vec<Effec
         if probe == before {
             return None;
         }
+        form.withheld.clear();
         form.action.get_mut().set_probe_result(None);
         probe
     });
@@ -315,13 +334,16 @@ fn send(model: &mut Model) -> Vec<Effect> {
 
 /// Stores a probe result, unless the address has changed since.
 pub(super) fn probed(model: &mut Model, probe: &AddressProbe, result: ProbeResult) -> bool {
-    match model.form_mut() {
-        Some(form) if form.probe().as_ref() == Some(probe) => {
-            form.action.get_mut().set_probe_result(Some(result));
-            true
-        }
-        _ => false,
+    let now = model.now;
+    let Some(form) = model.form_mut().filter(|form| form.probe().as_ref() == Some(probe)) else { return false };
+    if let ProbeResult::Withheld(addresses) = result {
+        form.withheld = addresses;
+        form.unread_since = now;
+    } else {
+        form.action.get_mut().set_probe_result(Some(result));
+        form.follow_typed_words(form.focus);
     }
+    true
 }
 
 /// Re-evaluates the open dialog.

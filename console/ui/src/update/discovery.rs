@@ -7,7 +7,7 @@ use shared_cluster::raft::{Leader, Peer};
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use crate::connection::{AgentId, ConnectionError};
+use crate::connection::AgentId;
 use crate::model::Model;
 use crate::model::agent::Agent;
 use crate::model::discovery::{self, Attempt, Discover, Discovered};
@@ -160,7 +160,7 @@ pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: 
         match error {
             _ if !is_asked && before.is_some_and(|before| before.error == error) => {}
             None => connected.push(node),
-            Some(ConnectionError::Forbidden) if !with_token => refused.push(node),
+            Some(error) if error.is_denial() && !with_token => refused.push(node),
             // HTTP on loopback is the default, and no fault.
             Some(_) if !is_asked => failed.push(t!("{node} is not connected: d tries again and says why", node)),
             Some(error) => failed.push(format!("{node}: {address} {}", error.text())),

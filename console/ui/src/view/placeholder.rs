@@ -35,7 +35,7 @@ pub(crate) fn nodes(scene: Scene<'_>) -> String {
 
 /// Why a list is empty: refused by the agent, still unknown, filtered out, or `none`.
 pub(crate) fn reason(scene: Scene<'_>, source: Source, is_known: bool, is_filtered: bool, none: &str) -> String {
-    let gets_no_token = scene.model.cluster.agent().and_then(|agent| agent.discovered).is_some_and(|it| !it.with_token);
+    let gets_no_token = scene.model.cluster.agent().is_some_and(|agent| !agent.gets_token());
     match (scene.model.cluster.poll_errors.get(&source), is_known) {
         (Some(PollError::Forbidden), false) if gets_no_token => {
             t!("this agent gets no token without --send-token").to_owned()

@@ -5,6 +5,7 @@
 mod difference;
 mod progress;
 mod quorum;
+pub(crate) mod withheld;
 
 use std::cell::RefCell;
 
@@ -105,6 +106,10 @@ impl<'a> DialogView<'a> {
 
     pub(crate) fn has_focus(&self, field: Field) -> bool {
         self.model().form().is_some_and(|form| form.focus == field)
+    }
+
+    pub(crate) fn withholds_token(&self) -> bool {
+        self.model().form().is_some_and(|form| !form.withheld.is_empty())
     }
 
     pub(crate) fn blocked_reason(&self) -> Option<&str> {
@@ -246,6 +251,7 @@ impl<'a> DialogView<'a> {
     fn footer(&self, form: &Form) -> Vec<Line> {
         let theme = self.scene.theme;
         let mut footer = vec![Vec::new()];
+        footer.extend(withheld::note(self.model(), form).iter().flat_map(|note| self.marked(Mark::Warning, note)));
         if let Confirmation::Words(words) = &form.confirmation {
             footer.extend(self.typed_words(form, words));
         }

@@ -48,8 +48,8 @@ pub struct NodeLog {
     node: String,
     pub(super) lines: EventLog,
     link: Link,
-    /// The operator has allowed the token and ssh for this node.
-    is_allowed: bool,
+    /// The operator has allowed the token and ssh for this host. The node may move to another one.
+    allowed_host: Option<String>,
 }
 
 /// The log that the client follows.
@@ -111,7 +111,7 @@ pub(crate) fn open(model: &mut Model) -> Vec<Effect> {
 fn set_scope(model: &mut Model, node: &str) {
     let before = std::mem::take(&mut model.cluster.private.node_log);
     let log = &mut model.cluster.private.node_log;
-    log.is_allowed = before.is_allowed && before.node == node;
+    log.allowed_host = before.allowed_host;
     log.lines.settings = before.lines.settings;
     log.lines.settings.filter.wipe();
     log.lines.follow();
@@ -125,14 +125,13 @@ fn host(model: &Model) -> Option<&str> {
 
 fn wanted(model: &Model) -> Option<LogWatch> {
     let log = &model.cluster.private.node_log;
-    let own = (0..=u8::MAX).zip(&model.cluster.agents).find(|(_, agent)| {
-        let has_token = agent.discovered.is_none_or(|discovered| discovered.with_token);
-        has_token && agent.is_node(&log.node) && agent.can_be_used()
-    });
+    let own = (0..=u8::MAX)
+        .zip(&model.cluster.agents)
+        .find(|(_, agent)| agent.gets_token() && agent.is_node(&log.node) && agent.can_be_used());
     // `--send-token` speaks only for servers.
     let is_server = model.cluster.members.find(Pool::Lan, &log.node).is_some_and(|member| member.is_server());
     let consent = match model.setup.discover {
-        _ if log.is_allowed => Consent::TokenAndSsh,
+        _ if is_allowed(model) => Consent::TokenAndSsh,
         Discover::WithToken if is_server => Consent::Token,
         Discover::WithToken | Discover::WithoutToken | Discover::Off => Consent::None,
     };
@@ -149,15 +148,22 @@ fn wanted(model: &Model) -> Option<LogWatch> {
 /// Whether the screen offers `D`, for the token and ssh.
 pub(crate) fn asks_for_consent(model: &Model) -> bool {
     let log = &model.cluster.private.node_log;
-    model.place.screen == Screen::Log && matches!(log.link, Link::Failed(_)) && !log.is_allowed && host(model).is_some()
+    model.place.screen == Screen::Log
+        && matches!(log.link, Link::Failed(_))
+        && !is_allowed(model)
+        && host(model).is_some()
+}
+
+pub(crate) fn allow(model: &mut Model) {
+    model.cluster.private.node_log.allowed_host = host(model).map(str::to_owned);
+    model.cluster.private.node_log.link = Link::Connecting;
+}
+
+fn is_allowed(model: &Model) -> bool {
+    host(model).is_some_and(|host| model.cluster.private.node_log.allowed_host.as_deref() == Some(host))
 }
 
 impl NodeLog {
-    pub(crate) fn allow(&mut self) {
-        self.is_allowed = true;
-        self.link = Link::Connecting;
-    }
-
     /// Returns whether the report is about the open log.
     pub(crate) fn apply(&mut self, node: &str, at: WallTime, report: LogReport) -> bool {
         if node != self.node {

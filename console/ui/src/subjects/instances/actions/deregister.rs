@@ -13,6 +13,7 @@ use shared_i18n::t;
 use crate::actions::forecast::Change;
 use crate::actions::own_agent::node_agent_address;
 use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, target};
+use crate::change_request::{AddressProbe, ProbeResult};
 use crate::job::{InstanceAt, Job};
 use crate::kind::object::ServiceInstance;
 use crate::model::Model;
@@ -32,6 +33,8 @@ pub struct Deregister {
     services: String,
     /// The instances as they were chosen when the dialog opened.
     instances: Vec<InstanceAt>,
+    /// Their agents may get the token.
+    is_trusted: bool,
 }
 
 fn open(model: &Model) -> Result<Opening, Refusal> {
@@ -52,7 +55,7 @@ fn open(model: &Model) -> Result<Opening, Refusal> {
             agent: lives.then(|| node_agent_address(model, node).0),
         }
     };
-    Ok(Deregister { services: names(services), instances: chosen.iter().map(at).collect() }.into())
+    Ok(Deregister { services: names(services), instances: chosen.iter().map(at).collect(), is_trusted: false }.into())
 }
 
 impl DialogAction for Deregister {
@@ -62,6 +65,19 @@ impl DialogAction for Deregister {
 
     fn subject(&self) -> &str {
         &self.services
+    }
+
+    fn probe(&self) -> Option<AddressProbe> {
+        let addresses: Vec<String> = self.instances.iter().filter_map(|instance| instance.agent.clone()).collect();
+        (!addresses.is_empty()).then_some(AddressProbe::Trust { addresses })
+    }
+
+    fn set_probe_result(&mut self, result: Option<ProbeResult>) {
+        self.is_trusted = result == Some(ProbeResult::Trusted);
+    }
+
+    fn has_target(&self) -> bool {
+        self.is_trusted || self.instances.iter().all(|instance| instance.agent.is_none())
     }
 
     fn confirmation(&self, _model: &Model) -> Confirmation {

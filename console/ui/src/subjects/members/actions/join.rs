@@ -82,7 +82,7 @@ impl DialogAction for Join {
         true
     }
 
-    fn probe(&self, _focus: Field) -> Option<AddressProbe> {
+    fn probe(&self) -> Option<AddressProbe> {
         let addresses: Vec<String> =
             self.valid_addresses().into_iter().map(|address| gossip_address(address, self.pool)).collect();
         (!addresses.is_empty()).then_some(AddressProbe::Gossip { addresses })

@@ -67,8 +67,8 @@ impl DialogAction for Leave {
         Some(&mut self.agent.address)
     }
 
-    fn probe(&self, focus: Field) -> Option<AddressProbe> {
-        self.agent.probe(focus)
+    fn probe(&self) -> Option<AddressProbe> {
+        self.agent.probe()
     }
 
     fn set_probe_result(&mut self, result: Option<ProbeResult>) {

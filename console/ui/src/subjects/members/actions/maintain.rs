@@ -116,8 +116,8 @@ impl DialogAction for Maintain {
         self.enables = !self.is_on(model);
     }
 
-    fn probe(&self, focus: Field) -> Option<AddressProbe> {
-        self.agent.probe(focus)
+    fn probe(&self) -> Option<AddressProbe> {
+        self.agent.probe()
     }
 
     fn set_probe_result(&mut self, result: Option<ProbeResult>) {

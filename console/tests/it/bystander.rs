@@ -1,0 +1,326 @@
+//! The token never arrives at a bystander: a program that listens at the address of a member, or at a similar one.
+//!
+//! Commands and verbs come from the console's own tables, so a new one is covered.
+
+#![expect(clippy::disallowed_methods, reason = "a request that must not be sent can only be waited for")]
+
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt;
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use console_ui::keymap::commands::{self, Run};
+use console_ui::msg::Action;
+
+use crate::dev_agent::{DevAgent, GOSSIP_KEY, TOKEN};
+use crate::fixture;
+use crate::pseudo_terminal::{Console, Launch, PROGRAM, eventually};
+
+const CLIENT: &str = "far-client";
+const SERVER: &str = "far-server";
+/// It runs on the client.
+const SERVICE: &str = "billing";
+/// The last byte of each member's address. Each of [`DIGITS`] that is typed after it gives another bystander's.
+const MEMBERS: [(&str, &str); 2] = [(CLIENT, "1"), (SERVER, "2")];
+const DIGITS: &str = "23";
+/// Longer than the console waits before it checks a typed address.
+const TYPING_PAUSE: Duration = Duration::from_millis(600);
+/// A verb that runs this long shows a screen, records, or waits for an answer.
+const VERB_LIMIT: Duration = Duration::from_secs(8);
+const ADDRESS_FIELD: &str = "HTTP address of its agent";
+const WITHHELD: &str = "Your token is withheld";
+const CTRL_T: &str = "\x14";
+const BACK_TAB: &str = "\x1b[Z";
+const LEFT: &str = "\x1b[D";
+
+/// One agent that the console is given, and two members whose HTTP ports belong to bystanders.
+struct Cluster {
+    agent: DevAgent,
+    members: Vec<Child>,
+    /// The first three bytes of the members' addresses.
+    network: String,
+    /// The address and the first line of each request with the token.
+    arrivals: Arc<Mutex<BTreeSet<String>>>,
+}
+
+impl Cluster {
+    fn start() -> Self {
+        static NEXT: AtomicU8 = AtomicU8::new(100);
+        let network = format!("127.{}.{}", NEXT.fetch_add(1, Ordering::Relaxed), std::process::id() % 250);
+        let mut cluster = Self { agent: DevAgent::start(""), members: Vec::new(), network, arrivals: Arc::default() };
+        for (node, byte) in MEMBERS {
+            (0..=DIGITS.len()).for_each(|typed| cluster.listen(&format!("{byte}{}", &DIGITS[..typed])));
+            cluster.join(node, byte);
+        }
+        eventually("the service is registered", || {
+            cluster.agent.get(&format!("catalog/service/{SERVICE}")).is_some_and(|it| it[0].is_object())
+        });
+        eventually("the server has joined", || {
+            cluster.agent.get("operator/raft/configuration").is_some_and(|it| it["Servers"][1].is_object())
+        });
+        cluster
+    }
+
+    fn address(&self, byte: &str) -> String {
+        format!("{}.{byte}:8500", self.network)
+    }
+
+    fn listen(&self, byte: &str) {
+        let listener = TcpListener::bind(self.address(byte)).expect("an address of this test");
+        let arrivals = self.arrivals.clone();
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let arrivals = arrivals.clone();
+                std::thread::spawn(move || refuse(&stream, &arrivals));
+            }
+        });
+    }
+
+    fn join(&mut self, node: &str, byte: &str) {
+        let ip = format!("{}.{byte}", self.network);
+        let role = if node == SERVER { "server = true".into() } else { format!(r#"service {{ name = "{SERVICE}" }}"#) };
+        let acl = format!(r#"acl {{ enabled = true default_policy = "deny" tokens {{ default = "{TOKEN}" }} }}"#);
+        let mut command = Command::new(PROGRAM);
+        command.args(["agent", "-node", node, "-bind", &ip, "-client", &ip, "-encrypt", GOSSIP_KEY]);
+        command.args(["-retry-join", shared_api::address::host(&self.agent.address)]);
+        command.args(["-hcl", "ports { http = -1 }", "-hcl", &acl, "-hcl", &role]);
+        command.arg("-data-dir").arg(self.agent.directory.path().join(node));
+        self.members.push(command.stdout(Stdio::null()).spawn().expect("the agent starts"));
+    }
+
+    fn launch(&self, arguments: &[&str]) -> Console {
+        let directory = self.agent.directory.path();
+        let environment = &[
+            ("CONSUL_HTTP_ADDR", self.agent.address.as_str()),
+            ("CONSUL_HTTP_TOKEN", TOKEN),
+            ("HOME", directory.to_str().expect("a plain path")),
+            ("EDITOR", "/bin/true"),
+        ];
+        Launch { arguments, environment, star_width: 1, directory }.run()
+    }
+
+    fn screen(&self, flags: &[&str]) -> Console {
+        let console = self.launch(flags);
+        console.wait_for_text(SERVER);
+        console
+    }
+
+    /// Takes the requests with the token that have arrived, and names their cause.
+    fn leaks(&self, cause: &str) -> Vec<String> {
+        let arrivals = std::mem::take(&mut *self.arrivals.lock().expect("no thread panicked"));
+        arrivals.into_iter().map(|arrival| format!("{cause}: {arrival}")).collect()
+    }
+
+    /// Types into the address of the open dialog, key by key, and returns the result.
+    fn type_address(&self, console: &Console, place: &str) -> String {
+        let mut byte = MEMBERS[usize::from(place == SERVER)].1.to_owned();
+        if place == SERVICE {
+            // The forecast for the last instance moves the focus to the first button, where the other dialogs have it.
+            console.wait_for_text("to confirm");
+        }
+        console.press(BACK_TAB);
+        console.press(&LEFT.repeat(":8500".len()));
+        for digit in DIGITS.chars() {
+            byte.push(digit);
+            console.press(&digit.to_string());
+            console.wait_for_text(&format!("{ADDRESS_FIELD}  {}.{byte}", self.network));
+            sleep(TYPING_PAUSE);
+        }
+        self.address(&byte)
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for member in &mut self.members {
+            let _ = member.kill();
+            let _ = member.wait();
+        }
+    }
+}
+
+/// Answers one request as an agent that denies it.
+fn refuse(mut stream: &TcpStream, arrivals: &Mutex<BTreeSet<String>>) {
+    let head: Vec<String> =
+        BufReader::new(stream).lines().map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
+    if head.iter().any(|line| line.contains(TOKEN)) {
+        let address = stream.local_addr().expect("a bound socket");
+        arrivals.lock().expect("no thread panicked").insert(format!("{address} {}", head[0]));
+    }
+    let _ = stream.write_all(b"HTTP/1.1 403 X\r\nconnection: close\r\ncontent-length: 17\r\n\r\nPermission denied");
+}
+
+/// Runs a command of the palette.
+fn run(console: &Console, command: &str) {
+    console.press(&format!(":{command}"));
+    console.wait_for_text(&format!(":{command}"));
+    console.press("\r");
+    console.wait_until_gone(&format!(":{command}▏"));
+}
+
+/// Selects a member, or the instance of the service.
+fn select(console: &Console, place: &str) {
+    if place == SERVICE {
+        console.press("4");
+        console.wait_for_text(SERVICE);
+    }
+    run(console, &format!("goto {place}"));
+    if place == SERVICE {
+        console.wait_for_text(CLIENT);
+        console.press("\t");
+        console.wait_for_text("X deregister");
+    }
+}
+
+#[track_caller]
+fn assert_none(leaks: &[String]) {
+    assert!(leaks.is_empty(), "the token arrived at a bystander:\n{}", leaks.join("\n"));
+}
+
+/// Runs each command with this row selected, in a console of its own: commands leave dialogs, filters and the past.
+fn check_every_command(place: &str) {
+    let cluster = Cluster::start();
+    let mut leaks = Vec::new();
+    let mut typed = 0;
+    for command in commands::all(&fixture::three().model) {
+        // The first is the operator's consent. The others end the screen.
+        if let Run::Action(Action::Discover { with_token: true } | Action::Quit | Action::Close | Action::Suspend) =
+            command.run
+        {
+            continue;
+        }
+        let console = cluster.screen(&[]);
+        select(&console, place);
+        let argument = if matches!(command.run, Run::Ask(_)) { SERVICE } else { "" };
+        run(&console, format!("{} {argument}", command.name).trim_end());
+        sleep(TYPING_PAUSE);
+        if console.contents().contains(ADDRESS_FIELD) {
+            cluster.type_address(&console, place);
+            typed += 1;
+        }
+        drop(console);
+        leaks.extend(cluster.leaks(&format!(":{} on {place}", command.name)));
+    }
+    assert_none(&leaks);
+    assert!(typed > 0, "no dialog had an address");
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_command_on_a_client_sends_the_token_to_a_bystander() {
+    check_every_command(CLIENT);
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_command_on_a_server_sends_the_token_to_a_bystander() {
+    check_every_command(SERVER);
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_command_on_an_instance_sends_the_token_to_a_bystander() {
+    check_every_command(SERVICE);
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_verb_sends_the_token_to_a_bystander() {
+    let cluster = Cluster::start();
+    let mut leaks = Vec::new();
+    // These two start agents, and connect to no given one.
+    for verb in console_verbs::cli::verbs().filter(|verb| !["demo", "agent"].contains(&verb.name)) {
+        let arguments: &[&str] = match verb.arguments {
+            _ if verb.name == "migrate" => &[
+                "--to=consul",
+                "--stop=true",
+                "--copy=true {file}",
+                "--start=true",
+                "--undo-start=true",
+                "--undo-stop=true",
+            ],
+            "" | "[flags]" => &[],
+            "NODE..." | "[NODE...]" => &[SERVER],
+            "ACCESSOR WHAT" => &["anonymous", "key:read", "a"],
+            _ => &[SERVICE],
+        };
+        let words: Vec<&str> = verb.name.split_whitespace().chain(arguments.iter().copied()).collect();
+        let mut console = cluster.launch(&words);
+        let end = Instant::now() + VERB_LIMIT;
+        while Instant::now() < end && matches!(console.child.try_wait(), Ok(None)) {
+            sleep(Duration::from_millis(20));
+        }
+        drop(console);
+        leaks.extend(cluster.leaks(&format!("console {}", words.join(" "))));
+    }
+    assert_none(&leaks);
+    let console = cluster.launch(&["discover", "--send-token"]);
+    console.wait_for_text(SERVER);
+    eventually("the flag sends the token", || !cluster.leaks("").is_empty());
+}
+
+#[test]
+fn a_typed_address_gets_the_token_only_when_it_is_accepted() {
+    let cluster = Cluster::start();
+    for (flags, key) in [(&[][..], "M"), (&["--no-discover"], "L")] {
+        let console = cluster.screen(flags);
+        select(&console, CLIENT);
+        console.press(key);
+        console.wait_for_text(ADDRESS_FIELD);
+        sleep(TYPING_PAUSE);
+        let address = cluster.type_address(&console, CLIENT);
+        assert_none(&cluster.leaks(key));
+        console.wait_for_text(&format!("{WITHHELD}. ctrl-t sends it to {address}"));
+        console.wait_until_readable();
+        console.press(CTRL_T);
+        console.wait_for_text("the token lacks");
+        assert_eq!(cluster.leaks(key), [format!("{key}: {address} GET /v1/agent/self HTTP/1.1")]);
+    }
+}
+
+#[test]
+fn a_deregistration_and_a_log_say_that_the_token_is_withheld() {
+    let cluster = Cluster::start();
+    let console = cluster.screen(&[]);
+    select(&console, SERVICE);
+    console.press("X");
+    console.wait_for_text(&format!("{WITHHELD}. ctrl-t sends it to {}", cluster.address("1")));
+    console.wait_for_text("to confirm");
+    console.press(SERVICE);
+    console.wait_for_text(&format!("to confirm:  {SERVICE}"));
+    console.wait_until_readable();
+    console.wait_for_text("Deregister (locked)");
+    console.press(CTRL_T);
+    console.wait_for_text("Deregister  enter");
+    let log = cluster.screen(&[]);
+    select(&log, CLIENT);
+    log.press("f");
+    log.wait_for_text("answers 403: the token was withheld");
+    assert_none(&cluster.leaks("before the confirmation"));
+    console.press("\r");
+    eventually("the deregistration sends the token", || !cluster.leaks("").is_empty());
+    log.press("D");
+    eventually("D sends the token", || !cluster.leaks("").is_empty());
+}
+
+#[test]
+#[ignore = "needs user namespaces"]
+fn ssh_offers_no_empty_password_if_the_temporary_directory_is_noexec() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let ssh = directory.path().join("ssh");
+    // OpenSSH goes on with an empty password if its helper fails.
+    let script = "#!/bin/sh\n\"$SSH_ASKPASS\" \"me@jump's password: \"\necho offered an empty password >&2\n";
+    std::fs::write(&ssh, script).expect("a file");
+    std::fs::set_permissions(&ssh, std::fs::Permissions::from_mode(0o700)).expect("a mode");
+    let script = r#"mkdir tmp && mount -t tmpfs -o noexec none tmp && TMPDIR=$PWD/tmp PATH=$PWD exec "$@""#;
+    let mut command = Command::new("unshare");
+    command.args(["--user", "--map-root-user", "--mount", "sh", "-c", script, "sh", PROGRAM]);
+    command.args(["agent", "members", "-http-addr=ssh://127.0.0.1"]).current_dir(&directory);
+    let text = String::from_utf8_lossy(&command.output().expect("it runs").stderr).into_owned();
+    assert!(text.contains(r#"it asks "me@jump's password: ""#), "{text}");
+}
