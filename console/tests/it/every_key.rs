@@ -9,7 +9,7 @@ use shared_cluster::operation::OperationKind;
 use crate::pseudo_terminal::{Console, console};
 
 /// The bytes that a terminal sends for a key. Escape is pressed after each key anyway.
-fn sequence(code: KeyCode, modifiers: KeyModifiers) -> Option<String> {
+pub(crate) fn sequence(code: KeyCode, modifiers: KeyModifiers) -> Option<String> {
     Some(match code {
         KeyCode::Char(c) if modifiers.contains(KeyModifiers::CONTROL) => {
             char::from(c.to_ascii_lowercase() as u8 & 0x1f).to_string()

@@ -136,6 +136,25 @@ fn holder_of_a_lock_and_the_reason_of_its_loss_are_shown() {
 }
 
 #[test]
+fn password_is_hidden_in_every_format_and_in_the_dialog_until_it_is_uncovered() {
+    let mut scenario = store();
+    send_value(&mut scenario, "config/web.json", b"port = 80\nurl = pg://app:hunter2@db", 118);
+    assert_shows(&mut scenario, &["port = 80", "u uncovers it"]);
+    for _ in ["text", "JSON", "hex", "auto"] {
+        scenario.press("t");
+        assert_hides(&mut scenario, &["hunter", "68 75"]);
+    }
+    scenario.press("u");
+    assert_shows(&mut scenario, &["app:hunter2@db"]);
+    scenario.press("u e");
+    edited(&mut scenario, "port = 81\nurl = pg://app:hunter3@db");
+    assert_shows(&mut scenario, &["+ port = 81", "+ hidden"]);
+    assert_hides(&mut scenario, &["hunter"]);
+    scenario.press("u");
+    assert_shows(&mut scenario, &["- url = pg://app:hunter2@db", "+ url = pg://app:hunter3@db"]);
+}
+
+#[test]
 fn edited_value_is_written_only_if_nobody_else_changed_it() {
     let mut scenario = store();
     let effects = scenario.press("e");

@@ -29,6 +29,7 @@ mod inquiries;
 mod key_history;
 mod key_values;
 mod kinds;
+mod leaks;
 mod legibility;
 mod links;
 mod lists;
