@@ -198,10 +198,7 @@ impl Swim {
         out: &mut Output,
     ) -> Result<(), Rejection> {
         self.check_pool(now, members, exchange, liveness, out)?;
-        if let (Exchange::TheirPreflight { is_by_operator: true }, [(sender, _)]) = (exchange, members) {
-            self.add_join_target(sender.address, true);
-        }
-        self.find_join_targets(members, out);
+        self.find_join_targets(members, exchange, out);
         // Consul: the merge delegate checks joins. Other push/pulls are checked member by member.
         let is_join = matches!(exchange, Exchange::OwnJoin | Exchange::TheirJoin);
         let outcome = match &self.admission.policy {

@@ -40,7 +40,9 @@ pub(super) fn classify_request(theirs: &PushPull<'_>) -> Exchange {
 
 impl Swim {
     pub(super) fn start_join(&mut self, join: Join, out: &mut Output) {
-        self.add_join_target(join.to, join.is_by_operator);
+        if !join.is_by_operator {
+            self.add_join_target(join.to);
+        }
         let accepts_any_cluster = !self.is_server() && self.clusters.own.is_none();
         if accepts_any_cluster || join.to == self.config.address {
             return self.send_join(join, out);

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use shared_events::Pool;
 use shared_events::consul_server::{CLUSTER_TAG, JOINS_TAG};
 
+use super::admission::Exchange;
 use super::cluster_choice::largest_cluster;
 use super::codec::{Alive, State};
 use super::strangers::{Cluster, Server};
@@ -21,33 +22,39 @@ const TARGETS_MAX: usize = 1024;
 pub(super) struct JoinTargets {
     /// Each address has the server that the last state listed there, even as failed.
     servers: BTreeMap<SocketAddr, Option<Server>>,
-    /// An operator's join replaces the addresses of the configuration.
+    /// An operator's join that was answered replaces the addresses of the configuration.
     is_by_operator: bool,
 }
 
 impl Swim {
-    pub(super) fn add_join_target(&mut self, address: SocketAddr, is_by_operator: bool) {
-        if !self.is_server_without_state() || address == self.config.address {
+    /// Notes an address of the configuration, or of the members from before a restart.
+    pub(super) fn add_join_target(&mut self, address: SocketAddr) {
+        if !self.is_server_without_state() || address == self.config.address || self.join_targets.is_by_operator {
             return;
         }
-        let targets = &mut self.join_targets;
-        if is_by_operator {
-            *targets = JoinTargets { servers: BTreeMap::new(), is_by_operator };
-        } else if targets.is_by_operator {
-            return;
-        }
-        if targets.servers.len() >= TARGETS_MAX {
+        if self.join_targets.servers.len() >= TARGETS_MAX {
             self.counters.refused += 1;
             return;
         }
-        targets.servers.entry(address).or_default();
+        self.join_targets.servers.entry(address).or_default();
     }
 
-    /// Precedes the exchange of this server's own record, so that no pool gets it without the tag.
-    pub(super) fn find_join_targets(&mut self, members: &[(Alive<'_>, State)], out: &mut Output) {
+    /// Reads a peer's state. Precedes the exchange of this server's own record, so that no pool gets it without the tag.
+    pub(super) fn find_join_targets(&mut self, members: &[(Alive<'_>, State)], exchange: Exchange, out: &mut Output) {
+        if !self.is_server_without_state() {
+            return;
+        }
+        if let Some(peer) = peer_of_operator(members, exchange).filter(|peer| *peer != self.config.address) {
+            self.join_targets = JoinTargets { servers: [(peer, None)].into(), is_by_operator: true };
+        }
+        let living = members.iter().filter(|(_, state)| matches!(state, State::Alive | State::Suspect));
+        let living: Vec<Server> = living.filter_map(|(alive, _)| self.server_of(alive)).collect();
+        let current = largest_cluster(living.iter());
+        // A pool that has moved to other servers still lists the former ones as failed.
+        let is_current = |server: &Server| current.as_ref().is_none_or(|cluster| *cluster == server.cluster);
         for (alive, _) in members {
             if self.join_targets.servers.contains_key(&alive.address) {
-                let server = self.server_of(alive).filter(|server| self.may_join(server));
+                let server = self.server_of(alive).filter(|server| self.may_join(server) && is_current(server));
                 self.join_targets.servers.insert(alive.address, server);
             }
         }
@@ -71,5 +78,14 @@ impl Swim {
     fn is_server_without_state(&self) -> bool {
         let has_no_cluster = self.config.tags.get(CLUSTER_TAG).is_some_and(String::is_empty);
         has_no_cluster && self.config.pool == Pool::Lan
+    }
+}
+
+/// The other side of a join that an operator has asked for, on either side.
+fn peer_of_operator(members: &[(Alive<'_>, State)], exchange: Exchange) -> Option<SocketAddr> {
+    match (exchange, members) {
+        (Exchange::OwnPreflight { to, is_by_operator: true }, _) => Some(to),
+        (Exchange::TheirPreflight { is_by_operator: true }, [(sender, _)]) => Some(sender.address),
+        _ => None,
     }
 }

@@ -216,7 +216,7 @@ fn a_new_server_announces_the_cluster_at_its_join_address_before_it_joins() {
 }
 
 #[test]
-fn a_failed_server_at_a_join_address_counts_until_one_runs_or_an_operator_joins() {
+fn a_failed_server_at_a_join_address_counts_until_another_is_found_or_an_operator_joins() {
     let waiting = || {
         let mut server = Agent::new(NEW);
         server.begin_join(1, false);
@@ -230,7 +230,13 @@ fn a_failed_server_at_a_join_address_counts_until_one_runs_or_an_operator_joins(
     server.accepts(&[(2, OTHER)]);
     assert_eq!(server.target_cluster(), Some("other"));
     let mut server = waiting();
-    server.begin_join(5, true);
+    server.accepts(&[(5, CLIENT), (9, OTHER), (1, &format!("{OURS} failed"))]);
+    assert_eq!(server.target_cluster(), Some(""), "the client has moved on");
+    let mut server = waiting();
+    let preflight = server.begin_join(5, true);
+    assert_eq!(server.target_cluster(), Some("ours"), "the address may be mistyped");
+    let state = server.state(&[(5, CLIENT)]);
+    server.handle(Input::DialAnswered { dial: preflight.id, bytes: &state });
     server.begin_join(1, false);
     server.accepts_list(&[(5, CLIENT), (1, &format!("{OURS} failed"))]);
     assert_eq!(server.target_cluster(), Some(""));
