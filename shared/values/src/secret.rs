@@ -27,11 +27,10 @@ impl Hidden {
     }
 
     fn of_line(line: &str) -> Self {
-        if suggests_secret(line) {
-            // A secret may follow the line that names it, as in PEM or a block of YAML.
-            return if is_whole_secret_field(line) { Self::Lines } else { Self::Whole };
+        if !suggests_secret(line) {
+            return if has_password_in_url(line) || has_password_in_dsn(line) { Self::Lines } else { Self::Nothing };
         }
-        if has_password_in_url(line) { Self::Lines } else { Self::Nothing }
+        if is_whole_secret_field(line) || !may_introduce_secret(line) { Self::Lines } else { Self::Whole }
     }
 
     /// The part that is hidden in this resolved format. The lines of a hex dump are not those of the value.
@@ -58,6 +57,28 @@ fn is_whole_secret_field(line: &str) -> bool {
     suggests_secret(name) && (is_quoted || is_plain)
 }
 
+/// Whether a secret may follow a line that suggests one, as in PEM or a block of YAML. A word such as `private` or `pass`
+/// is common in configurations, so it counts only in the place of a name.
+fn may_introduce_secret(line: &str) -> bool {
+    let is_nested = line.contains(['{', '[']);
+    if is_nested || line.contains("-----BEGIN") || has_secret_part(&words(line)) {
+        return true;
+    }
+    match line.split_once([':', '=']).filter(|(_, value)| !value.starts_with("//")) {
+        Some((name, value)) => {
+            let is_compound_name = !value.trim().contains(' ') && words(value).len() > 1;
+            suggests_secret(name) || (is_compound_name && suggests_secret(value))
+        }
+        None => line.split_whitespace().next_back().is_some_and(suggests_secret),
+    }
+}
+
+/// Go's MySQL driver has no scheme: `user:password@tcp(host)/database`.
+fn has_password_in_dsn(line: &str) -> bool {
+    let mut logins = ["@tcp(", "@unix("].into_iter().filter_map(|network| Some(line.split_once(network)?.0));
+    logins.any(|before| before.rsplit([' ', '"']).next().is_some_and(|login| login.contains(':')))
+}
+
 fn has_password_in_url(line: &str) -> bool {
     // Some encoders of JSON escape slashes.
     let line = line.replace("\\/", "/");
@@ -72,9 +93,13 @@ fn has_password_in_url(line: &str) -> bool {
 /// Whether the name of a key, one of its folders, or a line of a value suggests a secret.
 fn suggests_secret(key: &str) -> bool {
     let words = words(key);
-    let joined = words.concat();
     let is_telling = |word: &String| WORDS.contains(&word.as_str()) || ENDINGS.iter().any(|end| word.ends_with(end));
-    PARTS.iter().any(|part| joined.contains(part)) || words.iter().any(is_telling) || key.split('/').any(names_a_key)
+    has_secret_part(&words) || words.iter().any(is_telling) || key.split('/').any(names_a_key)
+}
+
+fn has_secret_part(words: &[String]) -> bool {
+    let joined = words.concat();
+    PARTS.iter().any(|part| joined.contains(part))
 }
 
 /// Matches `api_key` and `tls.key`. The word alone is too common in a key-value store.
@@ -109,6 +134,10 @@ mod tests {
             "password: |\n  x",
             "\"secrets\": {\n\"db\": \"x\"}",
             "- name: DB_PASSWORD\n  value: x",
+            "- name: API_KEY\n  value: x",
+            "api_key = <<EOT\nx",
+            "<token>\nx",
+            r#"{"a": 1, "token": {"b": "x"}}"#,
             "-----BEGIN PRIVATE KEY-----\nx",
             r#"{"host": "db", "password": "x"}"#,
         ] {
@@ -124,6 +153,10 @@ mod tests {
             "API_KEY=x",
             "postgres://app:x@db/shop",
             "redis://:x@db",
+            "db: app:x@tcp(db:3306)/shop",
+            "subnet: private",
+            "proxy_pass http://web;",
+            "# the partition key",
             "amqp://app:x/y+z@db/shop",
             r#""url": "postgres:\/\/app:x@db""#,
         ] {
@@ -131,7 +164,9 @@ mod tests {
             assert!(hidden.includes(line) && !hidden.includes("host = db"), "{line}");
             assert_eq!(hidden.in_format(ValueFormat::Hex), Hidden::Whole);
         }
-        for value in ["", "http://db:5432/a@b", "ssh://git@host:22/a", "https://host/@me:x"] {
+        for value in
+            ["", "db: app@tcp(db:3306)/shop", "http://db:5432/a@b", "ssh://git@host:22/a", "https://host/@me:x"]
+        {
             assert_eq!(Hidden::of("app/settings", value.as_bytes()), Hidden::Nothing, "{value}");
         }
     }
