@@ -177,10 +177,8 @@ impl Client {
 
     /// Uses this token for the trusted agents, and connects to them again. `named` is the agent in the prompt.
     pub fn authenticate(&mut self, token: &Secret, named: AgentId) -> Result<(), shared_client::Error> {
-        // With `--datacenter` and no token, the first agents are servers that the operator has not given.
-        if usize::from(named.0) < self.configured
-            && let Some(agent) = self.agents_starting_with(named).first()
-        {
+        // The prompt has shown this address, which the operator may not have given.
+        if let Some(agent) = self.agents_starting_with(named).first() {
             self.requests.accept(&agent.address);
         }
         for (at, settings) in self.requests.authenticate(token) {

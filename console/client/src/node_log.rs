@@ -66,7 +66,7 @@ impl Follower {
             let address = address::with_node(&self.agent.address, &self.watch.node);
             match through {
                 Ok(client) => failures.push((address, self.follow(&client).await)),
-                Err(error @ ConnectionError::Forbidden) => failures.push((address, error)),
+                Err(error) if error.is_denial() => failures.push((address, error)),
                 // Most nodes are not reached this way.
                 Err(_) => {}
             }
@@ -88,7 +88,7 @@ impl Follower {
         let named = Client::new(&gateway).map_err(|error| classify(&error))?.for_node(&self.watch.node);
         match route::sample(&named, REQUEST_TIMEOUT).await {
             Ok(sample) => self.check(&sample.identity).map(|()| named),
-            Err(ConnectionError::Forbidden) => Err(ConnectionError::Forbidden),
+            Err(error) if error.is_denial() => Err(error),
             Err(_) => self.connect(&gateway).await,
         }
     }

@@ -202,7 +202,7 @@ pub const FLAGS: &[Flag] = &[
         Ok(())
     })
     .only(&["demo"]),
-    switch("send-token", "also send the token to the servers that the member list names", sets!(send_token)),
+    switch("send-token", "also send the token to the agents that the member list names", sets!(send_token)),
     switch("ssh-servers", "with ssh://, log in to the other servers too, and send them the token", sets!(ssh_servers)),
     switch("no-discover", "connect to the given addresses only, not to the other servers", sets!(no_discover)),
     flag("color", "WHEN", "auto, always, never, 16 or 256  [auto]", |options, value| {

@@ -109,12 +109,13 @@ fn directory_builder(access: Access) -> DirBuilder {
     builder
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use super::*;
 
     fn mode(path: &Path) -> u32 {
-        fs::symlink_metadata(path).unwrap().permissions().mode() & 0o777
+        fs::symlink_metadata(path).expect("a file").permissions().mode() & 0o777
     }
 
     #[test]
