@@ -5,6 +5,7 @@ A scene leaves the cluster healthy, so each can be drawn alone.
 
 import json
 import signal
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -76,6 +77,10 @@ def drain(cluster: Cluster) -> str:
         terminal.press("2")
         terminal.run("goto web-1")
         terminal.press("M")
+        terminal.shows("Your token is withheld")
+        # The key counts only once the note has been in sight for a moment.
+        time.sleep(1)
+        terminal.press("C-t")
         return terminal.picture("payments-api loses its last healthy instance", "own agent answers", "to confirm")
 
 
