@@ -295,17 +295,23 @@ fn a_deregistration_and_a_log_say_that_the_token_is_withheld() {
     console.wait_for_text(&format!("to confirm:  {SERVICE}"));
     console.wait_until_readable();
     console.wait_for_text("Deregister (locked)");
-    console.press(CTRL_T);
-    console.wait_for_text("Deregister  enter");
     let log = cluster.screen(&[]);
     select(&log, CLIENT);
     log.press("f");
     log.wait_for_text("answers 403: the token was withheld");
-    assert_none(&cluster.leaks("before the confirmation"));
+    assert_none(&cluster.leaks("before the acceptance"));
+    console.wait_until_readable();
+    console.press(CTRL_T);
+    console.wait_for_text("Deregister  enter");
+    console.wait_until_readable();
     console.press("\r");
-    eventually("the deregistration sends the token", || !cluster.leaks("").is_empty());
+    // The accepted address also gets the token with the reads of the node's check policies.
+    let has_arrived = |path: &str| cluster.leaks("").iter().any(|arrival| arrival.contains(path));
+    eventually("the deregistration sends the token", || has_arrived("GET /v1/agent/self"));
+    drop(console);
+    cluster.leaks("the first console");
     log.press("D");
-    eventually("D sends the token", || !cluster.leaks("").is_empty());
+    eventually("D sends the token", || has_arrived("GET /v1/agent/self"));
 }
 
 #[test]
