@@ -1,6 +1,7 @@
 //! Runs `console demo` in a pseudo-terminal: nodes that are killed, paused, restarted and isolated, an election, a
 //! leadership transfer, services, and recovery without a quorum.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use rustix::process::Signal;
@@ -305,5 +306,7 @@ fn agents_with(path: &Path) -> usize {
     let entries = std::fs::read_dir("/proc").expect("a list of processes").flatten();
     let lines = entries.filter_map(|entry| std::fs::read(entry.path().join("cmdline")).ok());
     let lines = lines.map(|line| String::from_utf8_lossy(&line).into_owned());
-    lines.filter(|line| line.contains(&path) && line.contains("\0agent\0")).count()
+    // The child that runs a script check has its agent's arguments until it executes the script.
+    let agents: BTreeSet<String> = lines.filter(|line| line.contains(&path) && line.contains("\0agent\0")).collect();
+    agents.len()
 }
