@@ -19,7 +19,8 @@ DRAWN = [draw(seed, 150) for seed in range(100)]
 
 def record(text: str, seconds: float | None = 1, voters: str = "s1 s2 s3", **more: Any) -> Record:
     steps = parse(text)
-    return Record(steps, [Checkpoint({"clients": seconds}, len(steps), [voters.split()])], **more)
+    configurations = [it.split() for it in voters.split(";")]
+    return Record(steps, [Checkpoint({"clients": seconds}, len(steps), configurations)], **more)
 
 
 def verdicts(ours: Record, theirs: Record | None = None, must_recover: bool = False) -> list[str]:
@@ -95,6 +96,7 @@ class Judging(unittest.TestCase):
         one = f"{THREE}; stop s2; kill s1; wipe s1; start s1 s2; await"
         self.assertEqual(verdicts(record(one, None, "s1 s3", said=advice), record(one)), ["wiped voters do not vote"])
         self.assertEqual(verdicts(record(one, None, said=advice), record(one)), ["slow"])
+        self.assertEqual(verdicts(record(one, None, "s1 s3; s1", said=advice), record(one)), ["slow"])
         self.assertEqual(verdicts(record(RESTART, None, said=advice), record(RESTART)), ["slow"])
 
     def test_only_the_copy_may_stop_and_it_may_not_crash(self) -> None:

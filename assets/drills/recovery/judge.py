@@ -89,7 +89,10 @@ def has_too_few_voters_with_state(steps: Steps, finding: Finding) -> bool:
     """A server that has left, or that autopilot has removed, returns with its state but without its vote."""
     needs_quorum = finding.subject != "stale"
     agents = after(steps[:-1]).agents
-    return needs_quorum and any(needs_wiped_server([agents[it] for it in hosts]) for hosts in finding.configurations)
+    groups = [[agents[it] for it in hosts] for hosts in finding.configurations if hosts]
+    # Wiped servers that have formed a cluster of their own do vote.
+    has_empty_cluster = any(not any(it.has_state for it in voters) for voters in groups)
+    return needs_quorum and not has_empty_cluster and any(map(needs_wiped_server, groups))
 
 
 def has_former_server_running(steps: Steps, _finding: Finding) -> bool:
