@@ -17,7 +17,7 @@ use crate::agent_session::AgentSession;
 use crate::backoff::{self, Backoff};
 use crate::detect::{self, DetectedAgent};
 use crate::event_stream::{self, StreamPosition};
-use crate::request_error::attribute;
+use crate::request_error::explain_denial;
 use crate::vantage::Vantage;
 use crate::{observer, past_events, poll};
 
@@ -107,7 +107,7 @@ impl Connector {
                 Ok(()) => observer::follow(&self.session, &mut self.elections_position).await,
                 Err(error) => error,
             };
-            let error = attribute(&client, error);
+            let error = explain_denial(&client, error);
             if clock::now().micros_since(begun) > STABLE_US {
                 backoff.succeeded();
             }
@@ -193,7 +193,7 @@ impl Connector {
     /// Reports the lost connection and waits until the next attempt is due.
     async fn wait_to_reconnect(&mut self, reason: ConnectionError) {
         let id = self.session.agent();
-        let reason = attribute(&self.http.borrow(), reason);
+        let reason = explain_denial(&self.http.borrow(), reason);
         self.session.clear_refresh();
         self.active_agent.failed(id);
         let pause = self.backoff.failed(&mut self.rng, longest_pause(&self.session, &reason));

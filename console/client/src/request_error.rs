@@ -69,7 +69,7 @@ pub fn classify(error: &Error) -> ConnectionError {
 }
 
 /// Keeps a 403 from being blamed on a token that this client has not sent.
-pub(crate) fn attribute(client: &Client, error: ConnectionError) -> ConnectionError {
+pub(crate) fn explain_denial(client: &Client, error: ConnectionError) -> ConnectionError {
     match error {
         ConnectionError::Forbidden if client.withholds_secrets() => ConnectionError::Withheld,
         error => error,

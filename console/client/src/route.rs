@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use crate::agent_self::parse_identity;
 use crate::agent_session::REQUEST_TIMEOUT;
 use crate::detect::is_temporary;
-use crate::request_error::{attribute, classify};
+use crate::request_error::{classify, explain_denial};
 
 /// New connections that test an address for a balancer. Later polls find one that they miss.
 const SAMPLES: usize = 6;
@@ -43,7 +43,7 @@ pub struct Sample {
 pub fn sample(client: &Client, limit: Duration) -> BoxFuture<'_, Result<Sample, ConnectionError>> {
     async move {
         let answer = client.get("/v1/agent/self").within(limit).send().await;
-        let answer = answer.map_err(|error| attribute(client, classify(&error)))?;
+        let answer = answer.map_err(|error| explain_denial(client, classify(&error)))?;
         // With `HTTP_PROXY`, the connection ends at a proxy that goes where the URL says.
         let literal = address::host(client.address()).parse().ok().map(|ip| SocketAddr::new(ip, client.port()));
         let peer = literal.or(answer.peer_address()).filter(|_| !address::is_ssh(client.address()));

@@ -61,6 +61,7 @@ impl Swim {
         self.announce_target_cluster(out);
     }
 
+    /// Living servers at the join addresses count before failed ones. An empty tag withdraws an earlier one.
     pub(super) fn announce_target_cluster(&mut self, out: &mut Output) {
         if !self.is_server_without_state() {
             return;

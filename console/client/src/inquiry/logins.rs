@@ -47,7 +47,8 @@ pub(super) fn identities(rule: &BindingRule, permission: &Permission) -> Vec<Gra
     }
 }
 
-/// Only two names have a rule of their own for the permission. The last grant stands for all others.
+/// An identity can have a rule for the permission's name only if it has that name, or is the service of that sidecar.
+/// One more grant, with a sample name, stands for all other identities that the pattern can bind.
 fn instances(identity: Identity<'_>, pattern: &str, permission: &Permission) -> Vec<Grant> {
     let special = match permission {
         Permission::Named(_, name, _) => [Some(name.as_str()), name.strip_suffix(SIDECAR_SUFFIX)],

@@ -48,7 +48,8 @@ fn set_state(model: &mut Model, state: TaskState) {
 }
 
 fn step(model: &mut Model, mark: Mark, text: String) {
-    let (at, Some(run)) = (model.now, &mut model.cluster.private.task) else { return };
+    let at = model.now;
+    let Some(run) = &mut model.cluster.private.task else { return };
     let level = if matches!(mark, Mark::Failed | Mark::Warning) { Level::Warn } else { Level::Info };
     if actions::definition(OperationKind::Task(run.task)).logs_steps {
         model.cluster.event_log.push(NewEntry {

@@ -110,7 +110,8 @@ pub(crate) fn diff(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let diff = &model.cluster.private.keys.diff;
     let name = if diff.comparison.name.is_empty() { t!("Value") } else { &diff.comparison.name };
     let title = vec![piece(name, theme.part(Part::Strong))];
-    let version = model.cluster.private.keys.history.selected().filter(|_| model.place.screen == Screen::KeyHistory);
+    let shows_history = model.place.screen == Screen::KeyHistory;
+    let version = if shows_history { model.cluster.private.keys.history.selected() } else { None };
     let time = version.and_then(|version| version.time);
     let note = time.into_iter().map(|at| piece(date_and_time(model, at), theme.part(Part::Faint))).collect();
     let page = usize::from(area.height.saturating_sub(2));
