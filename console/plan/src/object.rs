@@ -1,0 +1,69 @@
+//! The objects that plans change: their names, contents and stored versions.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use bytes::Bytes;
+
+/// The objects that exist, as far as they were read.
+pub type State = BTreeMap<Name, Stored>;
+
+/// An object may refer to those of earlier kinds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Kind {
+    Key,
+    Policy,
+    Role,
+    BindingRule,
+    PreparedQuery,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Name {
+    pub kind: Kind,
+    /// Unique within the kind.
+    pub text: String,
+}
+
+/// Its `Debug` shows no content, which may be a secret.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Content {
+    /// The value of a key.
+    Value { bytes: Bytes, flags: u64 },
+    /// An object of any other kind, without the fields that the servers assign. Equal documents need no step.
+    Document(serde_json::Value),
+}
+
+/// A version of an object in the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stored {
+    pub content: Content,
+    /// The `ModifyIndex`.
+    pub index: u64,
+    /// The ID by which the API addresses the object. Empty for a key.
+    pub id: String,
+    /// A session holds the key.
+    pub is_locked: bool,
+}
+
+impl Name {
+    pub fn key(text: impl Into<String>) -> Self {
+        Self { kind: Kind::Key, text: text.into() }
+    }
+}
+
+impl Stored {
+    /// A version without ID and lock.
+    pub fn new(content: Content, index: u64) -> Self {
+        Self { content, index, id: String::new(), is_locked: false }
+    }
+}
+
+impl fmt::Debug for Content {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Value { bytes, flags } => write!(f, "<{} bytes, flags {flags}>", bytes.len()),
+            Self::Document(_) => f.write_str("<document>"),
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! The effect of a plan, for those who confirm it.
+
+use crate::object::Name;
+use crate::{Action, Plan, Step};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Summary<'a> {
+    pub created: usize,
+    pub changed: usize,
+    pub deleted: usize,
+    /// The keys to change or delete that a session holds.
+    pub locked: Vec<&'a Name>,
+    /// All steps. Those that lose content come first: deletions, then changes.
+    pub rows: Vec<&'a Step>,
+}
+
+impl Plan {
+    pub fn summary(&self) -> Summary<'_> {
+        let count = |action| self.steps.iter().filter(|step| step.action() == action).count();
+        let locked = self.steps.iter().filter(|step| step.before.as_ref().is_some_and(|stored| stored.is_locked));
+        let mut rows: Vec<&Step> = self.steps.iter().collect();
+        rows.sort_by_key(|step| step.action());
+        Summary {
+            created: count(Action::Create),
+            changed: count(Action::Change),
+            deleted: count(Action::Delete),
+            locked: locked.map(|step| &step.name).collect(),
+            rows,
+        }
+    }
+}

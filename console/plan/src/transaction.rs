@@ -1,0 +1,61 @@
+//! Splits steps into transactions that fit the limits of an agent.
+
+use crate::object::{Content, Kind};
+use crate::{Step, groups};
+
+/// The JSON of an operation without its key and value, with the largest index and flags.
+const OPERATION_BYTES: usize = 112;
+/// The longest escape of a byte in a JSON string: `\u001f`.
+const ESCAPE_BYTES: usize = 6;
+
+/// The size of a transaction, or the largest one that an agent accepts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Size {
+    pub operations: usize,
+    /// An upper bound for the body of the request.
+    pub bytes: usize,
+}
+
+impl Size {
+    pub fn of(steps: &[Step]) -> Self {
+        steps.iter().map(Self::of_step).fold(Self::default(), Self::plus)
+    }
+
+    /// Consul: `delete-cas` succeeds for a key that is gone, so a deletion takes a `check-index` too.
+    fn of_step(step: &Step) -> Self {
+        let is_escaped = |byte: &u8| *byte < b' ' || matches!(byte, b'"' | b'\\');
+        let escapes = step.name.text.bytes().filter(is_escaped).count();
+        let operation = OPERATION_BYTES + step.name.text.len() + escapes * ESCAPE_BYTES;
+        match &step.after {
+            None => Self { operations: 2, bytes: 2 * operation },
+            Some(Content::Value { bytes, .. }) => {
+                Self { operations: 1, bytes: operation + bytes.len().div_ceil(3) * 4 }
+            }
+            Some(Content::Document(_)) => Self { operations: 1, bytes: operation },
+        }
+    }
+
+    fn plus(self, other: Self) -> Self {
+        Self { operations: self.operations + other.operations, bytes: self.bytes + other.bytes }
+    }
+
+    fn fits(self, limit: Self) -> bool {
+        self.operations <= limit.operations && self.bytes <= limit.bytes
+    }
+}
+
+/// The first transaction of `steps`: as many whole groups of keys as fit.
+///
+/// Returns a single step if the first group is too large, or concerns no key: only keys have transactions.
+pub fn first(steps: &[Step], limit: Size) -> &[Step] {
+    let mut size = Size::default();
+    let mut count = 0;
+    for group in groups(steps) {
+        size = size.plus(Size::of(group));
+        if !size.fits(limit) || group.iter().any(|step| step.name.kind != Kind::Key) {
+            break;
+        }
+        count += group.len();
+    }
+    &steps[..count.max(1).min(steps.len())]
+}
