@@ -1,5 +1,6 @@
 //! Operations on members: the confirmation dialog, the request, and how its result is followed.
 
+use console_ui::actions::Confirmation;
 use console_ui::change_request::{AddressProbe, OpenPort, ProbeResult, Response};
 use console_ui::connection::{AgentId, ConnectionError, ConnectionState, Destination, Identity};
 use console_ui::msg::{Action, DialogKey, Effect, Msg};
@@ -9,7 +10,6 @@ use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use serde_json::json;
 use shared_cluster::change_request::ChangeRequest;
-use shared_cluster::operation::Confirmation;
 use shared_events::*;
 
 use crate::fixture::{self, AGENT, IDS, Scenario, member, peers, t};

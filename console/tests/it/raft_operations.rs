@@ -1,5 +1,6 @@
 //! Operations on Raft: leadership transfer, removal of a peer and recovery; and leaders without a quorum.
 
+use console_ui::actions::Confirmation;
 use console_ui::change_request::Response;
 use console_ui::connection::{AgentId, Destination};
 use console_ui::keymap::{self, Group, TABLE};
@@ -7,7 +8,6 @@ use console_ui::msg::{Action, DialogKey, Effect, Msg};
 use console_ui::update::update;
 use crossterm::event::KeyEvent;
 use shared_cluster::change_request::ChangeRequest;
-use shared_cluster::operation::Confirmation;
 use shared_cluster::timeline::Phase;
 use shared_events::*;
 

@@ -7,13 +7,13 @@
 
 use std::time::{Duration, Instant};
 
+use console_ui::actions::Confirmation;
 use console_ui::keymap;
 use console_ui::msg::{Effect, Msg};
 use console_ui::update::update;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use shared_cluster::operation::Confirmation;
 
 use crate::fixture::{self, Scenario, t};
 
@@ -61,7 +61,7 @@ fn is_confirmed(scenario: &Scenario) -> bool {
     let dialog = scenario.model.form();
     dialog.is_some_and(|dialog| match &dialog.confirmation {
         Confirmation::Words(words) => dialog.typed_confirmation.value() == words,
-        Confirmation::Enter | Confirmation::Yes => true,
+        Confirmation::Key => true,
     })
 }
 

@@ -76,6 +76,21 @@ impl Task {
 }
 
 impl OperationKind {
+    /// Whether it removes nothing, so that a press on its button is consent enough.
+    pub fn is_harmless(self) -> bool {
+        matches!(
+            self,
+            Self::Join
+                | Self::Transfer
+                | Self::Maintain
+                | Self::CreateKey
+                | Self::WriteKey
+                | Self::Task(
+                    Task::Snapshot | Task::CopyKeys | Task::ExportKeys | Task::ExplainToken | Task::Datacenters
+                )
+        )
+    }
+
     /// Whether the operation makes sense for a member with this status.
     pub fn applies_to(self, status: MemberStatus) -> bool {
         match self {
@@ -115,19 +130,15 @@ pub struct Target<'a> {
 impl Confirmation {
     /// The confirmation that an operation needs.
     pub fn required(kind: OperationKind, target: Target<'_>) -> Self {
-        match kind {
-            OperationKind::Join
-            | OperationKind::Transfer
-            | OperationKind::Maintain
-            | OperationKind::CreateKey
-            | OperationKind::WriteKey
-            | OperationKind::Task(
-                Task::Snapshot | Task::CopyKeys | Task::ExportKeys | Task::ExplainToken | Task::Datacenters,
-            ) => {
-                return Self::Enter;
-            }
-            OperationKind::DeleteKey | OperationKind::Task(_) => return Self::Yes,
-            OperationKind::Leave | OperationKind::ForceLeave | OperationKind::Prune | OperationKind::RemovePeer => {}
+        if kind.is_harmless() {
+            return Self::Enter;
+        }
+        let removes_member = matches!(
+            kind,
+            OperationKind::Leave | OperationKind::ForceLeave | OperationKind::Prune | OperationKind::RemovePeer
+        );
+        if !removes_member {
+            return Self::Yes;
         }
         let is_server = kind == OperationKind::RemovePeer || target.impact.is_some() || target.is_server;
         // Without a leader, the configuration cannot change and the gossip change cannot be undone.
@@ -140,16 +151,6 @@ impl Confirmation {
             Self::Yes
         }
     }
-
-    /// Place in the order of strength.
-    pub fn level(&self) -> u8 {
-        match self {
-            Self::Enter => 1,
-            Self::Yes => 2,
-            Self::Words(words) if words != LOSE_QUORUM => 3,
-            Self::Words(_) => 4,
-        }
-    }
 }
 
 #[cfg(test)]
@@ -158,25 +159,27 @@ mod tests {
     use crate::quorum::Quorum;
 
     #[track_caller]
-    fn check(kind: OperationKind, is_server: bool, is_lost: Option<bool>, has_leader: bool, expected: u8) {
+    fn check(kind: OperationKind, is_server: bool, is_lost: Option<bool>, has_leader: bool, expected: &Confirmation) {
         let quorum = Quorum { voters: 3, up: 3, ..Quorum::default() };
         let impact =
             |is_lost| QuorumImpact { now: quorum, after: quorum, later: None, is_lost, is_hidden: false, leads: false };
         let impact = is_lost.map(impact);
         let target = Target { name: "srv-1", is_server, impact: impact.as_ref(), has_leader };
-        assert_eq!(Confirmation::required(kind, target).level(), expected, "{kind:?}");
+        assert_eq!(Confirmation::required(kind, target), *expected, "{kind:?}");
     }
 
     #[test]
     fn the_confirmation_grows_with_the_damage() {
-        check(OperationKind::Join, false, None, true, 1);
-        check(OperationKind::Transfer, true, None, true, 1);
-        check(OperationKind::DeleteKey, false, None, false, 2);
-        check(OperationKind::ForceLeave, false, None, true, 2);
-        check(OperationKind::ForceLeave, true, None, true, 3);
-        check(OperationKind::Leave, true, Some(false), true, 3);
-        check(OperationKind::RemovePeer, false, None, true, 3);
-        check(OperationKind::Leave, true, Some(true), true, 4);
-        check(OperationKind::Leave, true, Some(false), false, 4);
+        let name = Confirmation::Words("srv-1".to_owned());
+        let lose_quorum = Confirmation::Words(LOSE_QUORUM.to_owned());
+        check(OperationKind::Join, false, None, true, &Confirmation::Enter);
+        check(OperationKind::Transfer, true, None, true, &Confirmation::Enter);
+        check(OperationKind::DeleteKey, false, None, false, &Confirmation::Yes);
+        check(OperationKind::ForceLeave, false, None, true, &Confirmation::Yes);
+        check(OperationKind::ForceLeave, true, None, true, &name);
+        check(OperationKind::Leave, true, Some(false), true, &name);
+        check(OperationKind::RemovePeer, false, None, true, &name);
+        check(OperationKind::Leave, true, Some(true), true, &lose_quorum);
+        check(OperationKind::Leave, true, Some(false), false, &lose_quorum);
     }
 }

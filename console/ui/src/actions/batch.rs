@@ -3,12 +3,12 @@
 use shared_cluster::diagnosis::names;
 use shared_cluster::impact::{self, QuorumImpact};
 use shared_cluster::mark::Mark;
-use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind};
+use shared_cluster::operation::{LOSE_QUORUM, OperationKind};
 use shared_i18n::t;
 
 use super::forecast::Change;
 use super::own_agent::{ADDRESS, OwnAgent};
-use super::{AnyAction, DialogAction, Opening, Plan, Refusal, Title};
+use super::{AnyAction, DialogAction, Opening, Plan, Refusal, Stakes, Title};
 use crate::change_request::{AddressProbe, ProbeResult};
 use crate::model::Model;
 use crate::model::dialog::Field;
@@ -22,6 +22,11 @@ pub(crate) const PARTS_MAX: usize = 32;
 pub(crate) trait BatchPart: DialogAction + Clone + Into<AnyAction> {
     /// The agent that must receive its request, unless any will do.
     fn own_agent(&self) -> Option<&OwnAgent> {
+        None
+    }
+
+    /// The effect on the quorum, if it removes a server.
+    fn impact(&self, _model: &Model) -> Option<QuorumImpact> {
         None
     }
 
@@ -111,12 +116,6 @@ impl<A: BatchPart> DialogAction for Batch<A> {
         self.parts.iter().find_map(|part| part.blocked_reason(model))
     }
 
-    fn impact(&self, model: &Model) -> Option<QuorumImpact> {
-        let servers = self.parts.iter().filter(|part| part.impact(model).is_some());
-        let servers: Vec<String> = servers.map(|part| part.subject().to_owned()).collect();
-        impact::leaving_all(&model.cluster.servers, &servers, self.kind() != OperationKind::Leave)
-    }
-
     fn change(&self, model: &Model) -> Option<Change> {
         let mut all = Vec::new();
         for part in &self.parts {
@@ -126,25 +125,21 @@ impl<A: BatchPart> DialogAction for Batch<A> {
         Some(Change::Disrupt(all))
     }
 
-    fn words(&self) -> String {
-        format!("all {}", self.parts.len())
-    }
-
-    fn confirmation(&self, model: &Model) -> Confirmation {
-        let is_fatal = self.impact(model).is_some_and(|impact| impact.is_lost || !model.cluster.raft.has_leader());
-        let has_server = self.parts.iter().any(|part| matches!(part.confirmation(model), Confirmation::Words(_)));
+    fn stakes(&self, model: &Model) -> Stakes {
+        let is_fatal =
+            joint_impact(&self.parts, model).is_some_and(|impact| impact.is_lost || !model.cluster.raft.has_leader());
         if is_fatal {
-            Confirmation::Words(LOSE_QUORUM.to_owned())
-        } else if has_server {
-            Confirmation::Words(self.words())
-        } else {
-            Confirmation::Yes
+            return Stakes::named(LOSE_QUORUM).grave_if(true);
         }
+        let has_server = self.parts.iter().any(|part| part.stakes(model).is_grave);
+        Stakes::named(format!("all {}", self.parts.len())).grave_if(has_server)
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
         let model = view.model();
-        let mut lines = if self.impact(model).is_some() { view.impact(self) } else { Vec::new() };
+        let impact = joint_impact(&self.parts, model);
+        let mut lines =
+            if impact.is_some() { view.impact(self.subject(), self.kind(), impact.as_ref()) } else { Vec::new() };
         lines.extend(self.parts[0].common_lines(view));
         lines.push(Vec::new());
         lines.push(vec![view.faint(t!("One after the other, until one fails:"))]);
@@ -164,6 +159,13 @@ impl<A: BatchPart> DialogAction for Batch<A> {
     fn plan(&self, _model: &Model) -> Option<Plan> {
         Some(Plan::Sequence(completed(&self.parts).map(Into::into).collect()))
     }
+}
+
+/// The effect on the quorum of removing all servers among the parts.
+fn joint_impact(parts: &[impl BatchPart], model: &Model) -> Option<QuorumImpact> {
+    let servers = parts.iter().filter(|part| part.impact(model).is_some());
+    let servers: Vec<String> = servers.map(|part| part.subject().to_owned()).collect();
+    impact::leaving_all(&model.cluster.servers, &servers, parts.first()?.kind() != OperationKind::Leave)
 }
 
 /// The parts, each with the common input.

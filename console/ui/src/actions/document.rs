@@ -11,6 +11,8 @@ pub(crate) struct Document {
     /// The name of the file, by which editors recognise the syntax.
     pub(crate) name: String,
     pub(crate) text: String,
+    /// It differs from its original, so closing the dialog would lose it.
+    pub(crate) is_edited: bool,
 }
 
 /// Both texts, for the operator to merge. `owner` is `key` or `policy`.

@@ -5,6 +5,7 @@
 
 pub mod batch;
 pub mod cluster;
+mod confirmation;
 pub(crate) mod document;
 pub mod forecast;
 pub(crate) mod marks;
@@ -14,18 +15,18 @@ mod refusal;
 pub(crate) mod target;
 
 use batch::Batch;
+pub use confirmation::Confirmation;
+pub(crate) use confirmation::Stakes;
 use document::Document;
-use forecast::{Change, Forecast};
+use forecast::Change;
 pub(crate) use marks::Marks;
 use own_agent::agent_address;
 use progress::expire;
 pub(crate) use refusal::Refusal;
 use shared_cluster::change_request::ChangeRequest;
-use shared_cluster::impact::QuorumImpact;
-use shared_cluster::operation::{Confirmation, OperationKind, Target, Task};
-use shared_events::Pool;
+use shared_cluster::operation::{OperationKind, Task};
 
-use crate::change_request::{AddressProbe, ProbeResult, Response};
+use crate::change_request::{AddressProbe, ProbeResult};
 use crate::connection::Destination;
 use crate::job::Job;
 use crate::model::Model;
@@ -104,6 +105,12 @@ any_action! {
     Snapshot(cluster::snapshot::Snapshot),
     RotateKey(cluster::rotate_key::RotateKey),
     Datacenters(cluster::datacenters::Datacenters),
+}
+
+impl AnyAction {
+    pub(crate) fn is_batch(&self) -> bool {
+        matches!(self, Self::LeaveBatch(_) | Self::ForceLeaveBatch(_) | Self::PruneBatch(_) | Self::MaintainBatch(_))
+    }
 }
 
 pub(crate) fn definition(kind: OperationKind) -> Definition {
@@ -212,6 +219,8 @@ pub(crate) enum Plan {
     Sequence(Vec<AnyAction>),
     /// A task that begins with this job.
     Run(Job),
+    /// Like [`Self::Run`], with the action that is offered when the task has succeeded.
+    RunAndOffer(Job, Box<AnyAction>),
     Restart(Rollout),
     Migrate,
     Editor(Draft),
@@ -245,16 +254,11 @@ pub(crate) trait DialogAction {
         Title { target: self.subject().to_owned(), rest: String::new() }
     }
 
-    /// The title above the progress.
-    fn sent_title(&self, model: &Model) -> Title {
-        self.title(model)
-    }
-
     fn button(&self) -> &'static str {
         (definition(self.kind()).name)()
     }
 
-    /// Its own fields in tab order. The buttons follow them.
+    /// Its own fields in tab order, and last [`Field::Edit`] if it has a [`Self::document`]. The buttons follow them.
     fn fields(&self) -> Vec<Field> {
         Vec::new()
     }
@@ -268,32 +272,12 @@ pub(crate) trait DialogAction {
         None
     }
 
-    /// The text field that receives letters typed outside of any.
-    fn default_text_field(&self) -> Option<Field> {
-        None
-    }
-
     /// Selects the next option of its choice, or toggles its checkbox.
     fn next_choice(&mut self, _model: &Model) {}
-
-    /// Enter in any of its fields confirms it.
-    fn is_sent_from_fields(&self) -> bool {
-        false
-    }
-
-    /// It has a [`Self::document`], and so a button for the editor.
-    fn is_editable(&self) -> bool {
-        false
-    }
 
     /// The text for the editor, once it is known.
     fn document(&self, _model: &Model) -> Option<Document> {
         None
-    }
-
-    /// It holds the only copy of an edited text.
-    fn has_edit(&self) -> bool {
-        false
     }
 
     /// Takes the text from the editor.
@@ -311,8 +295,9 @@ pub(crate) trait DialogAction {
         true
     }
 
-    /// Follows a target that the cluster chooses. Returns whether it is another one now.
-    fn retarget(&mut self, _model: &Model) -> bool {
+    /// Takes what it needs from the cluster or from its forecast, before each frame. Returns whether its question is
+    /// another one now.
+    fn refresh(&mut self, _model: &Model) -> bool {
         false
     }
 
@@ -321,35 +306,13 @@ pub(crate) trait DialogAction {
         None
     }
 
-    /// The effect on the quorum, if it removes a server.
-    fn impact(&self, _model: &Model) -> Option<QuorumImpact> {
-        None
-    }
-
     /// The change whose forecast the dialog reads and shows. One key confirms it only if that is known and harmless.
     fn change(&self, _model: &Model) -> Option<Change> {
         None
     }
 
-    /// Takes the data of its target from a forecast.
-    fn receive(&mut self, _forecast: &Forecast) {}
-
-    /// The words that confirm a severe forecast.
-    fn words(&self) -> String {
-        self.subject().to_owned()
-    }
-
-    /// The confirmation that it requires with a harmless forecast. The default is the rule of the web view too.
-    fn confirmation(&self, model: &Model) -> Confirmation {
-        let member = model.cluster.members.find(Pool::Lan, self.subject());
-        let impact = self.impact(model);
-        let target = Target {
-            name: self.subject(),
-            is_server: member.is_some_and(|member| member.is_server()),
-            impact: impact.as_ref(),
-            has_leader: model.cluster.raft.has_leader(),
-        };
-        Confirmation::required(self.kind(), target)
+    fn stakes(&self, _model: &Model) -> Stakes {
+        Stakes::named(self.subject())
     }
 
     /// Its fields and its effect.
@@ -364,26 +327,8 @@ pub(crate) trait DialogAction {
     /// The work to do; `None` if something that it needs is missing.
     fn plan(&self, model: &Model) -> Option<Plan>;
 
-    /// The dialog was closed without a confirmation.
-    fn cancel(&self, _model: &mut Model) {}
-
     /// It was confirmed: notes the state that the result is compared with.
     fn begin(&mut self, _model: &mut Model) {}
-
-    /// The action that is offered when its task has succeeded.
-    fn sequel(&self) -> Option<AnyAction> {
-        None
-    }
-
-    /// `force-leave srv-3`
-    fn operation_title(&self, _operation: &Operation) -> String {
-        (definition(self.kind()).name)().to_owned()
-    }
-
-    /// Why nothing has changed, although the agent answered with success.
-    fn refusal(&self, _request: &ChangeRequest, _response: &Response) -> Option<&'static str> {
-        None
-    }
 
     /// Ends the operation of a request when the cluster shows its effect. A task ends with its last job instead.
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {

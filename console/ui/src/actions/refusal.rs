@@ -75,6 +75,8 @@ pub(crate) enum Refusal {
     NoSession,
     #[error("{}", t!("no token is selected"))]
     NoToken,
+    #[error("{}", t!("the servers do not delete the token in use: p changes to another one"))]
+    OwnToken,
     #[error("{}", t!("no policy is selected"))]
     NoPolicy,
     #[error("{}", t!("the policies are unknown: this needs ACLs, and a token with acl:write"))]

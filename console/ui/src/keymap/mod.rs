@@ -98,6 +98,10 @@ pub fn action(model: &Model, key: KeyEvent) -> Option<Action> {
         return None;
     }
     let modifiers = modifiers(key);
+    // These keys close a result, also if its dialog has closed itself just before.
+    if model.cluster.private.success.is_some() && matches!(key.code, KeyCode::Enter | KeyCode::Esc) {
+        return Some(Action::Back);
+    }
     if model.is_typing() {
         let action = match model.place.overlay {
             _ if model.cluster.private.dialog.is_some() => dialog_key(key.code, modifiers),

@@ -2,13 +2,12 @@
 
 use std::ops::Range;
 
-use shared_cluster::operation::{Confirmation, OperationKind};
+use shared_cluster::operation::OperationKind;
 use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::Model;
-use crate::actions::forecast::Forecast;
-use crate::actions::{AnyAction, DialogAction};
+use crate::actions::{AnyAction, Confirmation, DialogAction};
 use crate::change_request::AddressProbe;
 use crate::job::NewSecret;
 use crate::text_field::{Edit, TextField};
@@ -26,30 +25,15 @@ pub enum Dialog {
     Running(TaskDialog),
 }
 
-impl Dialog {
-    /// Names what closing would lose, the first time that it is tried.
-    pub(crate) fn take_warning(&mut self, has_task_failed: bool) -> Option<&'static str> {
-        let edit = t!("your edit is not written: esc again discards it");
-        let (warning, was_warned) = match self {
-            Self::Asking(form) if form.action.get().has_edit() => (edit, &mut form.was_warned),
-            Self::Running(task) if task.has_unread_secret() => {
-                (t!("you have not seen the secret: esc again forgets it"), &mut task.was_warned)
-            }
-            Self::Running(task) if has_task_failed && task.retry().is_some_and(|it| it.get().has_edit()) => {
-                (edit, &mut task.was_warned)
-            }
-            _ => return None,
-        };
-        (!std::mem::replace(was_warned, true)).then_some(warning)
-    }
-}
-
 /// The part of a task that ends with its dialog.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TaskDialog {
     /// `None` if the dialog was opened again.
     pub(crate) action: Option<Box<AnyAction>>,
     pub(crate) secret: Option<(NewSecret, Disclosure)>,
+    /// The action that is offered when the task has succeeded.
+    pub(crate) offered: Option<Box<AnyAction>>,
+    /// Closing was tried, and would have lost a secret or an edited text.
     pub(crate) was_warned: bool,
 }
 
@@ -72,7 +56,7 @@ impl TaskDialog {
 
     /// The next action, once the operator has the secret: its dialog replaces this one.
     pub(crate) fn sequel(&self) -> Option<AnyAction> {
-        self.action.as_ref().filter(|_| !self.has_unread_secret())?.get().sequel()
+        if self.has_unread_secret() { None } else { self.offered.as_deref().cloned() }
     }
 }
 
@@ -92,6 +76,8 @@ impl Model {
 pub enum Field {
     /// The name tells the text fields of one action apart.
     Text(&'static str),
+    /// An optional text, such as a reason. It also receives the letters that are typed outside of any text field.
+    Remark,
     /// Radio buttons.
     Choice,
     Checkbox,
@@ -103,7 +89,7 @@ pub enum Field {
 
 impl Field {
     pub fn is_text(self) -> bool {
-        matches!(self, Self::Text(_))
+        matches!(self, Self::Text(_) | Self::Remark)
     }
 
     fn is_button(self) -> bool {
@@ -127,7 +113,7 @@ pub struct Form {
     /// Time when the dialog opened, changed its question, or received a letter that it does not understand.
     pub unread_since: WallTime,
     /// Datacenter in which the dialog was opened, if known.
-    datacenter: Option<String>,
+    pub(crate) datacenter: Option<String>,
     /// Why the request cannot be sent, as of the last refresh.
     pub blocked_reason: Option<String>,
     /// Confirmation words typed so far.
@@ -142,7 +128,12 @@ pub struct Form {
     awaits_forecast: bool,
     /// The editor opens as soon as the document is known.
     pub(crate) is_editor_due: bool,
-    was_warned: bool,
+    /// The last key tried to close it, which would have lost an edited text.
+    pub(crate) was_warned: bool,
+    /// Letters were typed, or its remark waits for some, and neither tab nor enter has ended them.
+    is_typing: bool,
+    /// Time of the last letter, or of the enter that ended a text.
+    typed_at: WallTime,
 }
 
 impl Form {
@@ -153,11 +144,13 @@ impl Form {
             blocked_reason: action.get().blocked_reason(model),
             typed_confirmation: TextField::short(""),
             focus: action.get().first_focus(),
-            confirmation: required(model, action.get()),
+            confirmation: Confirmation::of(model, action.get()),
             awaits_forecast: awaits_forecast(model, action.get()),
             withheld: Vec::new(),
             is_editor_due: false,
             was_warned: false,
+            is_typing: action.get().fields().contains(&Field::Remark),
+            typed_at: WallTime::default(),
             is_worse: false,
             action,
         }
@@ -177,12 +170,20 @@ impl Form {
 
     pub fn move_focus(&mut self, by: isize) {
         self.focus = self.neighbour(by);
+        self.is_typing = false;
+    }
+
+    /// Ends the input of the focused text field, as enter does.
+    pub(crate) fn leave_field(&mut self, now: WallTime) {
+        // Text that was meant for another window lands in a remark, so its end must not lead to the action's button.
+        self.focus = if self.focus == Field::Remark { self.harmless_button() } else { self.neighbour(1) };
+        self.is_typing = false;
+        self.typed_at = now;
     }
 
     /// The next or the previous field in tab order.
-    pub(crate) fn neighbour(&self, by: isize) -> Field {
+    fn neighbour(&self, by: isize) -> Field {
         let mut fields = self.action.get().fields();
-        fields.extend(self.action.get().is_editable().then_some(Field::Edit));
         fields.push(Field::Cancel);
         let is_out_of_reach = self.needs_words() && !self.is_unlocked() && self.focus != Field::Do;
         fields.extend((!is_out_of_reach).then_some(Field::Do));
@@ -195,21 +196,58 @@ impl Form {
         matches!(self.confirmation, Confirmation::Words(_))
     }
 
-    /// Whether the key of the confirmation, `y` or enter, sends an unlocked action with the focus there.
-    pub(crate) fn is_sent_from(&self, focus: Field) -> bool {
-        if self.confirmation == Confirmation::Yes {
-            return !focus.is_text();
+    pub(crate) fn has_field(&self, field: Field) -> bool {
+        self.action.get().fields().contains(&field)
+    }
+
+    /// Whether `y` confirms now, and is no letter of a text.
+    pub(crate) fn is_sent_by_key(&self) -> bool {
+        let continues_text = self.is_harmless() && self.is_typing;
+        !self.needs_words() && !self.focus.is_text() && !continues_text
+    }
+
+    /// Whether enter confirms now: after typed words, or where nothing is removed.
+    pub(crate) fn is_sent_by_enter(&self) -> bool {
+        if self.focus.is_button() {
+            return self.focus == Field::Do && (self.needs_words() || self.is_harmless());
         }
-        if focus.is_button() {
-            return focus == Field::Do;
+        let is_prompt = self.action.get().first_focus().is_text();
+        is_prompt && self.is_harmless() && !self.needs_words()
+    }
+
+    fn is_harmless(&self) -> bool {
+        self.kind().is_harmless() && !self.action.is_batch()
+    }
+
+    /// Takes a `y` that follows other text at once for a part of it. It must not let the enter after it through.
+    pub(crate) fn note_key(&mut self, now: WallTime) {
+        let follows_text = is_recent(self.typed_at, now) || is_recent(self.unread_since, now);
+        if follows_text && self.is_harmless() {
+            self.unread_since = now;
         }
-        let is_harmless_task = matches!(self.kind(), OperationKind::Task(_)) && !self.needs_words();
-        self.action.get().is_sent_from_fields() || is_harmless_task && focus.is_text()
+    }
+
+    /// The text field that shows the cursor, if one of the action does.
+    pub(crate) fn field_with_cursor(&self) -> Option<Field> {
+        if self.focus.is_text() {
+            return Some(self.focus);
+        }
+        (self.is_typing && self.takes_remark()).then_some(Field::Remark)
+    }
+
+    fn takes_remark(&self) -> bool {
+        !self.focus.is_text() && !self.needs_words() && self.has_field(Field::Remark)
+    }
+
+    /// Whether other words than the required ones were typed.
+    pub(crate) fn is_mistyped(&self) -> bool {
+        let typed = self.typed_confirmation.value();
+        matches!(&self.confirmation, Confirmation::Words(words) if !typed.is_empty() && typed != words)
     }
 
     /// Whether `e` opens the editor, and is no letter of a text.
     pub(crate) fn is_edited_by_letter(&self) -> bool {
-        self.action.get().is_editable() && !self.focus.is_text() && !self.needs_words()
+        self.has_field(Field::Edit) && !self.focus.is_text() && !self.needs_words()
     }
 
     /// Why a confirmation should be rejected once, although the dialog is unlocked.
@@ -218,28 +256,26 @@ impl Form {
             let text = t!("this dialog was opened in {dc}, but the active agent is now in another datacenter", dc);
             return Some(text);
         }
-        // Ignore clocks that were set back.
-        let is_unread = (0..UNREAD_US).contains(&(model.now.micros() - self.unread_since.micros()));
+        let is_unread = is_recent(self.unread_since, model.now);
         is_unread.then(|| t!("the dialog has just changed: read it and press again").to_owned())
     }
 
     /// The text field that receives letters, if any.
     pub fn text_field(&mut self) -> Option<&mut TextField> {
         match (self.focus, &self.confirmation) {
-            (Field::Text(_), _) => self.action.get_mut().text_field(self.focus),
+            (Field::Text(_) | Field::Remark, _) => self.action.get_mut().text_field(self.focus),
             (_, Confirmation::Words(_)) => Some(&mut self.typed_confirmation),
             _ => None,
         }
     }
 
     /// Inserts text at the cursor, or nothing if it does not fit.
-    pub fn insert(&mut self, text: &str) -> InsertResult {
-        if !self.focus.is_text()
-            && !self.needs_words()
-            && let Some(field) = self.action.get().default_text_field()
-        {
-            self.focus = field;
+    pub fn insert(&mut self, text: &str, now: WallTime) -> InsertResult {
+        if self.takes_remark() {
+            self.focus = Field::Remark;
         }
+        self.is_typing = true;
+        self.typed_at = now;
         match self.text_field().map(|field| field.insert(text)) {
             None => InsertResult::NoTextField,
             Some(false) => InsertResult::TooLong,
@@ -247,11 +283,11 @@ impl Form {
         }
     }
 
-    /// The required confirmation was given and the target is valid. With [`Confirmation::Yes`], the key `y` itself
+    /// The required confirmation was given and the target is valid. With [`Confirmation::Key`], the key `y` itself
     /// sends the request.
     pub fn is_unlocked(&self) -> bool {
         let is_confirmed = match &self.confirmation {
-            Confirmation::Enter | Confirmation::Yes => true,
+            Confirmation::Key => true,
             Confirmation::Words(words) => self.typed_confirmation.value() == words,
         };
         is_confirmed && !self.awaits_forecast && self.blocked_reason.is_none() && self.action.get().has_target()
@@ -272,16 +308,16 @@ impl Form {
 
     /// The button on which enter changes nothing in the cluster, and loses no edit.
     pub(crate) fn harmless_button(&self) -> Field {
-        if self.action.get().is_editable() { Field::Edit } else { Field::Cancel }
+        if self.has_field(Field::Edit) { Field::Edit } else { Field::Cancel }
     }
 
     /// Re-evaluates what blocks the operation and required confirmation. A changed question must be read again.
     pub fn refresh(&mut self, model: &Model) {
-        self.blocked_reason = self.action.get().blocked_reason(model);
-        if self.action.get_mut().retarget(model) {
+        if self.action.get_mut().refresh(model) {
             self.unread_since = model.now;
         }
-        let confirmation = required(model, self.action.get());
+        self.blocked_reason = self.action.get().blocked_reason(model);
+        let confirmation = Confirmation::of(model, self.action.get());
         if self.confirmation != confirmation {
             self.unread_since = model.now;
             self.require(confirmation);
@@ -295,7 +331,7 @@ impl Form {
     /// Sets the required confirmation, and clears the input.
     fn require(&mut self, confirmation: Confirmation) {
         let is_first_forecast = self.awaits_forecast && !self.needs_words();
-        self.is_worse = confirmation.level() > self.confirmation.level() && !is_first_forecast;
+        self.is_worse = confirmation.is_stronger_than(&self.confirmation) && !is_first_forecast;
         self.confirmation = confirmation;
         self.typed_confirmation.edit(Edit::Clear);
         if self.focus == Field::Do {
@@ -308,11 +344,7 @@ fn awaits_forecast(model: &Model, action: &dyn DialogAction) -> bool {
     action.change(model).is_some_and(|change| model.forecast_of(&change).is_none())
 }
 
-/// The confirmation of an action, raised to typed words by a severe forecast.
-fn required(model: &Model, action: &dyn DialogAction) -> Confirmation {
-    let is_severe = action.change(model).and_then(|change| model.forecast_of(&change)).is_some_and(Forecast::is_severe);
-    match action.confirmation(model) {
-        Confirmation::Enter | Confirmation::Yes if is_severe => Confirmation::Words(action.words()),
-        usual => usual,
-    }
+/// A clock that was set back makes nothing recent.
+fn is_recent(at: WallTime, now: WallTime) -> bool {
+    (0..UNREAD_US).contains(&(now.micros() - at.micros()))
 }

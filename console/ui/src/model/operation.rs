@@ -111,7 +111,24 @@ impl Operation {
 
     /// `force-leave srv-3`
     pub fn title(&self) -> String {
-        self.action.get().operation_title(self)
+        let subject = &self.subject;
+        match &self.request {
+            ChangeRequest::Join { .. } => t!("join {subject}", subject),
+            ChangeRequest::Leave { .. } => t!("leave of {subject}", subject),
+            ChangeRequest::ForceLeave { .. } if self.kind() == OperationKind::Prune => t!("prune {subject}", subject),
+            ChangeRequest::ForceLeave { .. } => t!("force-leave {subject}", subject),
+            ChangeRequest::Transfer { .. } => t!("leadership transfer").to_owned(),
+            ChangeRequest::RemovePeer { .. } => t!("removal of {subject} from Raft", subject),
+            ChangeRequest::Maintain { service, enable, .. } => {
+                let instance = service.as_ref().map(|service| t!("{service} on {node}", service, node = subject));
+                let what = instance.as_ref().unwrap_or(subject);
+                if *enable { t!("maintenance of {what}", what) } else { t!("end of maintenance of {what}", what) }
+            }
+            ChangeRequest::WriteKey { .. } => t!("write of {subject}", subject),
+            ChangeRequest::DeleteKey { .. } | ChangeRequest::DeleteFolder { .. } | ChangeRequest::EndSession { .. } => {
+                t!("deletion of {subject}", subject)
+            }
+        }
     }
 
     pub fn kind(&self) -> OperationKind {

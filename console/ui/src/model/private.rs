@@ -23,4 +23,6 @@ pub struct Private {
     pub forecast: Option<Reading>,
     /// The open dialog. It may hold the preview of a restore, or the secret of a new token.
     pub dialog: Option<Dialog>,
+    /// The result with which a dialog has closed itself, until the next key.
+    pub success: Option<String>,
 }

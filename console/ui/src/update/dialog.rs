@@ -1,12 +1,12 @@
 //! The dialog of any action: opening, input, sending. The only place that sends a change request.
 
 use shared_cluster::mark::Mark;
-use shared_cluster::operation::{Confirmation, OperationKind};
+use shared_cluster::operation::OperationKind;
 use shared_events::Level;
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::{forecast, operation, selection, sequence, task};
+use super::{forecast, operation, selection, sequence, success, task};
 use crate::actions::document::Document;
 use crate::actions::{self, AnyAction, Opening, Plan};
 use crate::change_request::{AddressProbe, ProbeResult};
@@ -59,7 +59,7 @@ pub(crate) fn show(model: &mut Model, action: AnyAction) {
     set(model, Some(Dialog::Asking(Box::new(form))));
 }
 
-fn set(model: &mut Model, dialog: Option<Dialog>) {
+pub(super) fn set(model: &mut Model, dialog: Option<Dialog>) {
     model.place.overlay = if dialog.is_some() { Overlay::Dialog } else { Overlay::None };
     model.place.overlay_top = 0;
     model.cluster.private.dialog = dialog;
@@ -122,7 +122,7 @@ pub(super) fn token_created(model: &mut Model, secret: NewSecret) -> bool {
 }
 
 fn open_editor(model: &mut Model) -> Option<Effect> {
-    let Document { name, text } = model.form()?.action.get().document(model)?;
+    let Document { name, text, .. } = model.form()?.action.get().document(model)?;
     model.form_mut()?.is_editor_due = false;
     Some(Effect::Edit { name, text })
 }
@@ -137,17 +137,27 @@ pub(crate) fn edited(model: &mut Model, text: Option<String>) {
 }
 
 fn form_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
+    let now = model.now;
+    let Some(form) = model.form_mut() else { return Vec::new() };
+    let closes = key == DialogKey::Confirm && form.focus == Field::Cancel;
+    if form.was_warned && !closes {
+        // The key answers the question about the edit, so it must not confirm the write.
+        form.was_warned = false;
+        form.unread_since = now;
+    }
     let Some(form) = model.form() else { return Vec::new() };
     let is_on_choice = matches!(form.focus, Field::Choice | Field::Checkbox);
-    let letters_choose = form.focus == Field::Choice && form.action.get().default_text_field().is_none();
-    let awaits_yes = form.confirmation == Confirmation::Yes && !form.focus.is_text();
+    let letters_choose = form.focus == Field::Choice && !form.has_field(Field::Remark);
     match key {
         DialogKey::NextField => input(model, |form, _| form.move_focus(1)),
         DialogKey::PreviousField => input(model, |form, _| form.move_focus(-1)),
         DialogKey::Char(' ') | DialogKey::Edit(Edit::Left | Edit::Right) if is_on_choice => next_choice(model),
         DialogKey::Char('h' | 'l') if letters_choose => next_choice(model),
-        DialogKey::Char('y') if awaits_yes && form.is_unlocked() => send(model),
-        DialogKey::Char('y') if awaits_yes => Vec::new(),
+        DialogKey::Char('y') if form.is_sent_by_key() => {
+            let is_unlocked = form.is_unlocked();
+            with_form(model, |form, _| form.note_key(now));
+            if is_unlocked { send(model) } else { Vec::new() }
+        }
         DialogKey::Char('e') if form.is_edited_by_letter() => Vec::from_iter(open_editor(model)),
         DialogKey::Char('u') if secret::draft_in_dialog(model).is_some() => {
             secret::toggle(model);
@@ -183,7 +193,7 @@ fn accept(model: &mut Model) -> Vec<Effect> {
 /// Inserts a character as text, whatever has the focus.
 pub(super) fn insert_char(model: &mut Model, c: char) -> Vec<Effect> {
     input(model, |form, model| {
-        if !c.is_control() && form.insert(c.encode_utf8(&mut [0; 4])) == InsertResult::NoTextField {
+        if !c.is_control() && form.insert(c.encode_utf8(&mut [0; 4]), model.now) == InsertResult::NoTextField {
             // The user is typing without reading the question.
             form.unread_since = model.now;
         }
@@ -193,7 +203,7 @@ pub(super) fn insert_char(model: &mut Model, c: char) -> Vec<Effect> {
 /// Inserts pasted text, which is already cleaned.
 pub(super) fn paste(model: &mut Model, text: &str) -> Vec<Effect> {
     let mut result = InsertResult::Accepted;
-    let effects = input(model, |form, _| result = form.insert(text));
+    let effects = input(model, |form, model| result = form.insert(text, model.now));
     let why = match result {
         InsertResult::Accepted => return effects,
         InsertResult::NoTextField => t!("paste ignored: no text field has the focus").to_owned(),
@@ -242,39 +252,56 @@ fn input(model: &mut Model, change: impl FnOnce(&mut Form, &Model)) -> Vec<Effec
 
 fn confirm(model: &mut Model) -> Vec<Effect> {
     let Some(form) = model.form() else { return Vec::new() };
-    // Enter does not replace the confirmation `y`.
-    let sends = form.confirmation != Confirmation::Yes && form.is_sent_from(form.focus);
+    let sends = form.is_sent_by_enter();
+    let awaits_unlocking = !form.typed_confirmation.value().is_empty() && !form.is_unlocked();
     match form.focus {
+        Field::Cancel | Field::Edit if form.is_mistyped() => {
+            reject(model, t!("the typed text differs: correct it, or C-u erases it").to_owned())
+        }
+        Field::Cancel if awaits_unlocking => reject(model, t!("the action is still locked: esc cancels").to_owned()),
         Field::Cancel => {
+            let text = t!("cancelled: nothing was changed").to_owned();
+            model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Quiet, text });
             close(model);
             Vec::new()
         }
         Field::Edit => Vec::from_iter(open_editor(model)),
         _ if sends && form.is_unlocked() => send(model),
         Field::Do => Vec::new(),
-        // Text that was meant for another window lands in this field, so its end must not confirm.
-        field if Some(field) == form.action.get().default_text_field() => {
-            input(model, |form, _| form.focus = form.harmless_button())
-        }
         Field::Text(_) if sends => send(model),
-        Field::Text(_) => input(model, |form, _| form.move_focus(1)),
+        Field::Text(_) | Field::Remark => input(model, |form, model| form.leave_field(model.now)),
         Field::Choice | Field::Checkbox => next_choice(model),
     }
 }
 
+/// Names what closing the dialog would lose, unless the operator was told already.
+fn take_warning(model: &mut Model) -> Option<&'static str> {
+    let private = &model.cluster.private;
+    let has_failed =
+        private.task.as_ref().is_some_and(|run| matches!(run.state, TaskState::Ended { has_failed: true, .. }));
+    let has_edit = |action: &AnyAction| action.get().document(model).is_some_and(|document| document.is_edited);
+    let edit = t!("your edit is not written: esc again discards it");
+    let warning = match private.dialog.as_ref()? {
+        Dialog::Asking(form) if has_edit(&form.action) => edit,
+        Dialog::Running(task) if task.has_unread_secret() => t!("you have not seen the secret: esc again forgets it"),
+        Dialog::Running(task) if has_failed && task.retry().is_some_and(has_edit) => edit,
+        _ => return None,
+    };
+    let was_warned = match model.cluster.private.dialog.as_mut()? {
+        Dialog::Asking(form) => &mut form.was_warned,
+        Dialog::Running(task) => &mut task.was_warned,
+        Dialog::Sent(_) => return None,
+    };
+    (!std::mem::replace(was_warned, true)).then_some(warning)
+}
+
 pub(super) fn close(model: &mut Model) {
-    let has_failed = model
-        .cluster
-        .private
-        .task
-        .as_ref()
-        .is_some_and(|run| matches!(run.state, TaskState::Ended { has_failed: true, .. }));
-    if let Some(warning) = model.cluster.private.dialog.as_mut().and_then(|dialog| dialog.take_warning(has_failed)) {
+    if let Some(warning) = take_warning(model) {
         reject(model, warning.to_owned());
         return;
     }
+    editor::discard(model);
     match model.cluster.private.dialog.take() {
-        Some(Dialog::Asking(form)) => form.action.get().cancel(model),
         Some(Dialog::Sent(ids)) => {
             let is_unanswered = |operation: &&Operation| {
                 operation.finished.is_none() && operation.accepted.is_none() && operation.queued.is_none()
@@ -285,7 +312,7 @@ pub(super) fn close(model: &mut Model) {
                 model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
             }
         }
-        Some(Dialog::Running(_)) | None => {}
+        Some(Dialog::Asking(_) | Dialog::Running(_)) | None => {}
     }
     set(model, None);
 }
@@ -304,10 +331,9 @@ fn send(model: &mut Model) -> Vec<Effect> {
     actions::definition(action.get().kind()).marks.clear(model);
     if let OperationKind::Task(task) = action.get().kind() {
         model.cluster.private.task = Some(TaskRun::new(task, None));
-        set(
-            model,
-            Some(Dialog::Running(TaskDialog { action: Some(Box::new(action.clone())), ..TaskDialog::default() })),
-        );
+        let offered = if let Plan::RunAndOffer(_, offered) = &plan { Some(offered.clone()) } else { None };
+        let dialog = TaskDialog { action: Some(Box::new(action.clone())), offered, ..TaskDialog::default() };
+        set(model, Some(Dialog::Running(dialog)));
     }
     let first = model.cluster.operations.next_id();
     match plan {
@@ -322,7 +348,7 @@ fn send(model: &mut Model) -> Vec<Effect> {
             set(model, Some(Dialog::Sent(first..model.cluster.operations.next_id())));
             effects
         }
-        Plan::Run(job) => task::run(model, job),
+        Plan::Run(job) | Plan::RunAndOffer(job, _) => task::run(model, job),
         Plan::Restart(rollout) => task::restart(model, rollout),
         Plan::Migrate => task::migrate(model),
         Plan::Editor(draft) => {
@@ -349,6 +375,7 @@ pub(super) fn probed(model: &mut Model, probe: &AddressProbe, result: ProbeResul
 /// Re-evaluates the open dialog.
 pub(super) fn refresh(model: &mut Model) {
     with_form(model, Form::refresh);
+    success::close_dialog(model);
 }
 
 /// The requests that are due without a key.

@@ -41,11 +41,8 @@ pub(super) fn received(model: &mut Model, change: &Change, forecast: Forecast) -
     let Some(reading) = model.cluster.private.forecast.take_if(|reading| reading.change == *change) else {
         return false;
     };
-    if let Some(form) = model.form_mut() {
-        form.action.get_mut().receive(&forecast);
-        if must_be_read {
-            form.unread_since = now;
-        }
+    if must_be_read && let Some(form) = model.form_mut() {
+        form.unread_since = now;
     }
     model.cluster.private.forecast = Some(Reading { result: Some((forecast, now)), is_pending: false, ..reading });
     true

@@ -23,6 +23,7 @@ pub mod permissions;
 mod polled;
 pub(crate) mod selection;
 mod sequence;
+mod success;
 pub mod task;
 mod tour;
 pub mod user_command;
@@ -47,7 +48,12 @@ use crate::subjects::raft::{leadership, public_status, recovery};
 
 /// The only way to change the model. Never fails.
 pub fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
+    let success = model.cluster.private.success.take_if(|_| matches!(msg, Msg::Action(_)));
     match msg {
+        Msg::Action(Action::Back) if let Some(result) = &success => {
+            success::repeat(model, result);
+            Vec::new()
+        }
         Msg::Action(Action::TimeTravel(step)) => history::travel(model, step),
         Msg::Action(Action::Play(speed)) => {
             history::set_speed(model, speed);

@@ -18,6 +18,7 @@ use crate::model::Model;
 use crate::model::operation::Operation;
 use crate::msg::Effect;
 use crate::subjects::events::state::{Kind, NewEntry};
+use crate::subjects::keys;
 
 /// Starts tracking a request, and returns the effect that sends it.
 pub(super) fn begin(model: &mut Model, action: &AnyAction, delivery: &Delivery, request: &ChangeRequest) -> Effect {
@@ -60,7 +61,7 @@ pub(super) fn answered(model: &mut Model, id: u64, at: WallTime, took_us: u64, r
     let Some(operation) = model.cluster.operations.find_mut(id) else { return false };
     let line = operation.request.line();
     let address = operation.agent_address.clone();
-    let conflict = operation.action.get().refusal(&operation.request, response);
+    let conflict = keys::actions::conflict(&operation.request, response);
     let (level, mark, told) = match response {
         _ if let Some(why) = conflict => {
             operation.end(at, Mark::Failed, why.to_owned());

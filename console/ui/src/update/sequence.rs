@@ -4,14 +4,13 @@
 use std::ops::Range;
 
 use shared_cluster::mark::Mark;
-use shared_cluster::operation::{Confirmation, LOSE_QUORUM};
 use shared_events::Level;
 use shared_i18n::t;
 
 use super::operation;
 use crate::actions::forecast::{Change, Forecast};
 use crate::actions::progress::FOLLOW_US;
-use crate::actions::{AnyAction, Plan};
+use crate::actions::{AnyAction, Confirmation, Plan};
 use crate::model::Model;
 use crate::model::operation::{Consent, Operation};
 use crate::msg::Effect;
@@ -27,7 +26,7 @@ pub(super) fn begin(
     let first = model.cluster.operations.next_id();
     let mut consent = Consent {
         datacenter: model.cluster.datacenter.clone(),
-        may_lose_quorum: loses_quorum(given),
+        may_lose_quorum: given.loses_quorum(),
         ..Consent::default()
     };
     if let Some(Forecast::Services(impact)) = batch.get().change(model).and_then(|change| model.forecast_of(&change)) {
@@ -65,10 +64,6 @@ fn is_effect_confirmed(model: &Model, id: u64) -> Option<bool> {
 
 pub(super) fn stop(model: &mut Model, ids: Range<u64>) {
     ids.for_each(|id| give_up(model, id, t!("stopped by you")));
-}
-
-fn loses_quorum(confirmation: &Confirmation) -> bool {
-    matches!(confirmation, Confirmation::Words(words) if words == LOSE_QUORUM)
 }
 
 fn take_turn(model: &mut Model, id: u64) -> Option<Effect> {
@@ -111,7 +106,7 @@ fn objection(model: &Model, action: &AnyAction, consent: &Consent) -> Option<Str
     if model.cluster.datacenter != consent.datacenter || !model.cluster.is_live() {
         return Some(t!("the console is no longer connected to this datacenter").to_owned());
     }
-    if loses_quorum(&action.get().confirmation(model)) && !consent.may_lose_quorum {
+    if Confirmation::of(model, action.get()).loses_quorum() && !consent.may_lose_quorum {
         return Some(t!("the quorum would be at risk now").to_owned());
     }
     action.get().blocked_reason(model)

@@ -41,9 +41,9 @@ fn left(scene: Scene<'_>, room: u16) -> Vec<Piece<'static>> {
     };
     let columns = |pieces: &[Piece<'_>]| pieces.iter().map(|(text, _)| text_width::of(text)).sum::<usize>();
     let fits = |columns: usize, more: &str| columns + text_width::of(more) <= usize::from(room);
-    let mut pieces = vec![piece(agent.address.clone(), text)];
+    let mut pieces = Vec::new();
     if agent.is_balancer() {
-        pieces.insert(0, piece(t!("via balancer "), text));
+        pieces.push(piece(t!("via balancer "), text));
     }
     // Behind a balancer, only Quorate's agents can be told apart.
     let is_one_node = !agent.is_balancer() || agent.kind == Some(AgentKind::Quorate);
@@ -55,12 +55,15 @@ fn left(scene: Scene<'_>, room: u16) -> Vec<Piece<'static>> {
     let total = usable(model.cluster.agents.len());
     let has_several = total > 1;
     let short_position = if has_several { format!("  {number}/{total}") } else { String::new() };
-    // Shown as long as possible, and never cut: a shortened number would name another agent.
-    let datacenter = agent.identity.as_ref().map_or("", |identity| identity.datacenter.as_str());
-    let prefix = format!("{datacenter} {} ", theme.lines().arrow);
-    if !datacenter.is_empty() && fits(columns(&pieces) + 1, &format!("{prefix}{short_position}")) {
-        pieces.splice(..0, [piece(datacenter.to_owned(), text), piece(format!(" {} ", theme.lines().arrow), faint)]);
+    if let Some(identity) = agent.identity.as_ref().filter(|identity| !identity.datacenter.is_empty()) {
+        pieces.splice(
+            ..0,
+            [piece(identity.datacenter.clone(), text), piece(format!(" {} ", theme.lines().arrow), faint)],
+        );
     }
+    // The address gives way to the datacenter, and to the position: a shortened number would name another agent.
+    let address_room = usize::from(room).saturating_sub(columns(&pieces) + 1 + text_width::of(&short_position));
+    pieces.push(piece(text_width::fit(&agent.address, address_room, scene.ellipsis()).into_owned(), text));
     if let Some(context) = &model.setup.preferences.context
         && fits(columns(&pieces) + 1, &format!("{context}: {short_position}"))
     {

@@ -7,7 +7,7 @@ use shared_cluster::service_impact::Disruption;
 use shared_i18n::t;
 
 use crate::actions::forecast::Change;
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes};
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::rollout::{PlanError, RestartOptions, Rollout};
@@ -60,8 +60,8 @@ impl DialogAction for Restart {
         Some(Change::Disrupt(servers.into_iter().map(Disruption::NodeRestart).collect()))
     }
 
-    fn words(&self) -> String {
-        "restart".to_owned()
+    fn stakes(&self, _model: &Model) -> Stakes {
+        Stakes::named("restart")
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {

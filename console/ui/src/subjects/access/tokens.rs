@@ -122,7 +122,7 @@ pub(crate) struct TokenRow {
     pub(super) legacy: bool,
     pub(super) modify_index: u64,
     /// Set by [`mark_in_use`].
-    is_in_use: bool,
+    pub(super) is_in_use: bool,
 }
 
 impl TokenRow {

@@ -6,6 +6,7 @@ use shared_time::WallTime;
 use shared_values::syntax;
 
 use super::actions::write::WriteKey;
+use super::secret;
 use super::state::Draft;
 use crate::actions::document::Document;
 use crate::model::Model;
@@ -14,7 +15,8 @@ use crate::msg::Effect;
 use crate::update::dialog::{self, show};
 
 pub(super) fn document(draft: &Draft) -> Document {
-    Document { name: draft.key.rsplit('/').next().unwrap_or_default().to_owned(), text: draft.text.clone() }
+    let name = draft.key.rsplit('/').next().unwrap_or_default().to_owned();
+    Document { name, text: draft.text.clone(), is_edited: draft.text != draft.original }
 }
 
 pub(super) fn set_text(draft: &mut Draft, mut text: String) {
@@ -27,9 +29,18 @@ pub(super) fn set_text(draft: &mut Draft, mut text: String) {
 }
 
 pub(crate) fn open(model: &mut Model, draft: Draft) -> Vec<Effect> {
-    let Document { name, text } = document(&draft);
+    let Document { name, text, .. } = document(&draft);
     model.cluster.private.keys.draft = Some(draft);
     vec![Effect::Edit { name, text }]
+}
+
+/// Drops the draft that the open dialog shows, if it shows one.
+pub(crate) fn discard(model: &mut Model) {
+    if secret::draft_in_dialog(model).is_some() {
+        model.cluster.private.keys.draft = None;
+        let text = t!("not written: your text was discarded").to_owned();
+        model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Quiet, text });
+    }
 }
 
 /// Asks for confirmation of the edited text.

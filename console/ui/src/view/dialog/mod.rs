@@ -12,13 +12,13 @@ use std::cell::RefCell;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use shared_cluster::mark::Mark;
-use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind};
+use shared_cluster::operation::{LOSE_QUORUM, OperationKind};
 use shared_cluster::wording::consequences::{Lead, Sentence};
 use shared_i18n::t;
 
 use super::Scene;
 use super::popup::{self, Popup, WIDTH_MAX};
-use crate::actions::{self, Title, forecast};
+use crate::actions::{self, Confirmation, Title, forecast};
 use crate::model::Model;
 use crate::model::dialog::{Dialog, Field, Form};
 use crate::model::operation::Operation;
@@ -31,6 +31,9 @@ use crate::widget::{Piece, piece, text_field};
 const NAME_WIDTH_MIN: usize = 16;
 /// The typed confirmation gets at least this width, or else a line of its own.
 const TYPED_WIDTH_MIN: usize = 8;
+/// The line of a text field has this width, and goes on this far behind a longer text.
+const FIELD_WIDTH: usize = 24;
+const FIELD_TAIL: usize = 3;
 
 pub(crate) type Line = Vec<Piece<'static>>;
 
@@ -47,31 +50,27 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             if let Some(field) = field.filter(|field| !view.is_in_sight(field, &lines, footer.len())) {
                 footer.insert(0, field);
             }
-            (view.title(action.kind(), action.title(model)), lines, footer, t!("tab next field"))
+            (view.title(action.kind(), action.title(model)), lines, footer, hint(form))
         }
         Some(Dialog::Sent(ids)) => {
             let operations: Vec<&Operation> = ids.clone().filter_map(|id| model.cluster.operations.find(id)).collect();
             let Some(first) = operations.first() else { return };
             let is_batch = operations.iter().any(|it| it.action != first.action);
-            let title = if is_batch { Title::default() } else { first.action.get().sent_title(model) };
+            let title = if is_batch { Title::default() } else { first.action.get().title(model) };
             let has_queue = operations.iter().any(|it| it.queued.is_some());
             let hint = if has_queue { t!("s stops   esc hides this") } else { t!("continues when closed") };
             (view.title(first.kind(), title), view.progress_of_all(&operations), vec![view.close()], hint)
         }
         Some(Dialog::Running(dialog)) => {
             let Some(run) = &model.cluster.private.task else { return };
-            let title = dialog.action.as_ref().map(|action| action.get().sent_title(model)).unwrap_or_default();
+            let title = dialog.action.as_ref().map(|action| action.get().title(model)).unwrap_or_default();
             let (lines, footer) = view.task_progress(run, dialog);
             (view.title(OperationKind::Task(run.task), title), lines, footer, "")
         }
     };
-    // Shows why a key was refused: in small terminals the dialog covers the status line.
-    let remark = scene
-        .model
-        .place
-        .status_message
-        .as_ref()
-        .map(|remark| text_width::fit(&remark.text, view.columns.saturating_sub(2), scene.ellipsis()));
+    // Shows why a key was refused: in small terminals the dialog covers the status line. A form has a line for it.
+    let remark = if model.form().is_some() { None } else { model.place.status_message.as_ref() };
+    let remark = remark.map(|remark| text_width::fit(&remark.text, view.columns.saturating_sub(2), scene.ellipsis()));
     let hint = remark.as_deref().unwrap_or(hint);
     Popup { title, lines: &lines, footer: &footer, hint }.draw(scene, area, buf);
 }
@@ -80,7 +79,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 pub(crate) struct DialogView<'a> {
     scene: Scene<'a>,
     pub(crate) columns: usize,
-    /// The text field with the cursor. The footer repeats it while a long effect pushes it out of sight.
+    /// The text field with the cursor, or else the remark. The footer repeats it while a long effect pushes it out of sight.
     focused_field: RefCell<Option<Line>>,
 }
 
@@ -186,14 +185,23 @@ impl<'a> DialogView<'a> {
 
     /// A text field that leaves `reserved` columns of its line free.
     pub(crate) fn field_beside(&self, label: &str, input: &TextField, field: Field, reserved: usize) -> Line {
-        let cursor = self.has_focus(field).then_some(input.cursor());
-        let part = if cursor.is_some() { Part::Strong } else { Part::Text };
+        let has_cursor = self.model().form().and_then(Form::field_with_cursor) == Some(field);
         let room = self.columns.saturating_sub(text_width::of(label) + 2 + reserved);
         let mut line = vec![self.faint(format!("{label}  "))];
-        line.extend(text_field::pieces(self.theme(), part, input.text(), cursor, room));
-        if cursor.is_some() {
+        line.extend(self.input(input, has_cursor, room));
+        if has_cursor || field == Field::Remark && self.focused_field.borrow().is_none() {
             self.focused_field.replace(Some(line.clone()));
         }
+        line
+    }
+
+    /// `text▏____`, in at most `room` columns.
+    fn input(&self, input: &TextField, has_cursor: bool, room: usize) -> Line {
+        let part = if has_cursor { Part::Strong } else { Part::Text };
+        let mut line = text_field::pieces(self.theme(), part, input.text(), has_cursor.then_some(input.cursor()), room);
+        let used: usize = line.iter().map(|(text, _)| text_width::of(text)).sum();
+        let width = FIELD_WIDTH.max(used + FIELD_TAIL).min(room);
+        line.push(self.faint("_".repeat(width.saturating_sub(used))));
         line
     }
 
@@ -208,11 +216,22 @@ impl<'a> DialogView<'a> {
         lines
     }
 
+    /// `ams1 ▸ Leave   srv-2: it leaves`. The datacenter comes first, where no narrow terminal cuts it.
     fn title(&self, kind: OperationKind, Title { target, rest }: Title) -> Line {
-        let head = (actions::definition(kind).name)();
-        let room = self.columns.saturating_sub(text_width::of(head) + text_width::of(&rest) + 5);
+        let model = self.model();
+        let opened_in = model.form().and_then(|form| form.datacenter.as_deref());
+        let datacenter = opened_in.or(model.cluster.datacenter.as_deref()).unwrap_or(t!("unknown datacenter"));
+        let strong = self.theme().part(Part::Strong);
+        let mut line = vec![
+            piece(datacenter.to_owned(), strong),
+            self.faint(format!(" {} ", self.theme().lines().arrow)),
+            piece((actions::definition(kind).name)(), strong),
+        ];
+        let used: usize = line.iter().map(|(text, _)| text_width::of(text)).sum();
+        let room = self.columns.saturating_sub(used + text_width::of(&rest) + 5);
         let target = text_width::fit(&target, room.max(NAME_WIDTH_MIN), self.scene.ellipsis());
-        vec![piece(head, self.scene.theme.part(Part::Strong)), self.text(format!("   {target}{rest}"))]
+        line.push(self.text(format!("   {target}{rest}")));
+        line
     }
 
     fn lines(&self, form: &Form) -> Vec<Line> {
@@ -226,8 +245,7 @@ impl<'a> DialogView<'a> {
         let mut sections = vec![action.lines(self)];
         if let Some(change) = action.change(self.model()) {
             // Only a lost quorum matters more.
-            let loses_quorum = action.impact(self.model()).is_some_and(|impact| impact.is_lost);
-            sections.insert(usize::from(loses_quorum), self.forecast(&change));
+            sections.insert(usize::from(form.confirmation.loses_quorum()), self.forecast(&change));
         }
         lines.extend(sections.join(&Line::new()));
         lines.push(Vec::new());
@@ -241,16 +259,21 @@ impl<'a> DialogView<'a> {
         let style = theme.part(if words == LOSE_QUORUM { Part::Alarm } else { Part::Strong });
         let label = vec![self.faint(t!("type  ")), piece(words.to_owned(), style), self.faint(t!("  to confirm:  "))];
         let room = self.columns.saturating_sub(label.iter().map(|(text, _)| text_width::of(text)).sum());
-        let typed = &form.typed_confirmation;
-        let cursor = (!form.focus.is_text()).then_some(typed.cursor());
-        let field = |columns| text_field::pieces(theme, Part::Strong, typed.text(), cursor, columns);
+        let field = |columns| self.input(&form.typed_confirmation, !form.focus.is_text(), columns);
         if room < TYPED_WIDTH_MIN { vec![label, field(self.columns)] } else { vec![[label, field(room)].concat()] }
+    }
+
+    /// Why the last key was refused, or else a blank line.
+    fn remark(&self) -> Line {
+        let Some(remark) = &self.model().place.status_message else { return Line::new() };
+        let theme = self.theme();
+        vec![piece(theme.glyph(remark.mark), theme.mark(remark.mark)), self.text(format!(" {}", remark.text))]
     }
 
     /// The text to type for confirmation, and the buttons.
     fn footer(&self, form: &Form) -> Vec<Line> {
         let theme = self.scene.theme;
-        let mut footer = vec![Vec::new()];
+        let mut footer = vec![self.remark()];
         footer.extend(withheld::note(self.model(), form).iter().flat_map(|note| self.marked(Mark::Warning, note)));
         if let Confirmation::Words(words) = &form.confirmation {
             footer.extend(self.typed_words(form, words));
@@ -260,11 +283,11 @@ impl<'a> DialogView<'a> {
             piece(format!("[ {text} ]"), theme.part(part))
         };
         let mut buttons = Vec::new();
-        if form.action.get().is_editable() {
+        if form.has_field(Field::Edit) {
             buttons.extend([button(&edit_label(form), Field::Edit), self.text("    ")]);
         }
         buttons.extend([
-            button(t!("Cancel  esc"), Field::Cancel),
+            button(if form.was_warned { t!("Discard  esc") } else { t!("Cancel  esc") }, Field::Cancel),
             self.text("    "),
             button(&send_label(form), Field::Do),
         ]);
@@ -276,28 +299,39 @@ impl<'a> DialogView<'a> {
     }
 }
 
-/// The button of the action, with the keys that lead to it from the focus.
+/// The way from a text to the confirmation.
+fn hint(form: &Form) -> &'static str {
+    match form.field_with_cursor() {
+        Some(_) if form.is_sent_by_enter() => t!("tab next field"),
+        Some(field) if field == form.focus => t!("enter or tab leaves the field"),
+        Some(_) => t!("type into the field, or tab skips it"),
+        None => t!("tab next field"),
+    }
+}
+
+/// A button names a key only while that key presses it, so no two name the same.
 fn send_label(form: &Form) -> String {
     let word = form.action.get().button();
-    let key = if form.confirmation == Confirmation::Yes { "y" } else { "enter" };
     if !form.is_unlocked() {
         t!("{word} (locked)", word)
-    } else if form.is_sent_from(form.focus) {
-        format!("{word}  {key}")
-    } else if form.is_sent_from(form.neighbour(1)) {
-        format!("{word}  tab, {key}")
+    } else if form.is_sent_by_key() {
+        format!("{word}  y")
+    } else if form.is_sent_by_enter() {
+        format!("{word}  enter")
     } else {
-        format!("{word}  tab")
+        word.to_owned()
     }
 }
 
 fn edit_label(form: &Form) -> String {
-    let key = match form.focus {
-        Field::Edit => "enter",
-        _ if form.is_edited_by_letter() => "e",
-        _ => "tab",
-    };
-    format!("{}  {key}", t!("Edit again"))
+    let word = t!("Edit again");
+    if form.focus == Field::Edit && !form.is_mistyped() {
+        format!("{word}  enter")
+    } else if form.is_edited_by_letter() {
+        format!("{word}  e")
+    } else {
+        word.to_owned()
+    }
 }
 
 /// The text with blanks up to this width. Format strings count characters, not columns.

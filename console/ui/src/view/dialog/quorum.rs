@@ -2,12 +2,12 @@
 
 use shared_cluster::impact::QuorumImpact;
 use shared_cluster::mark::Mark;
+use shared_cluster::operation::OperationKind;
 use shared_cluster::quorum::Quorum;
 use shared_cluster::wording::consequences::{self, Lead};
 use shared_i18n::t;
 
 use super::{DialogView, Line, padded};
-use crate::actions::DialogAction;
 use crate::text_width;
 use crate::theme::Part;
 use crate::widget::piece;
@@ -17,17 +17,16 @@ const LABEL_WIDTH: usize = 14;
 const COLUMN_WIDTH: usize = 20;
 
 impl DialogView<'_> {
-    /// The impact on the quorum.
-    pub(crate) fn impact(&self, action: &dyn DialogAction) -> Vec<Line> {
+    /// The impact on the quorum of an action that removes `subject`.
+    pub(crate) fn impact(&self, subject: &str, kind: OperationKind, impact: Option<&QuorumImpact>) -> Vec<Line> {
         let model = self.scene.model;
         let theme = self.scene.theme;
-        let impact = action.impact(model);
         // The sentences about several servers name only the leader.
-        let leader = model.cluster.raft.leader_name().filter(|_| impact.as_ref().is_some_and(|impact| impact.leads));
-        let node = leader.unwrap_or(action.subject());
+        let leader = model.cluster.raft.leader_name().filter(|_| impact.is_some_and(|impact| impact.leads));
+        let node = leader.unwrap_or(subject);
         let cluster = model.cluster.datacenter.as_deref().unwrap_or(t!("the cluster"));
-        let sentences = consequences::quorum(node, cluster, impact.as_ref());
-        let Some(impact) = &impact else {
+        let sentences = consequences::quorum(node, cluster, impact);
+        let Some(impact) = impact else {
             let mut lines = self.sentences(&sentences);
             lines.push(Vec::new());
             return lines;
@@ -45,15 +44,15 @@ impl DialogView<'_> {
         if !lines.is_empty() {
             lines.push(Vec::new());
         }
-        lines.extend(self.table(action, impact));
+        lines.extend(self.table(subject, kind, impact));
         lines.push(Vec::new());
         lines.extend(self.sentences(consequences::safer(impact).as_slice()));
         lines
     }
 
     /// The quorum now, after the change, and after a safer alternative if there is room.
-    fn table(&self, action: &dyn DialogAction, impact: &QuorumImpact) -> Vec<Line> {
-        let mut columns = consequences::quorum_columns(action.subject(), action.kind(), impact);
+    fn table(&self, subject: &str, kind: OperationKind, impact: &QuorumImpact) -> Vec<Line> {
+        let mut columns = consequences::quorum_columns(subject, kind, impact);
         columns.truncate((self.columns.saturating_sub(LABEL_WIDTH) / COLUMN_WIDTH).max(1));
         let row = |label: &str, cell: &dyn Fn(&Quorum) -> Line| {
             let mut line = vec![self.faint(padded(label, LABEL_WIDTH))];

@@ -8,7 +8,7 @@ use shared_i18n::t;
 
 use super::{check_not_built_in, short_id};
 use crate::actions::forecast::Change;
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, marks};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, marks};
 use crate::job::Job;
 use crate::model::Model;
 use crate::subjects::access::policies::POLICIES;
@@ -36,6 +36,9 @@ pub struct DeleteAccess {
 fn open_tokens(model: &Model) -> Result<Opening, Refusal> {
     let tokens = marks::resources::<TokenRow>(model);
     tokens.iter().try_for_each(|token| check_not_built_in(&token.accessor, &token.description))?;
+    if tokens.iter().any(|token| token.is_in_use) {
+        return Err(Refusal::OwnToken);
+    }
     if tokens.is_empty() { Err(Refusal::NoToken) } else { Ok(DeleteAccess::of_tokens(&tokens).into()) }
 }
 
@@ -74,12 +77,12 @@ impl DialogAction for DeleteAccess {
         Some(Change::Access(self.objects.iter().map(|(object, _)| object.clone()).collect()))
     }
 
-    fn words(&self) -> String {
-        match &self.objects[..] {
+    fn stakes(&self, _model: &Model) -> Stakes {
+        Stakes::named(match &self.objects[..] {
             [(AclObject::Token(accessor), _)] => short_id(accessor).to_owned(),
             [(_, name)] => name.clone(),
             several => format!("all {}", several.len()),
-        }
+        })
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {

@@ -9,7 +9,7 @@ use shared_i18n::t;
 
 use super::short_id;
 use crate::actions::forecast::Change;
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, marks};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, marks};
 use crate::job::Job;
 use crate::model::Model;
 use crate::model::rollout::is_plain;
@@ -46,12 +46,12 @@ impl DialogAction for EndSession {
         Some(Change::Disrupt(self.sessions.iter().map(|session| Disruption::SessionEnd(session.id.clone())).collect()))
     }
 
-    fn words(&self) -> String {
-        match &self.sessions[..] {
+    fn stakes(&self, _model: &Model) -> Stakes {
+        Stakes::named(match &self.sessions[..] {
             [session] if is_plain(&session.name) => session.name.clone(),
             [session] => short_id(&session.id).to_owned(),
             several => format!("all {}", several.len()),
-        }
+        })
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {

@@ -89,7 +89,7 @@ impl DialogAction for WritePolicy {
     }
 
     fn fields(&self) -> Vec<Field> {
-        vec![NAME, DESCRIPTION, DATACENTERS]
+        vec![NAME, DESCRIPTION, DATACENTERS, Field::Edit]
     }
 
     fn first_focus(&self) -> Field {
@@ -104,21 +104,17 @@ impl DialogAction for WritePolicy {
         })
     }
 
-    fn is_editable(&self) -> bool {
-        true
-    }
-
     fn document(&self, _model: &Model) -> Option<Document> {
         let text = match &self.theirs {
             Some(theirs) => document::conflict(&self.rules, &theirs.rules, "policy"),
             None if self.rules.is_empty() => EXAMPLE.to_owned(),
             None => self.rules.clone(),
         };
-        self.has_target().then(|| Document { name: "policy.hcl".to_owned(), text })
-    }
-
-    fn has_edit(&self) -> bool {
-        self.rules != self.base.rules
+        self.has_target().then(|| Document {
+            name: "policy.hcl".to_owned(),
+            text,
+            is_edited: self.rules != self.base.rules,
+        })
     }
 
     fn set_document(&mut self, _model: &mut Model, text: String) {
@@ -154,8 +150,9 @@ impl DialogAction for WritePolicy {
         (!self.is_new()).then(|| Change::Policy(self.base.id.clone()))
     }
 
-    fn receive(&mut self, forecast: &Forecast) {
-        let Forecast::Policy { current, .. } = forecast else { return };
+    fn refresh(&mut self, model: &Model) -> bool {
+        let forecast = self.change(model).and_then(|change| model.forecast_of(&change));
+        let Some(Forecast::Policy { current, .. }) = forecast else { return false };
         if self.rules == self.base.rules {
             self.rules.clone_from(&current.rules);
         }
@@ -164,6 +161,7 @@ impl DialogAction for WritePolicy {
         if !is_conflict {
             self.rebase(current);
         }
+        false
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {

@@ -13,7 +13,7 @@ use shared_i18n::t;
 use super::delete::DeleteAccess;
 use super::{check_acls_known, check_not_built_in, short_id, split_words};
 use crate::actions::forecast::Change;
-use crate::actions::{AnyAction, Definition, DialogAction, Marks, Opening, Plan, Refusal};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes};
 use crate::job::Job;
 use crate::kind::resource;
 use crate::model::Model;
@@ -158,8 +158,8 @@ impl DialogAction for WriteToken {
         (!self.creates()).then(|| Change::Access(vec![AclObject::Token(self.original.accessor.clone())]))
     }
 
-    fn words(&self) -> String {
-        short_id(&self.original.accessor).to_owned()
+    fn stakes(&self, _model: &Model) -> Stakes {
+        Stakes::named(short_id(&self.original.accessor))
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
@@ -189,15 +189,16 @@ impl DialogAction for WriteToken {
 
     fn plan(&self, model: &Model) -> Option<Plan> {
         let draft = Box::new(self.draft(model).ok()?);
-        Some(Plan::Run(if self.creates() {
+        let job = if self.creates() {
             Job::CreateToken(draft)
         } else {
             Job::EditToken { accessor: self.original.accessor.clone(), index: self.original.modify_index, draft }
-        }))
-    }
-
-    fn sequel(&self) -> Option<AnyAction> {
-        (self.task == Task::RotateToken).then(|| DeleteAccess::of_tokens(&[&self.original]).into())
+        };
+        // The servers do not delete the token in use.
+        if self.task == Task::RotateToken && !self.original.is_in_use {
+            return Some(Plan::RunAndOffer(job, Box::new(DeleteAccess::of_tokens(&[&self.original]).into())));
+        }
+        Some(Plan::Run(job))
     }
 }
 

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::is_up;
-use shared_cluster::operation::{Confirmation, OperationKind, Task};
+use shared_cluster::operation::{OperationKind, Task};
 use shared_cluster::service_impact::Disruption;
 use shared_events::Pool;
 use shared_i18n::t;
 
 use crate::actions::forecast::Change;
 use crate::actions::own_agent::node_agent_address;
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, target};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, target};
 use crate::change_request::{AddressProbe, ProbeResult};
 use crate::job::{InstanceAt, Job};
 use crate::kind::object::ServiceInstance;
@@ -80,9 +80,11 @@ impl DialogAction for Deregister {
         self.is_trusted || self.instances.iter().all(|instance| instance.agent.is_none())
     }
 
-    fn confirmation(&self, _model: &Model) -> Confirmation {
-        let count = self.instances.len();
-        if count > 1 { Confirmation::Words(count.to_string()) } else { Confirmation::Yes }
+    fn stakes(&self, _model: &Model) -> Stakes {
+        match self.instances.len() {
+            1 => Stakes::named(self.subject()),
+            count => Stakes::named(count.to_string()).grave_if(true),
+        }
     }
 
     fn change(&self, _model: &Model) -> Option<Change> {

@@ -48,10 +48,6 @@ impl DialogAction for CreateKey {
         Some(&mut self.name)
     }
 
-    fn is_sent_from_fields(&self) -> bool {
-        true
-    }
-
     fn blocked_reason(&self, _model: &Model) -> Option<String> {
         name_error(self.name.value()).map(str::to_owned)
     }

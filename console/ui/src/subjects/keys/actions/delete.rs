@@ -6,9 +6,8 @@ use shared_cluster::operation::OperationKind;
 use shared_i18n::t;
 
 use super::delete_many::DeleteKeys;
-use super::{end_when_accepted, index_note, is_conflict};
+use super::{end_when_accepted, index_note};
 use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, marks};
-use crate::change_request::Response;
 use crate::job::KeyChange;
 use crate::model::Model;
 use crate::model::operation::Operation;
@@ -68,14 +67,6 @@ impl DialogAction for DeleteKey {
             .filter(|value| value.key == self.key && value.modify_index == self.index);
         model.cluster.private.keys.attempted =
             value.map(|value| KeyChange { key: value.key, flags: value.flags, before: Some(value.value), after: None });
-    }
-
-    fn operation_title(&self, _operation: &Operation) -> String {
-        t!("deletion of {subject}", subject = self.key)
-    }
-
-    fn refusal(&self, _request: &ChangeRequest, response: &Response) -> Option<&'static str> {
-        is_conflict(response).then(|| t!("not deleted: somebody else changed the key meanwhile"))
     }
 
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {

@@ -10,7 +10,7 @@ use shared_cluster::operation::{OperationKind, Task};
 use shared_i18n::t;
 
 use crate::actions::forecast::{Change, Forecast};
-use crate::actions::{DialogAction, Plan};
+use crate::actions::{DialogAction, Plan, Stakes};
 use crate::job::{Job, KeyDeletion, Undoable};
 use crate::model::Model;
 use crate::view::dialog::{DialogView, Line};
@@ -51,14 +51,15 @@ impl DialogAction for DeleteKeys {
         Some(Change::DeleteKeys(self.names.clone()))
     }
 
-    fn receive(&mut self, forecast: &Forecast) {
-        if let Forecast::Keys(deletion) = forecast {
+    fn refresh(&mut self, model: &Model) -> bool {
+        if let Some(Forecast::Keys(deletion)) = self.change(model).and_then(|change| model.forecast_of(&change)) {
             self.deletion = Some(deletion.clone());
         }
+        false
     }
 
-    fn words(&self) -> String {
-        self.count().to_string()
+    fn stakes(&self, _model: &Model) -> Stakes {
+        Stakes::named(self.count().to_string())
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {

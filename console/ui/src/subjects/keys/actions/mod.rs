@@ -9,6 +9,7 @@ pub mod restore;
 pub mod undo;
 pub mod write;
 
+use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
@@ -19,9 +20,19 @@ use crate::model::Model;
 use crate::model::operation::Operation;
 use crate::view::dialog::{DialogView, Line};
 
-/// The agent did not change the key, because its index was another one.
-fn is_conflict(response: &Response) -> bool {
-    matches!(response, Response::Answered { status: 200, text, .. } if text.trim() == "false")
+/// Why nothing has changed, if the agent answered with success that the key has another index.
+pub(crate) fn conflict(request: &ChangeRequest, response: &Response) -> Option<&'static str> {
+    if !matches!(response, Response::Answered { status: 200, text, .. } if text.trim() == "false") {
+        return None;
+    }
+    match request {
+        ChangeRequest::WriteKey { index: 0, .. } => Some(t!("not created: a key with this name exists already")),
+        ChangeRequest::WriteKey { .. } => {
+            Some(t!("not written: somebody else changed the key meanwhile; press e to see both texts"))
+        }
+        ChangeRequest::DeleteKey { .. } => Some(t!("not deleted: somebody else changed the key meanwhile")),
+        _ => None,
+    }
 }
 
 fn index_note(view: &DialogView<'_>) -> Vec<Line> {

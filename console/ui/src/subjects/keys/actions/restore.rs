@@ -2,11 +2,11 @@
 
 use shared_api::kv_history::Action;
 use shared_cluster::mark::Mark;
-use shared_cluster::operation::{Confirmation, OperationKind, Task};
+use shared_cluster::operation::{OperationKind, Task};
 use shared_i18n::t;
 use shared_text::format;
 
-use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal};
+use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal, Stakes};
 use crate::job::Job;
 use crate::model::Model;
 use crate::msg::Screen;
@@ -76,9 +76,9 @@ impl DialogAction for Restore {
     }
 
     /// The number of the values that are lost must be typed, if there are several.
-    fn confirmation(&self, _model: &Model) -> Confirmation {
+    fn stakes(&self, _model: &Model) -> Stakes {
         let lost = self.preview().map_or(0, |preview| preview.plan.updated + preview.plan.deleted);
-        if lost > 1 { Confirmation::Words(lost.to_string()) } else { Confirmation::Yes }
+        Stakes::named(lost.to_string()).grave_if(lost > 1)
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {

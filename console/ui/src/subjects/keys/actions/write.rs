@@ -7,15 +7,13 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_values::secret::Hidden;
 
-use super::{end_when_accepted, index_note, is_conflict};
+use super::{end_when_accepted, index_note};
 use crate::actions::document::{self, Document};
 use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal};
-use crate::change_request::Response;
 use crate::job::KeyChange;
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
-use crate::model::place::StatusMessage;
 use crate::subjects::keys::state::{Draft, VALUE_MAX};
 use crate::subjects::keys::{editor, secret};
 use crate::view::dialog::{DialogView, Line};
@@ -70,12 +68,12 @@ impl DialogAction for WriteKey {
         &self.key
     }
 
-    fn first_focus(&self) -> Field {
-        if self.has_invalid_syntax { Field::Edit } else { Field::Do }
+    fn fields(&self) -> Vec<Field> {
+        vec![Field::Edit]
     }
 
-    fn is_editable(&self) -> bool {
-        true
+    fn first_focus(&self) -> Field {
+        if self.has_invalid_syntax { Field::Edit } else { Field::Do }
     }
 
     fn document(&self, model: &Model) -> Option<Document> {
@@ -112,12 +110,6 @@ impl DialogAction for WriteKey {
         Some(Plan::request(model, ChangeRequest::WriteKey { key, value: text, flags, index }))
     }
 
-    fn cancel(&self, model: &mut Model) {
-        model.cluster.private.keys.draft = None;
-        let text = t!("not written: your text was discarded").to_owned();
-        model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Quiet, text });
-    }
-
     fn begin(&mut self, model: &mut Model) {
         model.cluster.private.keys.attempted = model.cluster.private.keys.draft.clone().map(|draft| KeyChange {
             key: draft.key,
@@ -125,17 +117,6 @@ impl DialogAction for WriteKey {
             before: (draft.index != 0).then(|| draft.original.into()),
             after: Some(draft.text.into()),
         });
-    }
-
-    fn operation_title(&self, _operation: &Operation) -> String {
-        t!("write of {subject}", subject = self.key)
-    }
-
-    fn refusal(&self, request: &ChangeRequest, response: &Response) -> Option<&'static str> {
-        is_conflict(response).then(|| match request {
-            ChangeRequest::WriteKey { index: 0, .. } => t!("not created: a key with this name exists already"),
-            _ => t!("not written: somebody else changed the key meanwhile; press e to see both texts"),
-        })
     }
 
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {

@@ -11,7 +11,7 @@ use super::departure::Departure;
 use crate::actions::batch::{self, BatchPart};
 use crate::actions::forecast::Change;
 use crate::actions::target::{lan_members, member_status, unavailable_reason};
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Title};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title};
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
@@ -62,8 +62,8 @@ impl DialogAction for ForceLeave {
         unavailable_reason(model, self.kind(), &self.node)
     }
 
-    fn impact(&self, model: &Model) -> Option<QuorumImpact> {
-        impact::leaving(&model.cluster.servers, &self.node, true)
+    fn stakes(&self, model: &Model) -> Stakes {
+        Stakes::of_removal(model, self.kind(), self.subject(), self.impact(model).as_ref())
     }
 
     fn change(&self, _model: &Model) -> Option<Change> {
@@ -71,7 +71,7 @@ impl DialogAction for ForceLeave {
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
-        let mut lines = view.impact(self);
+        let mut lines = view.impact(self.subject(), self.kind(), self.impact(view.model()).as_ref());
         lines.extend(match view.blocked_reason() {
             Some(why) => view.marked(Mark::Failed, why),
             None => self.option_and_notes(view, &self.node),
@@ -87,16 +87,16 @@ impl DialogAction for ForceLeave {
         self.departure = Departure::of(model, &self.node);
     }
 
-    fn operation_title(&self, _operation: &Operation) -> String {
-        t!("force-leave {subject}", subject = self.node)
-    }
-
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
         self.departure.follow(model, operation);
     }
 }
 
 impl BatchPart for ForceLeave {
+    fn impact(&self, model: &Model) -> Option<QuorumImpact> {
+        impact::leaving(&model.cluster.servers, &self.node, true)
+    }
+
     fn common_lines(&self, view: &DialogView<'_>) -> Vec<Line> {
         self.option_and_notes(view, t!("each"))
     }

@@ -78,10 +78,6 @@ impl DialogAction for Join {
         self.pool = if self.pool == Pool::Lan { Pool::Wan } else { Pool::Lan };
     }
 
-    fn is_sent_from_fields(&self) -> bool {
-        true
-    }
-
     fn probe(&self) -> Option<AddressProbe> {
         let addresses: Vec<String> =
             self.valid_addresses().into_iter().map(|address| gossip_address(address, self.pool)).collect();
@@ -141,10 +137,6 @@ impl DialogAction for Join {
 
     fn begin(&mut self, model: &mut Model) {
         self.members_before = model.cluster.members.count(self.pool);
-    }
-
-    fn operation_title(&self, operation: &Operation) -> String {
-        t!("join {subject}", subject = operation.subject)
     }
 
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {

@@ -3,7 +3,7 @@
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::impact::{self, QuorumImpact};
 use shared_cluster::mark::Mark;
-use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind};
+use shared_cluster::operation::OperationKind;
 use shared_cluster::wording::consequences;
 use shared_i18n::t;
 
@@ -12,7 +12,7 @@ use crate::actions::batch::{self, BatchPart};
 use crate::actions::forecast::Change;
 use crate::actions::own_agent::{ADDRESS, OwnAgent};
 use crate::actions::target::{lan_members, unavailable_reason};
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Title};
+use crate::actions::{Confirmation, Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title};
 use crate::change_request::{AddressProbe, ProbeResult};
 use crate::model::Model;
 use crate::model::dialog::Field;
@@ -83,8 +83,8 @@ impl DialogAction for Leave {
         unavailable_reason(model, self.kind(), &self.agent.node)
     }
 
-    fn impact(&self, model: &Model) -> Option<QuorumImpact> {
-        impact::leaving(&model.cluster.servers, &self.agent.node, false)
+    fn stakes(&self, model: &Model) -> Stakes {
+        Stakes::of_removal(model, self.kind(), self.subject(), self.impact(model).as_ref())
     }
 
     fn change(&self, _model: &Model) -> Option<Change> {
@@ -93,7 +93,7 @@ impl DialogAction for Leave {
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
         let model = view.model();
-        let mut lines = view.impact(self);
+        let mut lines = view.impact(self.subject(), self.kind(), self.impact(model).as_ref());
         if let Some(why) = view.blocked_reason() {
             lines.extend(view.marked(Mark::Failed, why));
             return lines;
@@ -121,16 +121,16 @@ impl DialogAction for Leave {
         self.departure = Departure::of(model, &self.agent.node);
     }
 
-    fn operation_title(&self, _operation: &Operation) -> String {
-        t!("leave of {subject}", subject = self.agent.node)
-    }
-
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {
         self.departure.follow(model, operation);
     }
 }
 
 impl BatchPart for Leave {
+    fn impact(&self, model: &Model) -> Option<QuorumImpact> {
+        impact::leaving(&model.cluster.servers, &self.agent.node, false)
+    }
+
     fn own_agent(&self) -> Option<&OwnAgent> {
         Some(&self.agent)
     }
@@ -142,6 +142,6 @@ impl BatchPart for Leave {
 
 impl Leave {
     fn request(&self, model: &Model) -> ChangeRequest {
-        ChangeRequest::Leave { lose_quorum: self.confirmation(model) == Confirmation::Words(LOSE_QUORUM.to_owned()) }
+        ChangeRequest::Leave { lose_quorum: Confirmation::of(model, self).loses_quorum() }
     }
 }

@@ -24,8 +24,6 @@ use crate::theme::Part;
 use crate::view::dialog::{DialogView, Line};
 use crate::widget::piece;
 
-const REASON: Field = Field::Text("reason");
-
 pub(crate) const DEFINITION: Definition = Definition {
     offered_if: Some(|model| targets(model).is_ok()),
     needs_local_agent: true,
@@ -95,7 +93,7 @@ impl DialogAction for Maintain {
 
     fn fields(&self) -> Vec<Field> {
         let scope = self.service.as_ref().map(|_| Field::Choice);
-        scope.into_iter().chain(self.default_text_field()).chain([ADDRESS]).collect()
+        scope.into_iter().chain(self.enables.then_some(Field::Remark)).chain([ADDRESS]).collect()
     }
 
     /// A whole node takes one more key press than a service instance.
@@ -104,11 +102,7 @@ impl DialogAction for Maintain {
     }
 
     fn text_field(&mut self, field: Field) -> Option<&mut TextField> {
-        Some(if field == REASON { &mut self.reason } else { &mut self.agent.address })
-    }
-
-    fn default_text_field(&self) -> Option<Field> {
-        self.enables.then_some(REASON)
+        Some(if field == Field::Remark { &mut self.reason } else { &mut self.agent.address })
     }
 
     fn next_choice(&mut self, model: &Model) {
@@ -166,7 +160,7 @@ impl DialogAction for Maintain {
             lines.push(vec![view.faint(t!("scope  ")), instance, view.text("   "), whole]);
         }
         if self.enables {
-            lines.push(view.field(t!("reason"), &self.reason, REASON));
+            lines.push(view.field(t!("reason"), &self.reason, Field::Remark));
         }
         lines.push(Vec::new());
         if let Some(why) = view.blocked_reason() {
@@ -186,11 +180,6 @@ impl DialogAction for Maintain {
 
     fn plan(&self, model: &Model) -> Option<Plan> {
         Some(self.agent.plan(model, self.request()))
-    }
-
-    fn operation_title(&self, _operation: &Operation) -> String {
-        let what = self.describe(|service| &service.id);
-        if self.enables { t!("maintenance of {what}", what) } else { t!("end of maintenance of {what}", what) }
     }
 
     /// Ends when the maintenance check appears in the catalog or disappears from it.
@@ -233,7 +222,7 @@ impl BatchPart for Maintain {
             return view
                 .marked(Mark::Good, t!("Maintenance ends: queries return them again if their other checks pass."));
         }
-        let mut lines = vec![view.field(t!("reason"), &self.reason, REASON)];
+        let mut lines = vec![view.field(t!("reason"), &self.reason, Field::Remark)];
         lines.extend(view.marked(Mark::Warning, t!("They keep running, but DNS and health queries exclude them.")));
         lines
     }

@@ -8,7 +8,7 @@ use shared_i18n::t;
 
 use super::prune;
 use crate::actions::forecast::Change;
-use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, target};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, target};
 use crate::job::Job;
 use crate::model::Model;
 use crate::view::dialog::{DialogView, Line};
@@ -71,8 +71,8 @@ impl DialogAction for RemoveNode {
         Some(Change::loss_of(&self.nodes))
     }
 
-    fn words(&self) -> String {
-        if let [node] = &self.nodes[..] { node.clone() } else { format!("all {}", self.nodes.len()) }
+    fn stakes(&self, _model: &Model) -> Stakes {
+        Stakes::named(if let [node] = &self.nodes[..] { node.clone() } else { format!("all {}", self.nodes.len()) })
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {

@@ -13,7 +13,7 @@ use shared_time::WallTime;
 
 use crate::actions::progress::{FOLLOW_US, asked};
 use crate::actions::target::{find_server, member_status, selected_server};
-use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal, Title};
+use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal, Stakes, Title};
 use crate::model::Model;
 use crate::model::operation::Operation;
 use crate::msg::Screen;
@@ -68,14 +68,14 @@ impl DialogAction for RemovePeer {
         is_gone.then(|| t!("{name} is no longer in the Raft configuration", name = self.name))
     }
 
-    fn impact(&self, model: &Model) -> Option<QuorumImpact> {
-        impact::leaving(&model.cluster.servers, &self.raft_id, true)
+    fn stakes(&self, model: &Model) -> Stakes {
+        Stakes::of_removal(model, self.kind(), self.subject(), self.impact(model).as_ref())
     }
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
         let model = view.model();
         let name = &self.name;
-        let mut lines = view.impact(self);
+        let mut lines = view.impact(self.subject(), self.kind(), self.impact(model).as_ref());
         if let Some(why) = view.blocked_reason() {
             lines.extend(view.marked(Mark::Failed, why));
             return lines;
@@ -88,10 +88,6 @@ impl DialogAction for RemovePeer {
 
     fn plan(&self, model: &Model) -> Option<Plan> {
         Some(Plan::request(model, ChangeRequest::RemovePeer { id: self.raft_id.clone() }))
-    }
-
-    fn operation_title(&self, _operation: &Operation) -> String {
-        t!("removal of {subject} from Raft", subject = self.name)
     }
 
     /// Ends when the server is gone from the configuration and is not added again.
@@ -142,5 +138,11 @@ impl DialogAction for RemovePeer {
             }
             (Some(_), false) => {}
         }
+    }
+}
+
+impl RemovePeer {
+    fn impact(&self, model: &Model) -> Option<QuorumImpact> {
+        impact::leaving(&model.cluster.servers, &self.raft_id, true)
     }
 }

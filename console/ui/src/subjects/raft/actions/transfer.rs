@@ -75,11 +75,9 @@ impl DialogAction for Transfer {
     }
 
     fn title(&self, model: &Model) -> Title {
-        Title { rest: current_leader(model), ..Title::default() }
-    }
-
-    fn sent_title(&self, _model: &Model) -> Title {
-        Title { rest: t!("from {leader}", leader = self.from), ..Title::default() }
+        let is_sent = self.leader_before.is_some();
+        let rest = if is_sent { t!("from {leader}", leader = self.from) } else { current_leader(model) };
+        Title { rest, ..Title::default() }
     }
 
     fn button(&self) -> &'static str {
@@ -101,7 +99,7 @@ impl DialogAction for Transfer {
         self.target = ids.get(next).map(|id| (*id).to_owned());
     }
 
-    fn retarget(&mut self, model: &Model) -> bool {
+    fn refresh(&mut self, model: &Model) -> bool {
         let leader = model.cluster.raft.leader_name().unwrap_or_default();
         std::mem::replace(&mut self.from, leader.to_owned()) != leader
     }
@@ -159,10 +157,6 @@ impl DialogAction for Transfer {
     fn begin(&mut self, model: &mut Model) {
         self.leader_before = leader(model);
         self.term_before = model.cluster.raft.term;
-    }
-
-    fn operation_title(&self, _operation: &Operation) -> String {
-        t!("leadership transfer").to_owned()
     }
 
     /// Ends when a new leader is known, or when the old one stays.

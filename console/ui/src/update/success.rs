@@ -1,0 +1,64 @@
+//! A dialog whose whole result is one line of success closes itself, and leaves that line to the status line.
+//!
+//! The habit or the script that closes it with enter or esc must not act on the screen below: the first key after
+//! the closing is dropped if it is one of these.
+
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::Task;
+use shared_i18n::t;
+
+use super::dialog;
+use crate::model::Model;
+use crate::model::dialog::Dialog;
+use crate::model::operation::Operation;
+use crate::model::place::StatusMessage;
+use crate::model::task::{TaskRun, TaskState};
+use crate::text_width;
+
+/// The margins and the mark of the status line.
+const STATUS_INDENT: usize = 4;
+
+pub(super) fn close_dialog(model: &mut Model) {
+    let Some(text) = result(model) else { return };
+    dialog::set(model, None);
+    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Good, text: text.clone() });
+    model.cluster.private.success = Some(text);
+    model.dirty = true;
+}
+
+/// Answers the key that was meant to close the dialog.
+pub(super) fn repeat(model: &mut Model, result: &str) {
+    let text = t!("closed already: {result}", result);
+    model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Good, text });
+    model.dirty = true;
+}
+
+fn result(model: &Model) -> Option<String> {
+    let fits = |text: &String| text_width::of(text) + STATUS_INDENT <= usize::from(model.width);
+    match model.cluster.private.dialog.as_ref()? {
+        Dialog::Sent(ids) if ids.end - ids.start == 1 => {
+            let operation = model.cluster.operations.find(ids.start)?;
+            let text = result_of_operation(operation)?;
+            [format!("{}: {text}", operation.title()), text.to_owned()].into_iter().find(fits)
+        }
+        Dialog::Running(dialog) if dialog.secret.is_none() && dialog.offered.is_none() => {
+            result_of_task(model.cluster.private.task.as_ref()?).map(str::to_owned).filter(fits)
+        }
+        _ => None,
+    }
+}
+
+fn result_of_operation(operation: &Operation) -> Option<&str> {
+    let [_sent, later @ ..] = &operation.steps[..] else { return None };
+    // The response may come after the effect, and may still be a refusal.
+    let has_ended = operation.finished.is_some() && operation.accepted.is_some();
+    let is_plain = later.iter().all(|step| step.mark == Mark::Good);
+    if has_ended && is_plain { later.last().map(|step| step.text.as_str()) } else { None }
+}
+
+fn result_of_task(run: &TaskRun) -> Option<&str> {
+    let [step] = &run.steps[..] else { return None };
+    let has_succeeded = matches!(run.state, TaskState::Ended { has_failed: false, .. }) && step.mark == Mark::Good;
+    let is_answer = matches!(run.task, Task::ExplainToken | Task::Datacenters);
+    (has_succeeded && !is_answer).then_some(&step.text)
+}
