@@ -38,6 +38,7 @@ mod observer;
 pub mod own_agent;
 pub mod past_events;
 mod permissions;
+pub mod plan;
 mod poll;
 mod poll_timer;
 mod process;

@@ -243,14 +243,16 @@ mod tests {
     #[test]
     fn every_polled_endpoint_is_hidden() {
         // These send single requests. Every other file of the package counts as polling.
-        const NOT_POLLING: [&str; 7] = [
+        const NOT_POLLING: [&str; 9] = [
             "backup_comparison.rs",
             "backup_restore.rs",
             "datacenters.rs",
             "inquiry",
             "jobs",
             "lookups.rs",
+            "objects",
             "permissions.rs",
+            "plan",
         ];
         // To hide the console's reads of keys would hide those of all applications.
         const VISIBLE: [&str; 1] = ["kv/"];

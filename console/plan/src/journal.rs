@@ -1,5 +1,6 @@
 //! The progress of a plan: the steps that are applied, in doubt, and still to come.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::object::{State, Stored};
@@ -8,15 +9,28 @@ use crate::{Plan, Step};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Journal {
     plan: Arc<Plan>,
+    /// The inverse of the interrupted plan that this one continues.
+    earlier: Plan,
     /// The inverse of each applied step, in the order of the plan.
     inverses: Vec<Step>,
     /// The number of steps after the applied ones that were sent without a response.
     in_doubt: usize,
+    transactions: usize,
 }
 
 impl Journal {
     pub fn new(plan: Arc<Plan>) -> Self {
-        Self { plan, inverses: Vec::new(), in_doubt: 0 }
+        Self { plan, ..Self::default() }
+    }
+
+    /// The journal of a plan that finishes this one. Its inverse takes back both.
+    #[must_use]
+    pub fn continued(&self, plan: Arc<Plan>) -> Self {
+        Self { plan, earlier: self.inverse(), ..Self::default() }
+    }
+
+    pub fn plan(&self) -> &Plan {
+        &self.plan
     }
 
     pub fn total(&self) -> usize {
@@ -25,6 +39,11 @@ impl Journal {
 
     pub fn done(&self) -> usize {
         self.inverses.len()
+    }
+
+    /// The number of applied transactions.
+    pub fn transactions(&self) -> usize {
+        self.transactions
     }
 
     /// The steps that are not known to be applied.
@@ -47,33 +66,50 @@ impl Journal {
         self.in_doubt = count.min(self.rest().len());
     }
 
-    /// Notes that the next `count` steps are applied. `written` has the versions that they left.
+    /// Notes that the next `count` steps are applied. `written` has the versions that they left, or later ones.
     pub fn confirm(&mut self, count: usize, written: &State) {
-        let inverses: Vec<Step> = self.rest().iter().take(count).map(|step| inverse(step, written)).collect();
+        let steps = || self.rest().iter().take(count);
+        // A transaction gives one index to all that it writes, so a higher one is somebody else's.
+        let reached = steps().filter(|step| step.is_reached(written));
+        let index = reached.filter_map(|step| written.get(&step.name)).map(|stored| stored.index).min();
+        let inverses: Vec<Step> = steps().map(|step| inverse(step, written, index)).collect();
         self.inverses.extend(inverses);
         self.in_doubt = 0;
+        self.transactions += 1;
     }
 
     /// Decides from a later read of its objects whether the transaction in doubt was applied.
     ///
-    /// A transaction is atomic, so one version that it would have replaced proves that it was not.
+    /// A transaction is atomic, so one version that it would have replaced proves that it was not. Other signs can
+    /// be the work of another writer, so their majority decides.
     pub fn settle(&mut self, current: &State) -> bool {
         let steps = self.in_doubt();
         let is_disproved = steps.iter().any(|step| step.before.is_some() && step.is_expected(current));
-        let is_applied = !is_disproved && steps.iter().any(|step| step.is_reached(current));
-        self.confirm(if is_applied { self.in_doubt } else { 0 }, current);
+        let untouched = steps.iter().filter(|step| step.is_expected(current)).count();
+        let reached = steps.iter().filter(|step| step.is_reached(current)).count();
+        let is_applied = !is_disproved && reached > untouched;
+        if is_applied {
+            self.confirm(self.in_doubt, current);
+        }
+        self.in_doubt = 0;
         is_applied
     }
 
     /// The plan that takes back the applied steps. It expects the versions that they left.
     pub fn inverse(&self) -> Plan {
-        Plan { steps: self.inverses.iter().rev().cloned().collect() }
+        let mut steps: Vec<Step> = self.inverses.iter().rev().cloned().collect();
+        // An object that both plans have changed gets back its later content.
+        let names: BTreeSet<_> = self.inverses.iter().map(|step| &step.name).collect();
+        let earlier = self.earlier.steps.iter().filter(|step| !names.contains(&step.name));
+        let first_group = steps.iter().map(|step| step.group + 1).max().unwrap_or(0);
+        steps.extend(earlier.map(|step| Step { group: first_group + step.group, ..step.clone() }));
+        Plan { steps }
     }
 }
 
-fn inverse(step: &Step, written: &State) -> Step {
+fn inverse(step: &Step, written: &State, index: Option<u64>) -> Step {
     let left = step.after.as_ref().map(|content| match written.get(&step.name) {
-        Some(stored) if stored.content == *content => stored.clone(),
+        Some(stored) if step.is_reached(written) && Some(stored.index) == index => stored.clone(),
         // Somebody has replaced the version already. No version has this index, so the inverse is outdated.
         _ => Stored::new(content.clone(), u64::MAX),
     });

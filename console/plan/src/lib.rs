@@ -109,7 +109,11 @@ impl Step {
 
     /// Whether `current` has the content that the step leaves.
     pub fn is_reached(&self, current: &State) -> bool {
-        current.get(&self.name).map(|stored| &stored.content) == self.after.as_ref()
+        let content = current.get(&self.name).map(|stored| &stored.content);
+        match &self.after {
+            Some(Content::Recorded) => content.is_some() && !self.is_expected(current),
+            after => content == after.as_ref(),
+        }
     }
 }
 

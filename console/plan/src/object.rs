@@ -32,6 +32,8 @@ pub enum Content {
     Value { bytes: Bytes, flags: u64 },
     /// An object of any other kind, without the fields that the servers assign. Equal documents need no step.
     Document(serde_json::Value),
+    /// An earlier value of a key, which the servers take from their history. It is only ever wanted, never stored.
+    Recorded,
 }
 
 /// A version of an object in the cluster.
@@ -64,6 +66,7 @@ impl fmt::Debug for Content {
         match self {
             Self::Value { bytes, flags } => write!(f, "<{} bytes, flags {flags}>", bytes.len()),
             Self::Document(_) => f.write_str("<document>"),
+            Self::Recorded => f.write_str("<recorded>"),
         }
     }
 }

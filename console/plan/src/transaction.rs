@@ -31,7 +31,7 @@ impl Size {
             Some(Content::Value { bytes, .. }) => {
                 Self { operations: 1, bytes: operation + bytes.len().div_ceil(3) * 4 }
             }
-            Some(Content::Document(_)) => Self { operations: 1, bytes: operation },
+            Some(Content::Document(_) | Content::Recorded) => Self { operations: 1, bytes: operation },
         }
     }
 
@@ -58,4 +58,11 @@ pub fn first(steps: &[Step], limit: Size) -> &[Step] {
         count += group.len();
     }
     &steps[..count.max(1).min(steps.len())]
+}
+
+/// The limit after several `steps` were refused as too large: the one that the agent has `named`, or else half of them.
+pub fn reduced(steps: &[Step], limit: Size, named: Size) -> Size {
+    let size = Size::of(steps);
+    let limit = Size { operations: limit.operations.min(named.operations), bytes: limit.bytes.min(named.bytes) };
+    if size.fits(limit) { Size { bytes: size.bytes / 2, ..limit } } else { limit }
 }

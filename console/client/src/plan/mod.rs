@@ -1,0 +1,161 @@
+//! Applies [plans](console_plan) in check-and-set transactions. Knows no screen.
+
+pub mod export_file;
+pub mod keys;
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use console_plan::Step;
+use console_plan::journal::Journal;
+use console_plan::object::{Name, State};
+use console_plan::transaction::{self, Size};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use shared_client::{Error, Failure};
+use shared_i18n::t;
+
+use crate::jobs::JobError;
+
+/// The agent's refusal names its own limits. The bytes are those that Raft recommends for an entry.
+const TRANSACTION_MAX: Size = Size { operations: 1_024, bytes: 512 << 10 };
+/// Attempts at a transaction without a response, and at the read that settles it.
+const ATTEMPTS_MAX: u32 = 4;
+/// The pause before the next attempt grows by this.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// The place where the objects of a plan are stored.
+pub trait Store: Sync {
+    /// The current versions of the objects of these steps, by a consistent read.
+    fn read<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, JobError>>;
+
+    /// Applies all steps or none, and returns the versions that they left.
+    fn write<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, WriteError>>;
+
+    /// The size of the first transaction to try.
+    fn limit(&self) -> Size {
+        TRANSACTION_MAX
+    }
+}
+
+#[derive(Debug)]
+pub enum WriteError {
+    /// Nothing has changed. The size is the limit, as far as the agent has named it.
+    TooLarge(Size, JobError),
+    /// Nothing has changed.
+    Refused(JobError),
+    /// The steps may have been applied, or may still be.
+    Unknown(JobError),
+}
+
+impl WriteError {
+    pub fn conflict(name: &Name) -> Self {
+        Self::Refused(JobError::Refused(t!("somebody else has changed {key} meanwhile", key = name.text)))
+    }
+}
+
+impl From<Error> for WriteError {
+    fn from(error: Error) -> Self {
+        match &error {
+            Error::Status { code: 413, body } => Self::TooLarge(named_limit(body), error.into()),
+            Error::Request {
+                failure: Failure::Refused { .. } | Failure::NoSuchHost { .. } | Failure::Unreachable { .. },
+                ..
+            } => Self::Refused(error.into()),
+            Error::Status { code: 500.., .. } | Error::Request { .. } | Error::Decode { .. } => {
+                Self::Unknown(error.into())
+            }
+            _ => Self::Refused(error.into()),
+        }
+    }
+}
+
+/// Applies the rest of a plan, and stops at the first transaction that is refused.
+///
+/// `progress` is called before each transaction. If it breaks, the result is `Ok` although steps remain.
+pub fn apply<'a>(
+    store: &'a dyn Store,
+    journal: &'a mut Journal,
+    progress: &'a mut (dyn FnMut(&Journal) -> ControlFlow<()> + Send),
+) -> BoxFuture<'a, Result<(), JobError>> {
+    async move {
+        let mut limit = store.limit();
+        let mut attempts = 0;
+        while !journal.rest().is_empty() && progress(journal).is_continue() {
+            let steps = transaction::first(journal.rest(), limit);
+            let count = steps.len();
+            let error = match store.write(steps).await {
+                Ok(written) => {
+                    journal.confirm(count, &written);
+                    attempts = 0;
+                    continue;
+                }
+                Err(WriteError::TooLarge(named, _)) if count > 1 => {
+                    limit = transaction::reduced(steps, limit, named);
+                    journal.doubt(0);
+                    continue;
+                }
+                // The earlier attempt may have arrived in the meantime, and be the cause of this refusal.
+                Err(WriteError::Refused(error)) if !journal.in_doubt().is_empty() => {
+                    attempts = ATTEMPTS_MAX;
+                    error
+                }
+                Err(WriteError::TooLarge(_, error) | WriteError::Refused(error)) => return Err(error),
+                Err(WriteError::Unknown(error)) => {
+                    attempts += 1;
+                    error
+                }
+            };
+            journal.doubt(count);
+            let Some(current) = read_patiently(store, journal.in_doubt()).await else { return Err(error) };
+            if journal.settle(&current) {
+                attempts = 0;
+            } else if attempts >= ATTEMPTS_MAX {
+                return Err(error);
+            } else {
+                // The request may still be on its way. Its indexes make it safe to send another.
+                journal.doubt(count);
+                tokio::time::sleep(PAUSE * (attempts - 1)).await;
+            }
+        }
+        Ok(())
+    }
+    .boxed()
+}
+
+/// A response is often lost to an election, during which reads fail too.
+async fn read_patiently(store: &dyn Store, steps: &[Step]) -> Option<State> {
+    for attempt in 0..ATTEMPTS_MAX {
+        tokio::time::sleep(PAUSE * attempt).await;
+        if let Ok(current) = store.read(steps).await {
+            return Some(current);
+        }
+    }
+    None
+}
+
+/// Consul: only the text of a response with status 413 has the limit.
+fn named_limit(body: &str) -> Size {
+    let number_after = |text: &str, lead: &str| {
+        let digits = text.split_once(lead)?.1.split(|c: char| !c.is_ascii_digit()).next()?;
+        digits.parse().ok()
+    };
+    let operations = body.split_once("too many operations").and_then(|(_, rest)| number_after(rest, "> "));
+    Size { operations: operations.unwrap_or(usize::MAX), bytes: number_after(body, "max size: ").unwrap_or(usize::MAX) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_are_read_from_the_refusal() {
+        for (body, operations, bytes) in [
+            ("Transaction contains too many operations (1023 > 64)", 64, usize::MAX),
+            ("Request body(1025 bytes) too large, max size: 1024 bytes. See https://", usize::MAX, 1024),
+            ("<h1>413 Request Entity Too Large</h1>", usize::MAX, usize::MAX),
+        ] {
+            assert_eq!(named_limit(body), Size { operations, bytes }, "{body}");
+        }
+    }
+}
