@@ -44,7 +44,7 @@ pub(crate) fn instances(model: &Model, kind: &ObjectKind) -> Vec<(String, Servic
     }
     let marked: Vec<(String, String)> = if kind == &INSTANCES { marks::keys(model, kind) } else { Vec::new() };
     if marked.is_empty() && kind == model.focused() {
-        return (kind.node)(model).zip((kind.instance)(model)).into_iter().collect();
+        return Vec::from_iter((kind.location)(model).and_then(|it| Some((it.node, it.instance?))));
     }
     marked.iter().map(|(node, id)| instance(node, id, &model.cluster.instances.service)).collect()
 }

@@ -10,6 +10,7 @@ use shared_text::format;
 use super::detail::{Detail, Field};
 use super::object::ObjectRef;
 use crate::model::Model;
+use crate::subjects::instances;
 use crate::text_width;
 use crate::view::popup;
 
@@ -72,7 +73,7 @@ impl DetailPage {
     }
 }
 
-/// The fields of the lookup. A link gets the present status of its target, and those that fail come first.
+/// The fields of the lookup. A link to an instance gets its present health, and those that fail come first.
 fn looked_up(model: &Model) -> Vec<Field> {
     let wanted = (model.focused().lookup)(model);
     let mut fields = match model.cluster.private.lookup.as_ref().filter(|(lookup, _)| Some(lookup) == wanted.as_ref()) {
@@ -81,7 +82,7 @@ fn looked_up(model: &Model) -> Vec<Field> {
         Some((_, Some(fields))) => fields.clone(),
     };
     for field in &mut fields {
-        field.mark = field.mark.or_else(|| field.link.as_ref().and_then(|link| (link.kind.status)(model, link)));
+        field.mark = field.mark.or_else(|| instances::kind::health(model, field.link.as_deref()?));
     }
     fields.sort_by_key(|field| field.link.is_none() || field.mark.is_none_or(|mark| mark == Mark::Good));
     fields

@@ -19,13 +19,11 @@ use std::hash::{Hash, Hasher};
 use detail::{Detail, DetailRequest};
 use json::JsonRequest;
 use lists::List;
-use object::{ObjectRef, ServiceInstance};
+use object::{Location, Scope};
 use pane::PaneSpec;
 use resource::ListRequest;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use shared_cluster::mark::Mark;
-use shared_i18n::t;
 use verb::ListVerb;
 
 use crate::connection::Listing;
@@ -35,7 +33,6 @@ use crate::model::Model;
 use crate::model::export::Sheet;
 use crate::msg::{CatalogWatch, Effect, Screen, Source};
 use crate::subjects::KINDS;
-use crate::update::navigation;
 
 /// The subcommand and the flags of a shell command.
 type ShellCommand = (&'static str, String);
@@ -56,8 +53,6 @@ pub struct ObjectKind {
     pub sources: &'static [Source],
     /// Asks for more data while its screen is open.
     pub(crate) watch: fn(&Model, &mut CatalogWatch),
-    /// False while its rows are left over from the last time that its screen was open.
-    pub(crate) is_watched: fn(&Model) -> bool,
     /// Its responses are neither recorded nor kept in the history.
     pub(crate) is_confidential: bool,
     /// Whether it is incomplete if ACLs hide rows of this response.
@@ -67,10 +62,7 @@ pub struct ObjectKind {
     pub list: Option<&'static dyn List>,
     /// The table to export, without a list.
     pub(crate) sheet: fn(&Model) -> Option<Sheet>,
-    /// Names the part of the objects that is listed: a folder, a pool, the instances of one service.
-    pub(crate) scope: fn(&Model) -> &str,
-    /// Lists another part.
-    pub(crate) set_scope: fn(&mut Model, &str),
+    pub(crate) scope: Scope,
 
     /// The fields of the row, with their links.
     pub detail: fn(&Model) -> Option<Detail>,
@@ -80,32 +72,32 @@ pub struct ObjectKind {
     pub detail_request: Option<DetailRequest>,
     /// The request for the object of the row.
     pub(crate) json: fn(&Model) -> Option<JsonRequest>,
-    /// The status of any of its objects, for a link to it.
-    pub(crate) status: fn(&Model, &ObjectRef) -> Option<Mark>,
 
     /// The keys that act on its rows.
     pub(crate) actions: &'static [KeySet],
-    /// The node of the row, to which actions on nodes refer.
-    pub(crate) node: fn(&Model) -> Option<String>,
-    /// The service instance of the row, on that node.
-    pub(crate) instance: fn(&Model) -> Option<ServiceInstance>,
+    /// The node or service instance of the row, to which actions on those refer.
+    pub(crate) location: fn(&Model) -> Option<Location>,
     /// Lists each node or server once.
     pub(crate) lists_nodes: bool,
-    /// Handles `enter`.
-    pub(crate) open: fn(&mut Model) -> Vec<Effect>,
-    /// Describes `enter` in the footer.
-    pub(crate) open_word: fn() -> &'static str,
+    pub(crate) open: Open,
     /// Handles `esc`: goes to the folder or the pane above. Returns whether there is one.
     pub(crate) up: fn(&mut Model) -> bool,
     /// `y`: the values of the row.
     pub(crate) row: fn(&Model) -> Option<Vec<String>>,
     /// `Y`: a shell command that shows the same.
     pub(crate) command: fn(&Model) -> Option<ShellCommand>,
-    /// `Y`, without such a command: a report about the row.
-    pub(crate) report: fn(&Model) -> Option<String>,
 
     pub verb: Option<ListVerb>,
     pub(crate) pane: PaneSpec,
+}
+
+/// The meaning of `enter` on a row.
+#[derive(Clone, Copy)]
+pub(crate) enum Open {
+    Detail,
+    /// Goes to the list of another kind. One on the same screen lists the parts of the row.
+    List(&'static ObjectKind),
+    With(fn(&mut Model) -> Vec<Effect>),
 }
 
 impl ObjectKind {
@@ -119,28 +111,22 @@ impl ObjectKind {
             request: None,
             sources: &[],
             watch: |_, _| {},
-            is_watched: |_| true,
             is_confidential: false,
             depends_on: |_, _| false,
             list: None,
             sheet: |_| None,
-            scope: |_| "",
-            set_scope: |_, _| {},
+            scope: Scope::WHOLE,
             detail: |_| None,
             lookup: |_| None,
             detail_request: None,
             json: |_| None,
-            status: |_, _| None,
             actions: &[],
-            node: |_| None,
-            instance: |_| None,
+            location: |_| None,
             lists_nodes: false,
-            open: navigation::open_detail,
-            open_word: || t!("detail"),
+            open: Open::Detail,
             up: |_| false,
             row: |_| None,
             command: |_| None,
-            report: |_| None,
             verb: None,
             pane: PaneSpec::DEFAULT,
         }

@@ -61,7 +61,48 @@ impl ObjectKind {
     /// The object on the selected row.
     pub fn selected(&'static self, model: &Model) -> ObjectRef {
         let id = self.list.and_then(|list| list.selected_id(model));
-        ObjectRef { kind: self, scope: (self.scope)(model).to_owned(), id }
+        ObjectRef { kind: self, scope: (self.scope.name)(model).to_owned(), id }
+    }
+
+    /// The node of the selected row.
+    pub(crate) fn node(&self, model: &Model) -> Option<String> {
+        (self.location)(model).map(|location| location.node)
+    }
+}
+
+/// The part of a kind's objects that is listed: a folder, a pool, the instances of one service.
+#[derive(Clone, Copy)]
+pub(crate) struct Scope {
+    pub(crate) name: fn(&Model) -> &str,
+    /// Lists the part with this name.
+    pub(crate) open: fn(&mut Model, &str),
+    /// False while the rows are left over from the last time that their screen was open.
+    pub(crate) is_watched: fn(&Model) -> bool,
+}
+
+impl Scope {
+    pub(crate) const WHOLE: Self = Self::new(|_| "", |_, _| {});
+
+    pub(crate) const fn new(name: fn(&Model) -> &str, open: fn(&mut Model, &str)) -> Self {
+        Self { name, open, is_watched: |_| true }
+    }
+}
+
+/// A node, or a service instance on it.
+pub(crate) struct Location {
+    pub(crate) node: String,
+    pub(crate) instance: Option<ServiceInstance>,
+}
+
+impl Location {
+    pub(crate) fn of_node(node: &str) -> Option<Self> {
+        (!node.is_empty()).then(|| Self { node: node.to_owned(), instance: None })
+    }
+
+    /// The node alone if `id` is empty.
+    pub(crate) fn of_instance(node: &str, id: &str, service: &str) -> Option<Self> {
+        let instance = (!id.is_empty()).then(|| ServiceInstance { id: id.to_owned(), name: service.to_owned() });
+        Some(Self { instance, ..Self::of_node(node)? })
     }
 }
 

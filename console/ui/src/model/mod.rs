@@ -192,7 +192,7 @@ impl Model {
 
     /// Name of the pinned node, or of the node of the selected row.
     pub fn selected_node(&self) -> Option<String> {
-        self.place.pinned_node.clone().or_else(|| (self.focused().node)(self))
+        self.place.pinned_node.clone().or_else(|| self.focused().node(self))
     }
 
     /// Filter of the focused pane, if it has one.

@@ -44,7 +44,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
         Action::SelectRow { kind, at } => select_row(model, kind, at),
         Action::Open if model.place.overlay == Overlay::Columns => return change_list(model, action),
         Action::Save if model.place.overlay == Overlay::Export => return save_list(model),
-        Action::Open => return (model.focused().open)(model),
+        Action::Open => return navigation::open(model),
         Action::Left | Action::Right => move_sideways(model, action),
         Action::FilterOpen
         | Action::FilterChar(_)

@@ -8,6 +8,8 @@ use crate::kind::json;
 use crate::model::Model;
 use crate::model::place::Overlay;
 use crate::msg::CopyFormat;
+use crate::subjects::elections::kind::ELECTIONS;
+use crate::subjects::elections::post_mortem;
 
 /// `None` if the selected row has no such text.
 pub(super) fn text(model: &Model, format: CopyFormat) -> Option<String> {
@@ -18,7 +20,9 @@ pub(super) fn text(model: &Model, format: CopyFormat) -> Option<String> {
             let values = (kind.row)(model)?;
             Some(values.into_iter().filter(|value| !value.is_empty()).collect::<Vec<_>>().join("  "))
         }
-        CopyFormat::Command if let Some(report) = (kind.report)(model) => Some(report),
+        CopyFormat::Command if kind == &ELECTIONS => {
+            Some(post_mortem::markdown(model, model.cluster.raft.elections.selected()?))
+        }
         CopyFormat::Command => {
             let (subcommand, flags) = (kind.command)(model)?;
             let program = model.cluster.program();

@@ -4,8 +4,8 @@ use shared_cluster::mark::Mark;
 use shared_i18n::t;
 
 use super::{detail, refresh_derived};
-use crate::kind::ObjectKind;
 use crate::kind::object::{Arrival, Hop, ObjectRef};
+use crate::kind::{ObjectKind, Open};
 use crate::model::Model;
 use crate::model::place::{Overlay, StatusMessage};
 use crate::msg::{Effect, Screen};
@@ -72,7 +72,7 @@ pub(crate) fn push(model: &mut Model, target: &ObjectRef) {
 pub(crate) fn back(model: &mut Model) -> bool {
     let kind = model.focused();
     let is_at_target =
-        model.place.trail.last().is_some_and(|hop| hop.to.kind == kind && hop.to.scope == (kind.scope)(model));
+        model.place.trail.last().is_some_and(|hop| hop.to.kind == kind && hop.to.scope == (kind.scope.name)(model));
     if !is_at_target && (kind.up)(model) {
         return true;
     }
@@ -113,6 +113,22 @@ fn warn(model: &mut Model, text: &str) {
     model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text: text.to_owned() });
 }
 
+/// Handles `enter`.
+pub(super) fn open(model: &mut Model) -> Vec<Effect> {
+    let kind = model.focused();
+    match kind.open {
+        Open::Detail => open_detail(model),
+        Open::List(other) if other.screen != kind.screen => follow(model, &other.whole_list()),
+        Open::List(parts) => {
+            if kind.selected(model).id.is_some() {
+                focus(model, parts);
+            }
+            Vec::new()
+        }
+        Open::With(open) => open(model),
+    }
+}
+
 /// Shows the details of the selected row, if it has any.
 pub(crate) fn open_detail(model: &mut Model) -> Vec<Effect> {
     if (model.focused().detail)(model).is_some() {
@@ -127,8 +143,8 @@ pub(crate) fn open_detail(model: &mut Model) -> Vec<Effect> {
 fn reveal(model: &mut Model, target: &ObjectRef, opens_details: bool) -> Vec<Effect> {
     model.place.pinned_node = None;
     // Old rows may lack the target, and another row would take its place.
-    if !(target.kind.is_watched)(model) {
-        (target.kind.set_scope)(model, &target.scope);
+    if !(target.kind.scope.is_watched)(model) {
+        (target.kind.scope.open)(model, &target.scope);
     }
     select(model, target, opens_details);
     let mut effects = refresh_derived(model);
@@ -145,8 +161,8 @@ fn select(model: &mut Model, target: &ObjectRef, opens_details: bool) {
     let ObjectRef { kind, scope, id } = target;
     model.place.arrival = Some(Arrival { target: target.clone(), opens_details });
     focus(model, kind);
-    if (kind.scope)(model) != scope {
-        (kind.set_scope)(model, scope);
+    if (kind.scope.name)(model) != scope {
+        (kind.scope.open)(model, scope);
     }
     if let Some((list, id)) = kind.list.zip(id.as_ref()) {
         list.select_id(model, id);

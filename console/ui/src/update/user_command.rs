@@ -100,20 +100,20 @@ fn variables(model: &Model) -> Option<BTreeMap<String, String>> {
             value => set(name, &value.text(model)),
         }
     }
-    if let Some(node) = (kind.node)(model) {
+    if let Some(node) = kind.node(model) {
         set("node", &node);
         if let Some(member) = model.cluster.members.find(Pool::Lan, &node) {
             set("node_address", &member.state.address);
             set("address", &member.state.address);
         }
     }
-    if let Some(instance) = (kind.instance)(model) {
+    if let Some(instance) = (kind.location)(model).and_then(|location| location.instance) {
         set("service", &instance.name);
     }
     if let Some(datacenter) = &model.cluster.datacenter {
         set("datacenter", datacenter);
     }
-    set("scope", (kind.scope)(model));
+    set("scope", (kind.scope.name)(model));
     Some(variables)
 }
 

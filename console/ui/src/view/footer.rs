@@ -12,6 +12,7 @@ use shared_time::WallTime;
 use super::{Scene, filter_line};
 use crate::connection::AgentKind;
 use crate::keymap::{Binding, Group, TABLE, commands, user_commands};
+use crate::kind::Open;
 use crate::model::discovery::Discover;
 use crate::model::place::Overlay;
 use crate::model::{Model, Recording, discovery};
@@ -246,7 +247,7 @@ fn screen_keys(model: &Model, width: u16) -> Vec<Hint<'_>> {
         Group::Change | Group::Anywhere => 2,
     });
     let word = |word| match word {
-        "detail" => (model.focused().open_word)(),
+        "detail" if let Open::List(kind) = model.focused().open => (kind.words)(),
         "live" if model.setup.recording == Recording::Replay => t!("end"),
         word => translate(word),
     };

@@ -9,6 +9,7 @@ use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, DetailRequest, Field};
+use crate::kind::object::Location;
 use crate::kind::resource::{self, Resource};
 use crate::kind::verb::ListVerb;
 use crate::subjects::checks::kind::CHECKS;
@@ -33,7 +34,7 @@ pub static SESSIONS: ObjectKind = ObjectKind {
         Some(detail)
     },
     actions: &[KeySet::Sessions],
-    node: |model| Some(resource::selected::<Session>(model)?.node.clone()),
+    location: |model| Location::of_node(&resource::selected::<Session>(model)?.node),
     verb: Some(ListVerb {
         remark: |model| {
             let may_be_hidden =

@@ -12,7 +12,7 @@ use crate::kind::ObjectKind;
 use crate::kind::column::Column;
 use crate::kind::detail::{Detail, Field};
 use crate::kind::lists::{self, Rows};
-use crate::kind::object::ObjectRef;
+use crate::kind::object::{ObjectRef, Scope};
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
 use crate::model::table_state::TableState;
@@ -24,11 +24,15 @@ use crate::subjects::members::kind::node_ref;
 
 pub static ANSWER: ObjectKind = ObjectKind {
     is_confidential: true,
-    // A link asks anew; `esc` returns to the answer as it was.
-    is_watched: |_| false,
     list: Some(&AnswerRows),
-    scope: |model| &model.cluster.private.inquiry.text,
-    set_scope: |model, text| model.cluster.private.inquiry = Inquiry { text: text.to_owned(), ..Inquiry::default() },
+    scope: Scope {
+        // A link asks anew; `esc` returns to the answer as it was.
+        is_watched: |_| false,
+        ..Scope::new(
+            |model| &model.cluster.private.inquiry.text,
+            |model, text| model.cluster.private.inquiry = Inquiry { text: text.to_owned(), ..Inquiry::default() },
+        )
+    },
     detail,
     row: |model| Some(lists::selected::<AnswerRows>(model)?.cells.to_vec()),
     pane: PaneSpec {

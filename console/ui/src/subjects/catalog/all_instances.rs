@@ -10,13 +10,13 @@ use shared_cluster::wording;
 use shared_i18n::t;
 
 use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, Field};
 use crate::kind::json::JsonRequest;
-use crate::kind::object::{ObjectRef, ServiceInstance};
+use crate::kind::object::{Location, ObjectRef};
 use crate::kind::resource::{self, Resource};
 use crate::kind::verb::ListVerb;
+use crate::kind::{ObjectKind, Open};
 use crate::model::Model;
 use crate::msg::Screen;
 use crate::subjects::instances::kind::{instance_json, instance_ref, metadata};
@@ -24,15 +24,14 @@ use crate::update::navigation;
 
 pub static ALL_INSTANCES: ObjectKind = ObjectKind {
     actions: &[KeySet::Maintenance, KeySet::Instances, KeySet::CatalogNodes],
-    node: |model| Some(resource::selected::<InstanceRow>(model)?.node.clone()),
-    instance: |model| {
+    location: |model| {
         let row = resource::selected::<InstanceRow>(model)?;
-        Some(ServiceInstance { id: row.service_id.clone(), name: row.service.clone() })
+        Location::of_instance(&row.node, &row.service_id, &row.service)
     },
-    open: |model| match resource::selected::<InstanceRow>(model).map(InstanceRow::object) {
+    open: Open::With(|model| match resource::selected::<InstanceRow>(model).map(InstanceRow::object) {
         Some(instance) => navigation::follow(model, &instance),
         None => Vec::new(),
-    },
+    }),
     verb: Some(ListVerb::new("instances", "list the instances of all services")),
     ..ObjectKind::of_resource::<InstanceRow>("all-instances", Screen::List(&ALL_INSTANCES), || t!("all instances"))
 };

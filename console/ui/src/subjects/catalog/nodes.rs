@@ -11,6 +11,7 @@ use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, Field};
 use crate::kind::json::JsonRequest;
+use crate::kind::object::Location;
 use crate::kind::resource::{self, Resource};
 use crate::kind::verb::ListVerb;
 use crate::model::Model;
@@ -22,7 +23,7 @@ pub static CATALOG_NODES: ObjectKind = ObjectKind {
     detail_request: Some(CATALOG_NODE),
     actions: &[KeySet::Maintenance, KeySet::CatalogNodes],
     lists_nodes: true,
-    node: |model| Some(resource::selected::<Node>(model)?.node.clone()),
+    location: |model| Location::of_node(&resource::selected::<Node>(model)?.node),
     command: |_| Some(("catalog nodes", " -detailed".to_owned())),
     verb: Some(ListVerb::new("catalog-nodes", "list the nodes of the catalog, also those without an agent")),
     ..ObjectKind::of_resource::<Node>("catalog-nodes", Screen::List(&CATALOG_NODES), || t!("nodes and ghosts"))

@@ -12,7 +12,7 @@ use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::json::JsonRequest;
 use crate::kind::lists::Rows;
-use crate::kind::object::ServiceInstance;
+use crate::kind::object::Location;
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
 use crate::model::table_state::TableState;
@@ -32,10 +32,9 @@ pub static CHECKS: ObjectKind = ObjectKind {
         Some(JsonRequest::new(format!("/v1/health/node/{}", check.node)).with("CheckID", &check.id))
     },
     actions: &[KeySet::Maintenance],
-    node: |model| Some(model.cluster.checks.selected()?.node.clone()),
-    instance: |model| {
-        let check = model.cluster.checks.selected().filter(|check| !check.service_id.is_empty())?;
-        Some(ServiceInstance { id: check.service_id.clone(), name: check.service.clone() })
+    location: |model| {
+        let check = model.cluster.checks.selected()?;
+        Location::of_instance(&check.node, &check.service_id, &check.service)
     },
     up: navigation::focus_first,
     row: |model| {

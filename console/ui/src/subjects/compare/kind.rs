@@ -6,6 +6,7 @@ use super::state::View;
 use super::view;
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
+use crate::kind::object::Location;
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
 use crate::model::list::scrolled;
@@ -18,7 +19,7 @@ const FIELDS: &[&str] =
 pub static COMPARE: ObjectKind = ObjectKind {
     sheet: |model| Some((FIELDS, agents(model))),
     actions: &[KeySet::Nodes],
-    node: |model| Some(model.cluster.node_of(model.cluster.compare.other?).to_owned()).filter(|node| !node.is_empty()),
+    location: |model| Location::of_node(model.cluster.node_of(model.cluster.compare.other?)),
     pane: PaneSpec {
         draw: view::draw,
         select: |model, motion| {

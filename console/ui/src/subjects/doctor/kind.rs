@@ -6,12 +6,12 @@ use shared_events::Pool;
 use shared_i18n::t;
 
 use super::{update, view};
-use crate::kind::ObjectKind;
 use crate::kind::column::Column;
 use crate::kind::detail::{Detail, Field};
 use crate::kind::lists::Rows;
 use crate::kind::object::ObjectRef;
 use crate::kind::pane::PaneSpec;
+use crate::kind::{ObjectKind, Open};
 use crate::model::Model;
 use crate::model::table_state::TableState;
 use crate::msg::Screen;
@@ -23,10 +23,10 @@ use crate::update::navigation;
 pub static FINDINGS: ObjectKind = ObjectKind {
     list: Some(&FindingRows),
     detail,
-    open: |model| match detail(model).and_then(|detail| detail.links().next().cloned()) {
+    open: Open::With(|model| match detail(model).and_then(|detail| detail.links().next().cloned()) {
         Some(subject) => navigation::follow(model, &subject),
         None => navigation::open_detail(model),
-    },
+    }),
     row: |model| {
         let row = model.cluster.doctor.selected()?;
         Some(vec![row.id.to_owned(), row.subject.clone(), row.evidence.clone(), row.fix.clone()])

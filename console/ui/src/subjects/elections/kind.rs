@@ -7,7 +7,6 @@ use shared_cluster::wording::{self, election_text};
 use shared_i18n::t;
 use shared_text::format;
 
-use super::post_mortem;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, Field};
@@ -27,7 +26,6 @@ const VOTER_COLUMNS_MAX: usize = 7;
 pub static ELECTIONS: ObjectKind = ObjectKind {
     list: Some(&ElectionRows),
     detail: |model| Some(election_detail(model, model.cluster.raft.elections.selected()?)),
-    report: |model| Some(post_mortem::markdown(model, model.cluster.raft.elections.selected()?)),
     verb: Some(ListVerb {
         // Their log says nothing about spare voters.
         exit_code: |_, status| if status == 3 { 3 } else { 0 },

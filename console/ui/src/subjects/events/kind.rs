@@ -11,13 +11,13 @@ use shared_time::WallTime;
 use super::state::{Entry, EventLog, Kind, level_word};
 use super::view;
 use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Heading, SortKey, Value};
 use crate::kind::detail::{Detail, Field};
 use crate::kind::lists::List;
 use crate::kind::object::RowId;
 use crate::kind::pane::PaneSpec;
 use crate::kind::verb::{ListVerb, PastRows};
+use crate::kind::{ObjectKind, Open};
 use crate::model::Model;
 use crate::model::list::SelectionMode;
 use crate::model::table_state::TableSettings;
@@ -34,13 +34,13 @@ pub static EVENTS: ObjectKind = ObjectKind {
     list: Some(&EVENT_ROWS),
     detail,
     actions: &[KeySet::EventLog],
-    open: |model| {
+    open: Open::With(|model| {
         let log = shown_log_mut(model);
         if log.follow && log.selected().is_some() {
             log.freeze();
         }
         navigation::open_detail(model)
-    },
+    }),
     row: |model| {
         let row = shown_log(model).selected()?;
         Some(vec![row.at.to_string(), row.node.to_string(), row.kind.word().to_owned(), row.text.to_string()])

@@ -19,7 +19,7 @@ use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::json::JsonRequest;
 use crate::kind::lists::{self, Rows};
-use crate::kind::object::{ObjectRef, ServiceInstance};
+use crate::kind::object::{Location, ObjectRef, Scope};
 use crate::kind::pane::PaneSpec;
 use crate::lookup::Lookup;
 use crate::model::list::SelectionMode;
@@ -43,21 +43,19 @@ pub static INSTANCES: ObjectKind = ObjectKind {
         _ => false,
     },
     list: Some(&InstanceRows),
-    scope: |model| &model.cluster.instances.service,
-    set_scope: |model, service| {
-        model.cluster.services.table.settings.filter.wipe();
-        model.cluster.services.table.list.selected = Some(service.to_owned());
-        model.cluster.services.table.invalidate();
-        model.cluster.instances.select_service(service);
-    },
+    scope: Scope::new(
+        |model| &model.cluster.instances.service,
+        |model, service| {
+            model.cluster.services.table.settings.filter.wipe();
+            model.cluster.services.table.list.selected = Some(service.to_owned());
+            model.cluster.services.table.invalidate();
+            model.cluster.instances.select_service(service);
+        },
+    ),
     detail: detail::of_selected,
     json: |model| {
         let instance = model.cluster.instances.selected()?;
         Some(instance_json(&model.cluster.instances.service, &instance.node, &instance.id))
-    },
-    status: |model, object| {
-        let (node, id): InstanceKey = object.id.as_ref()?.key()?;
-        Some(wording::health_mark(model.cluster.checks.of_instance(&node, &id))).filter(|_| model.cluster.checks.known)
     },
     lookup: |model| {
         let instance = model.cluster.instances.selected().filter(|_| model.setup.recording != Recording::None)?;
@@ -65,12 +63,9 @@ pub static INSTANCES: ObjectKind = ObjectKind {
         Some(Lookup::CheckHistory { node: instance.node.clone(), checks })
     },
     actions: &[KeySet::Maintenance, KeySet::Instances, KeySet::CatalogNodes],
-    node: |model| Some(model.cluster.instances.selected()?.node.clone()),
-    instance: |model| {
-        Some(ServiceInstance {
-            id: model.cluster.instances.selected()?.id.clone(),
-            name: model.cluster.instances.service.clone(),
-        })
+    location: |model| {
+        let instance = model.cluster.instances.selected()?;
+        Location::of_instance(&instance.node, &instance.id, &model.cluster.instances.service)
     },
     up: navigation::focus_first,
     row: |model| {
@@ -212,6 +207,15 @@ pub fn mark(instance: &Instance) -> Mark {
 
 pub(crate) fn instance_ref(service: &str, node: &str, id: &str) -> ObjectRef {
     ObjectRef { scope: service.to_owned(), ..INSTANCES.object((node, id)) }
+}
+
+/// `None` for an object of another kind.
+pub(crate) fn health(model: &Model, object: &ObjectRef) -> Option<Mark> {
+    if object.kind != &INSTANCES || !model.cluster.checks.known {
+        return None;
+    }
+    let (node, id): InstanceKey = object.id.as_ref()?.key()?;
+    Some(wording::health_mark(model.cluster.checks.of_instance(&node, &id)))
 }
 
 pub(crate) fn instance_json(service: &str, node: &str, id: &str) -> JsonRequest {

@@ -7,12 +7,12 @@ use shared_values::secret::Hidden;
 use super::{detail, layout, secret, view};
 use crate::connection::Listing;
 use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
 use crate::kind::column::Column;
 use crate::kind::json::JsonRequest;
 use crate::kind::lists::Rows;
-use crate::kind::object::ObjectRef;
+use crate::kind::object::{ObjectRef, Scope};
 use crate::kind::pane::PaneSpec;
+use crate::kind::{ObjectKind, Open};
 use crate::model::Model;
 use crate::model::export::Sheet;
 use crate::model::list::scrolled;
@@ -27,18 +27,22 @@ pub static KEYS: ObjectKind = ObjectKind {
     is_confidential: true,
     depends_on: |_, listing| *listing == Listing::Keys,
     list: Some(&KeyRows),
-    is_watched: |model| model.cluster.catalog_watch.keys.is_some(),
-    scope: |model| &model.cluster.private.keys.folder,
-    set_scope: |model, folder| model.cluster.private.keys.open(folder, None),
+    scope: Scope {
+        is_watched: |model| model.cluster.catalog_watch.keys.is_some(),
+        ..Scope::new(
+            |model| &model.cluster.private.keys.folder,
+            |model, folder| model.cluster.private.keys.open(folder, None),
+        )
+    },
     actions: &[KeySet::KeyValues, KeySet::FolderHistory],
-    open: |model| {
+    open: Open::With(|model| {
         if let Some(folder) = model.cluster.private.keys.selected_folder().map(str::to_owned) {
             model.cluster.private.keys.open(&folder, None);
         } else if model.cluster.private.keys.selected_key().is_some() {
             navigation::focus(model, &VALUE);
         }
         Vec::new()
-    },
+    }),
     up: |model| model.cluster.private.keys.up(),
     row: |model| Some(vec![model.cluster.private.keys.selected()?.to_owned()]),
     command,
@@ -66,8 +70,10 @@ pub static VALUE: ObjectKind = ObjectKind {
     is_confidential: true,
     sheet: |model| model.cluster.private.keys.value.as_ref().map(|it| value_sheet(&it.key, &it.value)),
     actions: &[KeySet::KeyValues, KeySet::FolderHistory],
-    scope: |model| model.cluster.private.keys.selected_key().unwrap_or_default(),
-    set_scope: |model, key| model.cluster.private.keys.open(&key_ref(key).scope, Some(key.to_owned())),
+    scope: Scope::new(
+        |model| model.cluster.private.keys.selected_key().unwrap_or_default(),
+        |model, key| model.cluster.private.keys.open(&key_ref(key).scope, Some(key.to_owned())),
+    ),
     detail: detail::of_selected,
     up: navigation::focus_first,
     row: |model| Some(vec![String::from_utf8_lossy(&model.cluster.private.keys.value.as_ref()?.value).into_owned()]),

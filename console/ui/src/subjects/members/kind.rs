@@ -20,7 +20,7 @@ use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::json::JsonRequest;
 use crate::kind::lists::Rows;
-use crate::kind::object::ObjectRef;
+use crate::kind::object::{Location, ObjectRef, Scope};
 use crate::kind::pane::PaneSpec;
 use crate::kind::verb::ListVerb;
 use crate::model::Model;
@@ -35,8 +35,10 @@ pub static MEMBERS: ObjectKind = ObjectKind {
         Pool::Wan => *listing == Listing::WanMembers,
     },
     list: Some(&MemberRows),
-    scope: |model| if model.cluster.members.pool == Pool::Wan { "wan" } else { "" },
-    set_scope: |model, _| model.cluster.members.switch_pool(),
+    scope: Scope::new(
+        |model| if model.cluster.members.pool == Pool::Wan { "wan" } else { "" },
+        |model, _| model.cluster.members.switch_pool(),
+    ),
     detail: |model| Some(member_detail(model, model.cluster.members.selected()?)),
     json: |model| {
         let member = model.cluster.members.selected().filter(|member| member.state.pool == Pool::Lan)?;
@@ -46,7 +48,7 @@ pub static MEMBERS: ObjectKind = ObjectKind {
     lookup: node_lookup,
     detail_request: Some(CATALOG_NODE),
     actions: &[KeySet::Nodes, KeySet::Maintenance],
-    node: |model| Some(model.cluster.members.selected()?.state.name.clone()),
+    location: |model| Location::of_node(&model.cluster.members.selected()?.state.name),
     lists_nodes: true,
     row: |model| {
         let row = model.cluster.members.selected()?;

@@ -6,6 +6,7 @@ use shared_i18n::t;
 use super::{layout, view};
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
+use crate::kind::object::Location;
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
 use crate::msg::Screen;
@@ -19,7 +20,7 @@ pub static SUSPICIONS: ObjectKind = ObjectKind {
     detail: |model| Some(member_detail(model, model.cluster.members.find(Pool::Lan, selected(model)?)?)),
     lookup: node_lookup,
     actions: &[KeySet::Nodes],
-    node: |model| selected(model).cloned(),
+    location: |model| Location::of_node(selected(model)?),
     row: |model| Some(vec![selected(model)?.clone()]),
     command: |_| Some(("rtt", String::new())),
     pane: PaneSpec {

@@ -7,11 +7,12 @@ use shared_i18n::t;
 use super::attention::ConcernKey;
 use super::view;
 use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, Field, age_text};
 use crate::kind::lists::Rows;
+use crate::kind::object::Location;
 use crate::kind::pane::PaneSpec;
+use crate::kind::{ObjectKind, Open};
 use crate::model::table_state::TableState;
 use crate::model::{Model, panes};
 use crate::msg::Screen;
@@ -20,7 +21,6 @@ use crate::subjects::events::kind::EVENTS;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::services::catalog;
 use crate::subjects::{checks, events};
-use crate::update::navigation;
 
 pub static ATTENTION: ObjectKind = ObjectKind {
     watch: |model, watch| {
@@ -31,7 +31,7 @@ pub static ATTENTION: ObjectKind = ObjectKind {
     list: Some(&AttentionRows),
     detail,
     actions: &[KeySet::Nodes, KeySet::Maintenance],
-    node: |model| model.cluster.attention.selected()?.member.clone(),
+    location: |model| Location::of_node(model.cluster.attention.selected()?.member.as_ref()?),
     row: |model| {
         let row = model.cluster.attention.selected()?;
         Some(vec![row.what.clone(), row.subject.clone(), row.text.clone()])
@@ -49,8 +49,7 @@ pub static ATTENTION: ObjectKind = ObjectKind {
 
 pub static RECENT_EVENTS: ObjectKind = ObjectKind {
     mirrors: Some(&EVENTS),
-    open: |model| navigation::follow(model, &EVENTS.whole_list()),
-    open_word: || t!("events"),
+    open: Open::List(&EVENTS),
     pane: PaneSpec { draw: events::view::recent, height: |model| heights(model).events, ..PaneSpec::DEFAULT },
     ..ObjectKind::new("recent-events", Screen::Overview, || t!("recent events"))
 };

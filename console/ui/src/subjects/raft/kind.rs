@@ -15,6 +15,7 @@ use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, Field, age_text};
 use crate::kind::lists::{self, Rows};
+use crate::kind::object::Location;
 use crate::kind::pane::PaneSpec;
 use crate::kind::verb::ListVerb;
 use crate::model::Model;
@@ -33,7 +34,7 @@ pub static SERVERS: ObjectKind = ObjectKind {
     detail,
     lookup: node_lookup,
     actions: &[KeySet::Nodes, KeySet::Maintenance],
-    node: |model| selected_row(model).map(|row| row.node.clone()).filter(|node| !node.is_empty()),
+    location: |model| Location::of_node(&selected_row(model)?.node),
     lists_nodes: true,
     row: |model| selected_row(model).map(|row| vec![row.name().to_owned(), row.address.clone(), row.id.clone()]),
     command: |_| Some(("operator raft list-peers", String::new())),

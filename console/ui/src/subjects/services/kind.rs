@@ -11,19 +11,18 @@ use shared_i18n::t;
 use super::state::{HealthCounts, Service};
 use super::{catalog, layout, view};
 use crate::connection::Listing;
-use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::json::JsonRequest;
 use crate::kind::lists::Rows;
 use crate::kind::pane::PaneSpec;
 use crate::kind::verb::ListVerb;
+use crate::kind::{ObjectKind, Open};
 use crate::model::Model;
 use crate::model::list::SelectionMode;
 use crate::model::panes::Layout;
 use crate::model::table_state::TableState;
 use crate::msg::{Screen, Source};
 use crate::subjects::instances::kind::INSTANCES;
-use crate::update::navigation;
 
 /// Choosing this column lists all sidecars.
 const PROXY_FOR: &str = "proxy_for";
@@ -42,14 +41,8 @@ pub static SERVICES: ObjectKind = ObjectKind {
     },
     list: Some(&ServiceRows),
     // The details of a service are its instances.
-    open: |model| {
-        if model.cluster.services.selected().is_some() {
-            navigation::focus(model, &INSTANCES);
-        }
-        Vec::new()
-    },
+    open: Open::List(&INSTANCES),
     json: |model| Some(JsonRequest::new(format!("/v1/catalog/service/{}", model.cluster.services.selected()?.name))),
-    open_word: || t!("instances"),
     row: |model| {
         let row = model.cluster.services.selected()?;
         let count = row.counts.map_or("?".to_owned(), |counts| counts.total().to_string());

@@ -14,7 +14,7 @@ use super::monitor_log::classify;
 use super::state::{EventLog, NewEntry};
 use crate::connection::{AgentId, ConnectionError};
 use crate::kind::ObjectKind;
-use crate::kind::object::ObjectRef;
+use crate::kind::object::{ObjectRef, Scope};
 use crate::kind::pane::PaneSpec;
 use crate::model::Model;
 use crate::model::discovery::Discover;
@@ -25,16 +25,17 @@ use crate::update::navigation;
 /// Its scope is the name of the node.
 pub static NODE_LOG: ObjectKind = ObjectKind {
     watch: |model, watch| watch.log = wanted(model).map(Box::new),
-    // Each visit starts afresh, since the lines in between are unknown.
-    is_watched: |model| model.cluster.catalog_watch.log.is_some(),
     is_confidential: true,
     list: Some(&LogRows {
         log: |model| &model.cluster.private.node_log.lines,
         log_mut: |model| &mut model.cluster.private.node_log.lines,
         columns: &[TIME, LEVEL.mark(|_, row| Some(row.mark)), TEXT, REPETITIONS],
     }),
-    scope: |model| &model.cluster.private.node_log.node,
-    set_scope,
+    scope: Scope {
+        // Each visit starts afresh, since the lines in between are unknown.
+        is_watched: |model| model.cluster.catalog_watch.log.is_some(),
+        ..Scope::new(|model| &model.cluster.private.node_log.node, set_scope)
+    },
     detail: EVENTS.detail,
     actions: EVENTS.actions,
     open: EVENTS.open,

@@ -6,10 +6,10 @@ use shared_i18n::t;
 use super::contents::Section;
 use super::state::BackupRow;
 use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::lists::Rows;
 use crate::kind::pane::PaneSpec;
+use crate::kind::{ObjectKind, Open};
 use crate::model::Model;
 use crate::model::table_state::TableState;
 use crate::msg::Screen;
@@ -21,14 +21,14 @@ pub static BACKUP: ObjectKind = ObjectKind {
     is_confidential: true,
     list: Some(&BackupRows),
     actions: &[KeySet::Restore],
-    open: |model| {
+    open: Open::With(|model| {
         match model.cluster.private.keys.browser.selected().map(|row| row.keys.clone()) {
             Some(folder) if folder.is_prefix => model.cluster.private.keys.browser.open(folder.name),
             Some(_) => navigation::focus(model, &BACKUP_DIFF),
             None => {}
         }
         Vec::new()
-    },
+    }),
     up: |model| model.cluster.private.keys.browser.up(),
     row: |model| Some(vec![model.cluster.private.keys.browser.selected()?.keys.name.clone()]),
     pane: PaneSpec {

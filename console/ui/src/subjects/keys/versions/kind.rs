@@ -6,10 +6,11 @@ use shared_i18n::t;
 
 use super::state::{VersionId, VersionRow};
 use crate::keymap::KeySet;
-use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
 use crate::kind::lists::Rows;
+use crate::kind::object::Scope;
 use crate::kind::pane::PaneSpec;
+use crate::kind::{ObjectKind, Open};
 use crate::model::Model;
 use crate::model::table_state::TableState;
 use crate::msg::Screen;
@@ -21,22 +22,25 @@ pub static VERSIONS: ObjectKind = ObjectKind {
     is_confidential: true,
     list: Some(&VersionRows),
     // The versions of a key are a level below the history from which they were opened.
-    scope: |model| {
-        if model.cluster.private.keys.history.opened_from.is_some() {
-            &model.cluster.private.keys.history.keys.name
-        } else {
-            ""
-        }
+    scope: Scope {
+        name: |model| {
+            if model.cluster.private.keys.history.opened_from.is_some() {
+                &model.cluster.private.keys.history.keys.name
+            } else {
+                ""
+            }
+        },
+        ..Scope::WHOLE
     },
     actions: &[KeySet::FolderHistory, KeySet::Versions, KeySet::Restore],
-    open: |model| {
+    open: Open::With(|model| {
         if model.cluster.private.keys.history.keys.is_prefix {
             model.cluster.private.keys.history.open_key();
         } else {
             navigation::focus(model, &DIFF);
         }
         Vec::new()
-    },
+    }),
     up: |model| model.cluster.private.keys.history.close_key(),
     row: |model| {
         let version = model.cluster.private.keys.history.selected()?.clone();
