@@ -34,6 +34,7 @@ pub mod member_status;
 pub mod metrics;
 mod monitor;
 mod node_log;
+pub mod objects;
 mod observer;
 pub mod own_agent;
 pub mod past_events;

@@ -52,7 +52,7 @@ pub enum JobError {
     Refused(String),
 }
 
-fn describe(error: &shared_client::Error) -> String {
+pub(crate) fn describe(error: &shared_client::Error) -> String {
     match error {
         shared_client::Error::Status { code, body } => {
             let text = body.split_whitespace().take(60).collect::<Vec<_>>().join(" ");

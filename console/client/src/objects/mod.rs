@@ -1,0 +1,177 @@
+//! Reads, writes and deletes one object of any [`ObjectType`].
+//!
+//! Consul has check-and-set only for config entries. For the others, a consistent read just before the write finds all
+//! changes but those of the moment between the two requests.
+
+mod catalog;
+mod intention;
+
+use std::time::Duration;
+
+pub(crate) use catalog::register_at_agent;
+use console_objects::secrets::{self, UnknownSecret};
+use console_objects::{Fields, ObjectType};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use serde_json::Value;
+use shared_client::{Client, Error, Request};
+use shared_i18n::t;
+
+/// The limit of one request. Servers hold it during an election.
+const TIME_LIMIT: Duration = Duration::from_secs(30);
+
+/// Only [`Self::Request`] may have changed something.
+#[derive(Debug, thiserror::Error)]
+pub enum WriteError {
+    #[error("{}", t!("not written: somebody else has changed the {object} meanwhile", object = .0.word()))]
+    Changed(ObjectType),
+    #[error("{}", t!("the {object} no longer exists", object = .0.word()))]
+    Gone(ObjectType),
+    #[error("{}", t!("not written: the {object} {id} exists already", object = .0.word(), id = .1))]
+    Exists(ObjectType, String),
+    #[error("{}", t!("not written: the catalog has no node {node}; create it in :catalog-nodes", node = .0))]
+    NoNode(String),
+    #[error(transparent)]
+    Secret(#[from] UnknownSecret),
+    #[error("{}", crate::jobs::describe(.0))]
+    Request(#[from] Error),
+}
+
+/// A consistent read, with the secrets. `None` if the object does not exist.
+pub fn read<'a>(client: &'a Client, object: ObjectType, id: &'a str) -> BoxFuture<'a, Result<Option<Fields>, Error>> {
+    async move {
+        match object {
+            ObjectType::Node => catalog::read_node(client, id).await,
+            ObjectType::Instance => catalog::read_instance(client, id).await,
+            ObjectType::Intention => intention::read(client, id).await,
+            ObjectType::Session => read_path(client, &format!("/v1/session/info/{id}")).await,
+            _ => match read_path(client, &path(object, id)).await {
+                // Consul: a missing policy or token has the response of an unknown caller.
+                Err(Error::Status { code: 403, body }) if body.contains("ACL not found") => {
+                    client.get("/v1/acl/token/self").within(TIME_LIMIT).send().await.map(|_| None)
+                }
+                found => found,
+            },
+        }
+    }
+    .boxed()
+}
+
+/// Returns the response, which has the ID that the servers have chosen. Replaces no object.
+pub fn create<'a>(
+    client: &'a Client,
+    object: ObjectType,
+    document: &'a Fields,
+) -> BoxFuture<'a, Result<Fields, WriteError>> {
+    async move {
+        let (document, _) = prepare(client, object, None, document).await?;
+        let request = match object {
+            ObjectType::Node => catalog::register_node(client, document, None),
+            ObjectType::Instance => catalog::register_instance(client, document).await?,
+            ObjectType::Intention => intention::write(client, document, None).await?,
+            ObjectType::ConfigEntry => client.put(object.path()).query("cas", 0).json_body(&document),
+            ObjectType::Query => client.post(object.path()).json_body(&document),
+            _ => client.put(object.path()).json_body(&document),
+        };
+        send(object, request).await
+    }
+    .boxed()
+}
+
+/// Replaces the object if it still has this index. A hidden secret of the document keeps its stored value.
+pub fn replace<'a>(
+    client: &'a Client,
+    object: ObjectType,
+    id: &'a str,
+    index: u64,
+    document: &'a Fields,
+) -> BoxFuture<'a, Result<Fields, WriteError>> {
+    async move {
+        let (document, stored) = prepare(client, object, Some((id, index)), document).await?;
+        let request = match object {
+            ObjectType::Node => catalog::register_node(client, document, stored.as_ref()),
+            ObjectType::Instance => catalog::register_instance(client, document).await?,
+            ObjectType::Intention => intention::write(client, document, stored.as_ref()).await?,
+            ObjectType::ConfigEntry => client.put(object.path()).query("cas", index).json_body(&document),
+            _ => client.put(&path(object, id)).json_body(&document),
+        };
+        send(object, request).await
+    }
+    .boxed()
+}
+
+/// With an index, deletes the object only if it still has it. Nodes and instances are deleted in the catalog.
+pub fn delete<'a>(
+    client: &'a Client,
+    object: ObjectType,
+    id: &'a str,
+    index: Option<u64>,
+) -> BoxFuture<'a, Result<(), WriteError>> {
+    async move {
+        if let Some(index) = index {
+            read_unchanged(client, object, id, index).await?;
+        }
+        let request = match object {
+            ObjectType::Node => catalog::deregister(client, id, ""),
+            ObjectType::Instance => {
+                let (node, id) = console_objects::node_and_id(id);
+                catalog::deregister(client, &node, id)
+            }
+            ObjectType::Intention => intention::delete(client, id).await?,
+            ObjectType::Session => client.put(&format!("/v1/session/destroy/{id}")),
+            _ => client.delete(&path(object, id)),
+        };
+        send(object, request).await.map(drop)
+    }
+    .boxed()
+}
+
+fn path(object: ObjectType, id: &str) -> String {
+    format!("{}/{id}", object.path())
+}
+
+async fn read_path(client: &Client, path: &str) -> Result<Option<Fields>, Error> {
+    let response = client.get(path).query("consistent", "").within(TIME_LIMIT).json_if_found().await?;
+    Ok(match response {
+        // Queries and sessions come as a list of one.
+        Some(Value::Array(list)) => list.into_iter().next().and_then(into_fields),
+        other => other.and_then(into_fields),
+    })
+}
+
+async fn read_unchanged(client: &Client, object: ObjectType, id: &str, index: u64) -> Result<Fields, WriteError> {
+    let stored = read(client, object, id).await?.ok_or(WriteError::Gone(object))?;
+    if console_objects::index(&stored) == index { Ok(stored) } else { Err(WriteError::Changed(object)) }
+}
+
+/// Checks that the write replaces the version with this ID and index, or else nothing. Returns the document with its
+/// secrets, and that version.
+async fn prepare(
+    client: &Client,
+    object: ObjectType,
+    replaced: Option<(&str, u64)>,
+    document: &Fields,
+) -> Result<(Fields, Option<Fields>), WriteError> {
+    let stored = match (replaced, object.id_in(document)) {
+        (Some((id, index)), _) => Some(read_unchanged(client, object, id, index).await?),
+        // The API would replace an object of the same name without a word.
+        (None, Some(id)) if read(client, object, &id).await?.is_some() => return Err(WriteError::Exists(object, id)),
+        (None, _) => None,
+    };
+    let mut document = document.clone();
+    secrets::restore(&mut document, stored.as_ref())?;
+    Ok((document, stored))
+}
+
+async fn send(object: ObjectType, request: Request<'_>) -> Result<Fields, WriteError> {
+    let body = request.within(TIME_LIMIT).send().await?.bytes().await?;
+    // Some endpoints respond without a body.
+    match serde_json::from_slice(&body).unwrap_or_default() {
+        Value::Bool(false) => Err(WriteError::Changed(object)),
+        response => Ok(into_fields(response).unwrap_or_default()),
+    }
+}
+
+fn into_fields(value: Value) -> Option<Fields> {
+    if let Value::Object(fields) = value { Some(fields) } else { None }
+}

@@ -1,0 +1,196 @@
+//! The objects that the HTTP API can write, other than keys, as documents: their paths, identities and fields.
+//!
+//! A document keeps the fields that this release does not know, so an edit loses none of a later agent.
+
+pub mod secrets;
+pub mod template;
+pub mod text;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use shared_i18n::t;
+
+pub type Fields = Map<String, Value>;
+
+/// The fields that the servers assign to objects of any type.
+const ASSIGNED: [&str; 5] = ["CreateIndex", "ModifyIndex", "RaftIndex", "Hash", "ID"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum ObjectType {
+    Policy,
+    Role,
+    BindingRule,
+    AuthMethod,
+    Query,
+    /// Its ID is the accessor.
+    Token,
+    /// Its ID is `KIND/NAME`.
+    ConfigEntry,
+    /// Its ID is `SOURCE => DESTINATION`: since Consul 1.9, an intention has no other.
+    Intention,
+    /// It cannot be changed.
+    Session,
+    /// Its ID is its name.
+    Node,
+    /// Its document is a registration at an agent, with one more field for the node. See [`instance_id`].
+    Instance,
+}
+
+impl ObjectType {
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Policy => t!("policy"),
+            Self::Role => t!("role"),
+            Self::BindingRule => t!("binding rule"),
+            Self::AuthMethod => t!("auth method"),
+            Self::Query => t!("prepared query"),
+            Self::Token => t!("token"),
+            Self::ConfigEntry => t!("config entry"),
+            Self::Intention => t!("intention"),
+            Self::Session => t!("session"),
+            Self::Node => t!("node"),
+            Self::Instance => t!("instance"),
+        }
+    }
+
+    /// The path that creates an object. With a slash and an ID, it is the path of that object; sessions and the catalog
+    /// have a path for each verb instead.
+    pub const fn path(self) -> &'static str {
+        match self {
+            Self::Policy => "/v1/acl/policy",
+            Self::Role => "/v1/acl/role",
+            Self::BindingRule => "/v1/acl/binding-rule",
+            Self::AuthMethod => "/v1/acl/auth-method",
+            Self::Query => "/v1/query",
+            Self::Token => "/v1/acl/token",
+            Self::ConfigEntry => "/v1/config",
+            Self::Intention => "/v1/connect/intentions",
+            Self::Session => "/v1/session/create",
+            Self::Node | Self::Instance => "/v1/catalog/register",
+        }
+    }
+
+    /// Config entries have a list for each of their kinds; this is the first.
+    pub const fn list_path(self) -> &'static str {
+        match self {
+            Self::Policy => "/v1/acl/policies",
+            Self::Role => "/v1/acl/roles",
+            Self::BindingRule => "/v1/acl/binding-rules",
+            Self::AuthMethod => "/v1/acl/auth-methods",
+            Self::Token => "/v1/acl/tokens",
+            Self::Query | Self::Intention => self.path(),
+            Self::ConfigEntry => "/v1/config/service-defaults",
+            Self::Session => "/v1/session/list",
+            Self::Node => "/v1/catalog/nodes",
+            Self::Instance => "/v1/internal/ui/nodes",
+        }
+    }
+
+    /// The fields that a writer chooses, secrets included.
+    pub fn editable(self, stored: &Fields) -> Fields {
+        let derived: &[&str] = match self {
+            Self::Token => &["AccessorID", "SecretID", "CreateTime"],
+            Self::Intention => &["Precedence", "CreatedAt", "UpdatedAt"],
+            Self::ConfigEntry => &["Status"],
+            Self::Node => &["Datacenter"],
+            Self::Instance => &["PeerName"],
+            _ => &[],
+        };
+        let is_chosen_id = |name: &str| self == Self::Instance && name == "ID";
+        let mut fields = stored.clone();
+        fields.retain(|name, _| is_chosen_id(name) || !ASSIGNED.iter().chain(derived).any(|it| it == name));
+        if matches!(self, Self::Role | Self::Token) {
+            link_by_name(&mut fields);
+        }
+        fields
+    }
+
+    /// The ID of the object that a document describes. `None` if the servers choose it.
+    pub fn id_in(self, fields: &Fields) -> Option<String> {
+        let field = |name| text_of(fields, name);
+        let or = |name, default| if field(name).is_empty() { field(default) } else { field(name) };
+        Some(match self {
+            Self::AuthMethod => field("Name").to_owned(),
+            Self::Node => field("Node").to_owned(),
+            // The only entry of the kind `mesh` has no name of its own.
+            Self::ConfigEntry => format!("{}/{}", field("Kind"), or("Name", "Kind")),
+            Self::Intention => {
+                let peer = field("SourcePeer");
+                let prefix = if peer.is_empty() { String::new() } else { format!("peer:{peer}/") };
+                format!("{prefix}{} => {}", field("SourceName"), field("DestinationName"))
+            }
+            Self::Instance => instance_id(field("Node"), or("ID", "Name")),
+            _ => return None,
+        })
+    }
+
+    /// The fields without which a document has no ID.
+    fn required(self) -> &'static [&'static str] {
+        match self {
+            Self::AuthMethod => &["Name"],
+            Self::Node => &["Node"],
+            Self::ConfigEntry => &["Kind"],
+            Self::Intention => &["SourceName", "DestinationName"],
+            Self::Instance => &["Node", "Name"],
+            _ => &[],
+        }
+    }
+}
+
+/// The `ModifyIndex` of a stored object.
+pub fn index(stored: &Fields) -> u64 {
+    let index = stored.get("ModifyIndex").or_else(|| stored.get("RaftIndex")?.get("ModifyIndex"));
+    index.and_then(Value::as_u64).unwrap_or(0)
+}
+
+/// Empty unless the field is a string.
+pub fn text_of<'a>(fields: &'a Fields, name: &str) -> &'a str {
+    fields.get(name).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// `NODE/ID`. Both may contain slashes, so those of the node are escaped.
+pub fn instance_id(node: &str, id: &str) -> String {
+    format!("{}/{id}", node.replace('%', "%25").replace('/', "%2F"))
+}
+
+/// The inverse of [`instance_id`].
+pub fn node_and_id(instance: &str) -> (String, &str) {
+    let (node, id) = instance.split_once('/').unwrap_or((instance, ""));
+    (node.replace("%2F", "/").replace("%25", "%"), id)
+}
+
+/// Drops the IDs of links. The servers prefer the ID, and would ignore an edit of the name beside it.
+fn link_by_name(fields: &mut Fields) {
+    let lists = fields.iter_mut().filter(|(name, _)| matches!(name.as_str(), "Policies" | "Roles"));
+    let links = lists.filter_map(|(_, list)| list.as_array_mut()).flatten().filter_map(Value::as_object_mut);
+    for link in links.filter(|link| !text_of(link, "Name").is_empty()) {
+        link.shift_remove("ID");
+    }
+}
+
+/// The fields of a literal.
+fn fields(object: Value) -> Fields {
+    if let Value::Object(fields) = object { fields } else { Fields::new() }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn editable_role_has_no_assigned_fields_and_links_by_name() {
+        let stored =
+            json!({"ID": "1", "Name": "r", "Policies": [{"ID": "2", "Name": "p"}, {"ID": "3"}], "ModifyIndex": 7});
+        let expected = json!({"Name": "r", "Policies": [{"Name": "p"}, {"ID": "3"}]});
+        assert_eq!(ObjectType::Role.editable(&fields(stored)), fields(expected));
+    }
+
+    #[test]
+    fn id_of_an_instance_keeps_slashes_apart() {
+        for (node, id) in [("db-1", "web"), ("a/b", "c"), ("a", "b/c"), ("a%2Fb", "%25")] {
+            assert_eq!(node_and_id(&instance_id(node, id)), (node.to_owned(), id));
+        }
+    }
+}

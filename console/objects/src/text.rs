@@ -1,0 +1,99 @@
+//! A document as the text in an editor: the rules of a policy, and JSON for all other types.
+
+use serde_json::{Value, json};
+use shared_i18n::t;
+
+use crate::{Fields, ObjectType, fields, text_of};
+
+/// The text of a policy without rules. It is not stored.
+const EXAMPLE: &str = r#"# key_prefix "app/" { policy = "read" }
+# service "web" { policy = "write" }
+# node_prefix "" { policy = "read" }
+"#;
+
+/// No variant quotes the text, which may have a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TextError {
+    #[error("{}", t!("invalid JSON: {error}", error = .0))]
+    Syntax(String),
+    #[error("{}", t!("the text must be one JSON object"))]
+    NoObject,
+    #[error("{}", t!("give the field {field} a text", field = .0))]
+    Missing(&'static str),
+    #[error("{}", t!("invalid rules: {error}", error = .0))]
+    Rules(String),
+}
+
+/// The name of the file, by which editors recognise the syntax.
+pub fn file_name(object: ObjectType) -> String {
+    let extension = if object == ObjectType::Policy { "hcl" } else { "json" };
+    format!("{object:?}.{extension}").to_lowercase()
+}
+
+pub fn render(object: ObjectType, document: &Fields) -> String {
+    match (object, text_of(document, "Rules")) {
+        (ObjectType::Policy, "") => EXAMPLE.to_owned(),
+        (ObjectType::Policy, rules) => rules.to_owned(),
+        _ => format!("{:#}\n", Value::Object(document.clone())),
+    }
+}
+
+/// The fields that the text has.
+pub fn parse(object: ObjectType, text: &str) -> Result<Fields, TextError> {
+    if object == ObjectType::Policy {
+        let rules = text.replace(EXAMPLE, "");
+        shared_acl::validate(&rules).map_err(|error| TextError::Rules(error.to_string()))?;
+        return Ok(fields(json!({ "Rules": rules })));
+    }
+    // Editors on Windows may add a byte order mark.
+    let value = serde_json::from_str(text.trim_start_matches('\u{feff}'));
+    let Value::Object(document) = value.map_err(|error| TextError::Syntax(error.to_string()))? else {
+        return Err(TextError::NoObject);
+    };
+    match object.required().iter().find(|field| text_of(&document, field).is_empty()) {
+        Some(field) => Err(TextError::Missing(field)),
+        None => Ok(document),
+    }
+}
+
+/// The text with the changes of both sides. `None` if they have changed the same field, or a text is invalid.
+pub fn merge(object: ObjectType, base: &str, mine: &str, theirs: &str) -> Option<String> {
+    if theirs == base || theirs == mine {
+        return Some(mine.to_owned());
+    }
+    if mine == base {
+        return Some(theirs.to_owned());
+    }
+    let [base, mine, theirs] = [base, mine, theirs].map(|text| parse(object, text).ok());
+    let (base, mine, theirs) = (base?, mine?, theirs?);
+    let mut merged = Fields::new();
+    for name in theirs.keys().chain(mine.keys()) {
+        let value = match [&base, &mine, &theirs].map(|side| side.get(name)) {
+            [base, mine, theirs] if mine == base => theirs,
+            [base, mine, theirs] if theirs == base || theirs == mine => mine,
+            _ => return None,
+        };
+        merged.extend(value.map(|value| (name.clone(), value.clone())));
+    }
+    Some(render(object, &merged))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_of_different_fields_merge_and_those_of_one_field_conflict() {
+        let base = r#"{"A": 1, "B": 1}"#;
+        for (mine, theirs, expected) in [
+            (r#"{"A": 2, "B": 1}"#, r#"{"A": 1, "B": 3}"#, Some(json!({"A": 2, "B": 3}))),
+            (r#"{"B": 1, "C": 2}"#, r#"{"A": 1}"#, Some(json!({"C": 2}))),
+            (r#"{"A": 2, "B": 1}"#, r#"{"A": 3, "B": 1}"#, None),
+            (r#"{"B": 1}"#, r#"{"A": 3, "B": 1}"#, None),
+            ("{", r#"{"A": 3, "B": 1}"#, None),
+        ] {
+            let expected = expected.map(|it| render(ObjectType::Role, &fields(it)));
+            assert_eq!(merge(ObjectType::Role, base, mine, theirs), expected, "{mine} {theirs}");
+        }
+    }
+}
