@@ -227,6 +227,15 @@ impl Form {
         }
     }
 
+    /// Notes that closing was refused once. Keys that were meant for the screen below must not send the edit.
+    pub(crate) fn warn(&mut self) {
+        self.was_warned = true;
+        if self.is_harmless() {
+            self.focus = Field::Cancel;
+            self.is_typing = true;
+        }
+    }
+
     /// The text field that shows the cursor, if one of the action does.
     pub(crate) fn field_with_cursor(&self) -> Option<Field> {
         if self.focus.is_text() {

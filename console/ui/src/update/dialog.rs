@@ -140,11 +140,7 @@ fn form_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
     let now = model.now;
     let Some(form) = model.form_mut() else { return Vec::new() };
     let closes = key == DialogKey::Confirm && form.focus == Field::Cancel;
-    if form.was_warned && !closes {
-        // The key answers the question about the edit, so it must not confirm the write.
-        form.was_warned = false;
-        form.unread_since = now;
-    }
+    form.was_warned &= closes;
     let Some(form) = model.form() else { return Vec::new() };
     let is_on_choice = matches!(form.focus, Field::Choice | Field::Checkbox);
     let letters_choose = form.focus == Field::Choice && !form.has_field(Field::Remark);
@@ -287,12 +283,12 @@ fn take_warning(model: &mut Model) -> Option<&'static str> {
         Dialog::Running(task) if has_failed && task.retry().is_some_and(has_edit) => edit,
         _ => return None,
     };
-    let was_warned = match model.cluster.private.dialog.as_mut()? {
-        Dialog::Asking(form) => &mut form.was_warned,
-        Dialog::Running(task) => &mut task.was_warned,
-        Dialog::Sent(_) => return None,
-    };
-    (!std::mem::replace(was_warned, true)).then_some(warning)
+    match model.cluster.private.dialog.as_mut()? {
+        Dialog::Asking(form) if !form.was_warned => form.warn(),
+        Dialog::Running(task) if !task.was_warned => task.was_warned = true,
+        _ => return None,
+    }
+    Some(warning)
 }
 
 pub(super) fn close(model: &mut Model) {
