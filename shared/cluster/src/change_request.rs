@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use shared_go::url;
 use shared_i18n::t;
 
+use crate::shell::Shell;
+
 /// Addresses of one join. Their requests run at the same time.
 pub const JOIN_ADDRESSES_MAX: usize = 12;
 
@@ -150,49 +152,37 @@ impl ChangeRequest {
         if tail.is_empty() { format!("{method} {path}") } else { format!("{method} {path}?{}", tail.join("&")) }
     }
 
-    /// The equivalent shell command. `program` is `agent` or `consul`, `address` the agent's HTTP address.
-    pub fn shell(&self, program: &str, place: &str) -> String {
-        // Consul has no command for sessions.
-        if let Self::EndSession { id } = self {
-            return format!("curl -X PUT {}", quoted(&format!("http://{place}/v1/session/destroy/{id}")));
-        }
-        let place = format!("-http-addr={}", quoted(place));
-        match self {
-            Self::Join { address, wan } => {
-                let wan = if *wan { "-wan " } else { "" };
-                format!(
-                    "{program} join {place} {wan}{}",
-                    if address.is_empty() { String::new() } else { quoted(address) }
-                )
-            }
-            Self::Leave { lose_quorum: true } if program == "agent" => format!("{program} leave {place} -lose-quorum"),
-            Self::Leave { .. } => format!("{program} leave {place}"),
-            Self::ForceLeave { node, prune } => {
-                let prune = if *prune { "-prune " } else { "" };
-                format!("{program} force-leave {place} {prune}{}", quoted(node))
-            }
+    /// The shell command that does the same, if there is one. `FILE` stands for a file with the value.
+    pub fn shell(&self, shell: Shell<'_>) -> Option<String> {
+        let flag = |is_set: bool, name: &str| if is_set { format!("{name} ") } else { String::new() };
+        let (name, arguments) = match self {
+            // Without an address yet, this is the start of the command.
+            Self::Join { address, wan } if address.is_empty() => ("join", flag(*wan, "-wan")),
+            Self::Join { address, wan } => ("join", flag(*wan, "-wan") + &quoted(address)),
+            Self::Leave { lose_quorum } => ("leave", flag(*lose_quorum && shell.program == "agent", "-lose-quorum")),
+            Self::ForceLeave { node, prune } => ("force-leave", flag(*prune, "-prune") + &last_argument(node)),
             Self::Transfer { to } => {
-                let to = to.as_ref().map_or(String::new(), |id| format!(" -id={}", quoted(id)));
-                format!("{program} operator raft transfer-leader {place}{to}")
+                let id = to.as_ref().map(|id| format!("-id={}", quoted(id)));
+                ("operator raft transfer-leader", id.unwrap_or_default())
             }
-            Self::RemovePeer { id } => format!("{program} operator raft remove-peer {place} -id={}", quoted(id)),
+            Self::RemovePeer { id } => ("operator raft remove-peer", format!("-id={}", quoted(id))),
             Self::Maintain { service, enable, reason } => {
-                let what = if *enable { "-enable" } else { "-disable" };
-                let service = service.as_ref().map_or(String::new(), |id| format!(" -service={}", quoted(id)));
-                let reason =
-                    if *enable && !reason.is_empty() { format!(" -reason={}", quoted(reason)) } else { String::new() };
-                format!("{program} maint {what} {place}{service}{reason}")
+                let service = service.as_ref().map_or(String::new(), |id| format!("-service={} ", quoted(id)));
+                let reason = flag(*enable && !reason.is_empty(), &format!("-reason={}", quoted(reason)));
+                (if *enable { "maint -enable" } else { "maint -disable" }, service + &reason)
             }
             Self::WriteKey { key, flags, index, .. } => {
-                let flags = if *flags == 0 { String::new() } else { format!("-flags={flags} ") };
-                format!("{program} kv put {place} -cas -modify-index={index} {flags}{} @FILE", quoted(key))
+                let flags = flag(*flags != 0, &format!("-flags={flags}"));
+                ("kv put", format!("-cas -modify-index={index} {flags}{} @FILE", key_argument(key)))
             }
             Self::DeleteKey { key, index } => {
-                format!("{program} kv delete {place} -cas -modify-index={index} {}", quoted(key))
+                ("kv delete", format!("-cas -modify-index={index} {}", key_argument(key)))
             }
-            Self::DeleteFolder { prefix } => format!("{program} kv delete {place} -recurse {}", quoted(prefix)),
-            Self::EndSession { .. } => String::new(),
-        }
+            Self::DeleteFolder { prefix } => ("kv delete", format!("-recurse {}", key_argument(prefix))),
+            // Consul has no command for sessions.
+            Self::EndSession { .. } => return None,
+        };
+        shell.command(name, &arguments)
     }
 }
 
@@ -245,9 +235,13 @@ pub fn quoted(text: &str) -> String {
 pub fn key_argument(name: &str) -> String {
     match name.chars().next() {
         None | Some('/') => quoted(&format!("/{name}")),
-        Some('-') => format!("-- {}", quoted(name)),
-        Some(_) => quoted(name),
+        Some(_) => last_argument(name),
     }
+}
+
+/// An argument after the flags of a command, which must not be taken for one.
+pub fn last_argument(text: &str) -> String {
+    if text.starts_with('-') { format!("-- {}", quoted(text)) } else { quoted(text) }
 }
 
 #[cfg(test)]
@@ -256,7 +250,8 @@ mod tests {
 
     #[track_caller]
     fn check(order: &ChangeRequest, line: &str, shell: &str) {
-        assert_eq!((order.line().as_str(), order.shell("agent", "h:1").as_str()), (line, shell));
+        assert_eq!(order.line(), line);
+        assert_eq!(order.shell(Shell { program: "agent", address: "h:1" }).as_deref(), Some(shell));
     }
 
     #[test]

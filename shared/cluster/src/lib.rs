@@ -26,5 +26,6 @@ pub mod raft;
 pub mod registration;
 pub mod server;
 pub mod service_impact;
+pub mod shell;
 pub mod timeline;
 pub mod wording;

@@ -20,7 +20,6 @@ pub(crate) use confirmation::Stakes;
 use document::Document;
 use forecast::Change;
 pub(crate) use marks::Marks;
-use own_agent::agent_address;
 use progress::expire;
 pub(crate) use refusal::Refusal;
 use shared_cluster::change_request::ChangeRequest;
@@ -321,7 +320,7 @@ pub(crate) trait DialogAction {
     /// The shell command that does the same.
     fn command(&self, model: &Model) -> Option<String> {
         let Plan::Send(delivery) = self.plan(model)? else { return None };
-        Some(delivery.requests.first()?.shell(model.cluster.program(), agent_address(model)))
+        delivery.requests.first()?.shell(model.cluster.shell())
     }
 
     /// The work to do; `None` if something that it needs is missing.

@@ -3,6 +3,7 @@
 use shared_api::address::{self, ADDRESS_DEFAULT};
 use shared_cluster::change_request::{ChangeRequest, quoted};
 use shared_cluster::mark::Mark;
+use shared_cluster::shell::Shell;
 use shared_events::Pool;
 use shared_i18n::t;
 
@@ -70,8 +71,8 @@ impl OwnAgent {
         Plan::Send(Delivery { to, node: Some(self.node.clone()), requests: vec![request] })
     }
 
-    pub(crate) fn command(&self, model: &Model, request: &ChangeRequest) -> String {
-        command_at(model, &self.node, self.address.value(), self.is_refuted(), request)
+    pub(crate) fn command(&self, model: &Model, request: &ChangeRequest) -> Option<String> {
+        command_at(model, &self.node, self.address.value(), self.is_refuted(), |shell| request.shell(shell))
     }
 
     /// The address of the node's own agent, and whether that agent answers there. Only it can make the change.
@@ -116,16 +117,22 @@ impl OwnAgent {
     }
 }
 
-/// The shell command for a request. It checks nothing, so it has only an address that cannot lead to another agent.
-pub(crate) fn command_at(model: &Model, node: &str, given: &str, is_refuted: bool, request: &ChangeRequest) -> String {
-    let shell = |address: &str| request.shell(model.cluster.program(), address);
+/// The shell command for a node's own agent. It checks nothing, so it has only an address that cannot lead to another agent.
+pub(crate) fn command_at(
+    model: &Model,
+    node: &str,
+    given: &str,
+    is_refuted: bool,
+    command: impl Fn(Shell<'_>) -> Option<String>,
+) -> Option<String> {
+    let shell = |address: &str| command(Shell { program: model.cluster.program(), address });
     let host = model.cluster.members.find(Pool::Lan, node).map_or("HOST", |member| member.state.address.as_str());
     let is_usable = !is_refuted && !address::is_ssh(given);
     match model.cluster.agents.iter().find(|agent| agent.address == given) {
         Some(agent) if is_usable && agent.route == Route::Direct => shell(given),
         Some(agent) if is_usable && agent.kind == Some(AgentKind::Quorate) => shell(&address::with_node(given, node)),
         None if is_usable && given == node_agent_address(model, node).0 => shell(given),
-        _ => format!("ssh {} {}", quoted(host), quoted(&shell(ADDRESS_DEFAULT))),
+        _ => Some(format!("ssh {} {}", quoted(host), quoted(&shell(ADDRESS_DEFAULT)?))),
     }
 }
 

@@ -134,8 +134,11 @@ impl Command {
         }
     }
 
-    /// The shell command that does or shows the same.
+    /// The shell command that does or shows the same. It names no datacenter, so there is none in another one.
     pub fn shell(&self, model: &Model) -> Option<String> {
+        if model.cluster.agent().is_some_and(|agent| agent.is_remote()) {
+            return None;
+        }
         let program = model.cluster.program();
         let command = match self.run {
             Run::Action(Action::OpenDialog(kind)) => {

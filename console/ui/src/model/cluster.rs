@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use shared_cluster::impact::Impact;
 use shared_cluster::quorum::Verdict;
 use shared_cluster::server::ServerRow;
+use shared_cluster::shell::Shell;
 use shared_events::{Event, Pool};
 
 use super::agent::Agent;
@@ -117,6 +118,11 @@ impl Cluster {
     /// The program that has Consul's commands on the host of the agent in use.
     pub fn program(&self) -> &'static str {
         if self.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp) { "consul" } else { "agent" }
+    }
+
+    /// Makes the commands for the agent and the datacenter in use.
+    pub fn shell(&self) -> Shell<'_> {
+        Shell { program: self.program(), address: self.agent().map_or("", |agent| &agent.address) }
     }
 
     pub fn is_live(&self) -> bool {

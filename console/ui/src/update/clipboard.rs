@@ -1,9 +1,6 @@
 //! Text for the clipboard: `y` copies the selected row, `Y` an equivalent shell command, or a report about an
 //! election.
 
-use shared_cluster::change_request::quoted;
-
-use crate::actions::own_agent;
 use crate::kind::json;
 use crate::model::Model;
 use crate::model::place::Overlay;
@@ -25,9 +22,7 @@ pub(super) fn text(model: &Model, format: CopyFormat) -> Option<String> {
         }
         CopyFormat::Command => {
             let (subcommand, flags) = (kind.command)(model)?;
-            let program = model.cluster.program();
-            let address = quoted(own_agent::agent_address(model));
-            Some(format!("{program} {subcommand} -http-addr={address}{flags}"))
+            model.cluster.shell().command(subcommand, &flags)
         }
     }
 }

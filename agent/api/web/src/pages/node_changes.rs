@@ -11,6 +11,7 @@ use shared_cluster::member::is_server;
 use shared_cluster::operation::{Confirmation, LOSE_QUORUM, OperationKind, Target};
 use shared_cluster::server::ServerRole;
 use shared_cluster::service_impact::{Disruption, ServiceImpact};
+use shared_cluster::shell::Shell;
 use shared_cluster::wording::consequences::{self, Lead, Sentence};
 use shared_i18n::t;
 
@@ -216,7 +217,9 @@ impl Dialog {
                 }
                 @if let Some(impact) = &self.service_impact { (change::effects(&impact.lines(NAMED_MAX))) }
                 (sentences(&self.after(cluster)))
-                p { span .faint { (t!("command")) } " " code { (text(&self.request(cluster).shell("agent", &self.address(scene)))) } }
+                @if let Some(command) = self.request(cluster).shell(Shell { program: "agent", address: &self.address(scene) }) {
+                    p { span .faint { (t!("command")) } " " code { (text(&command)) } }
+                }
                 @if !is_offered(cluster, &self.node, self.change.kind) {
                     p { (marked(Mark::Failed, t!("This is not possible in its current state."))) }
                     p { a .button href=(back) { (t!("Back")) } }

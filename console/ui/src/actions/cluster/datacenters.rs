@@ -15,7 +15,7 @@ use crate::view::dialog::{DialogView, Line};
 const SERVICE: Field = Field::Text("service");
 
 pub(crate) const DEFINITION: Definition = Definition {
-    usage: |_, _| Some(shell("SERVICE")),
+    usage: |_, _| Some("console datacenters SERVICE".to_owned()),
     marks: Marks::Ignored,
     ..Definition::new(|| t!("Datacenters"), |_| Ok(Datacenters { service: TextField::long("") }.into()))
 };
@@ -47,19 +47,13 @@ impl DialogAction for Datacenters {
         view.prompt(t!("Service"), &self.service, SERVICE, (Mark::Good, note))
     }
 
-    fn command(&self, _model: &Model) -> Option<String> {
-        Some(shell(self.service.value()))
+    fn command(&self, model: &Model) -> Option<String> {
+        let service = self.service.value();
+        let argument = if service.is_empty() { String::new() } else { quoted(service) };
+        Some(model.cluster.shell().verb("datacenters", &argument))
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {
         Some(Plan::Run(Job::Datacenters { service: self.service.value().to_owned() }))
-    }
-}
-
-fn shell(service: &str) -> String {
-    if service.is_empty() {
-        "console datacenters".to_owned()
-    } else {
-        format!("console datacenters {}", quoted(service))
     }
 }

@@ -32,7 +32,7 @@ impl DialogAction for Migrate {
     }
 
     fn command(&self, model: &Model) -> Option<String> {
-        (DEFINITION.usage)(model.cluster.program(), None)
+        Some(model.cluster.shell().verb("migrate", ""))
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {

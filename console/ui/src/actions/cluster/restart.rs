@@ -17,7 +17,7 @@ use crate::view::dialog::{DialogView, Line};
 const COMMAND: Field = Field::Text("command");
 
 pub(crate) const DEFINITION: Definition = Definition {
-    usage: |_, _| Some(shell("COMMAND")),
+    usage: |_, _| Some("console restart --exec COMMAND".to_owned()),
     logs_steps: true,
     marks: Marks::Ignored,
     ..Definition::new(|| t!("Rolling restart"), open)
@@ -74,8 +74,10 @@ impl DialogAction for Restart {
         lines
     }
 
-    fn command(&self, _model: &Model) -> Option<String> {
-        Some(shell(self.command.value()))
+    fn command(&self, model: &Model) -> Option<String> {
+        let command = self.command.value();
+        let exec = if command.is_empty() { String::new() } else { format!("--exec {}", quoted(command)) };
+        Some(model.cluster.shell().verb("restart", &exec))
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {
@@ -108,12 +110,4 @@ fn notes(rollout: &Rollout) -> Vec<(Mark, String)> {
     let mut notes = vec![(Mark::Good, order), (Mark::Good, how.to_owned()), (Mark::Quiet, example)];
     notes.extend(rollout.trust_warning().map(|text| (Mark::Warning, text)));
     notes
-}
-
-fn shell(command: &str) -> String {
-    if command.is_empty() {
-        "console restart".to_owned()
-    } else {
-        format!("console restart --exec {}", quoted(command))
-    }
 }

@@ -36,10 +36,6 @@ impl DialogAction for RotateKey {
         view.marked(Mark::Warning, text)
     }
 
-    fn command(&self, model: &Model) -> Option<String> {
-        (DEFINITION.usage)(model.cluster.program(), None)
-    }
-
     fn plan(&self, _model: &Model) -> Option<Plan> {
         Some(Plan::Run(Job::Keyring(KeyringStep::Install)))
     }

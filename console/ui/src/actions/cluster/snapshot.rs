@@ -1,6 +1,6 @@
 //! Saves a snapshot and verifies it.
 
-use shared_cluster::change_request::quoted;
+use shared_cluster::change_request::last_argument;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_i18n::t;
@@ -15,7 +15,7 @@ use crate::view::dialog::{DialogView, Line};
 const FILE: Field = Field::Text("file");
 
 pub(crate) const DEFINITION: Definition = Definition {
-    usage: |program, _| Some(shell(program, "FILE")),
+    usage: |program, _| Some(format!("{program} snapshot save FILE")),
     logs_steps: true,
     marks: Marks::Ignored,
     ..Definition::new(|| t!("Save a snapshot"), open)
@@ -57,14 +57,10 @@ impl DialogAction for Snapshot {
     }
 
     fn command(&self, model: &Model) -> Option<String> {
-        Some(shell(model.cluster.program(), self.file.value()))
+        model.cluster.shell().command("snapshot save", &last_argument(self.file.value()))
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {
         Some(Plan::Run(Job::Snapshot { file: self.file.value().to_owned() }))
     }
-}
-
-fn shell(program: &str, file: &str) -> String {
-    format!("{program} snapshot save {}", quoted(file))
 }

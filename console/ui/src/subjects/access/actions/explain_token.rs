@@ -17,7 +17,7 @@ use crate::view::dialog::{DialogView, Line};
 const PERMISSION: Field = Field::Text("permission");
 
 pub(crate) const DEFINITION: Definition = Definition {
-    usage: |_, _| Some(shell("ACCESSOR", "PERMISSION")),
+    usage: |_, _| Some("console why ACCESSOR PERMISSION".to_owned()),
     ..Definition::new(|| t!("Why is it refused?"), open)
 };
 
@@ -63,16 +63,13 @@ impl DialogAction for ExplainToken {
         view.prompt(t!("Permission"), &self.permission, PERMISSION, (Mark::Good, note))
     }
 
-    fn command(&self, _model: &Model) -> Option<String> {
-        Some(shell(&self.accessor, self.permission.value()))
+    fn command(&self, model: &Model) -> Option<String> {
+        let arguments = format!("{} {}", quoted(&self.accessor), quoted(self.permission.value()));
+        Some(model.cluster.shell().verb("why", &arguments))
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {
         let question = self.permission.value().to_owned();
         Some(Plan::Run(Job::ExplainToken { accessor: self.accessor.clone(), question }))
     }
-}
-
-fn shell(accessor: &str, permission: &str) -> String {
-    format!("console why {} {}", quoted(accessor), quoted(permission))
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use shared_cluster::change_request::quoted;
 use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::is_up;
@@ -11,7 +12,7 @@ use shared_events::Pool;
 use shared_i18n::t;
 
 use crate::actions::forecast::Change;
-use crate::actions::own_agent::node_agent_address;
+use crate::actions::own_agent::{command_at, node_agent_address};
 use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, target};
 use crate::change_request::{AddressProbe, ProbeResult};
 use crate::job::{InstanceAt, Job};
@@ -96,8 +97,13 @@ impl DialogAction for Deregister {
         self.instances.iter().map(place).flat_map(|(mark, text)| view.marked(mark, &text)).collect()
     }
 
+    /// Consul has no command for an instance without an agent.
     fn command(&self, model: &Model) -> Option<String> {
-        (DEFINITION.usage)(model.cluster.program(), None)
+        let command = |InstanceAt { node, id, agent }: &InstanceAt| {
+            let id = format!("-id={}", quoted(id));
+            command_at(model, node, agent.as_ref()?, false, |shell| shell.command("services deregister", &id))
+        };
+        Some(self.instances.iter().map(command).collect::<Option<Vec<_>>>()?.join(" && "))
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {

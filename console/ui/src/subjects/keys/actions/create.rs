@@ -6,7 +6,6 @@ use shared_cluster::operation::OperationKind;
 use shared_i18n::t;
 use shared_values::key_value::name_error;
 
-use crate::actions::own_agent::agent_address;
 use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal};
 use crate::model::Model;
 use crate::model::dialog::Field;
@@ -61,7 +60,7 @@ impl DialogAction for CreateKey {
     fn command(&self, model: &Model) -> Option<String> {
         let key = self.name.value().to_owned();
         let request = ChangeRequest::WriteKey { key, value: String::new(), flags: 0, index: 0 };
-        Some(request.shell(model.cluster.program(), agent_address(model)))
+        request.shell(model.cluster.shell())
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {

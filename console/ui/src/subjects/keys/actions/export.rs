@@ -1,6 +1,6 @@
 //! Saves a key or a folder with its values to a file.
 
-use shared_cluster::change_request::quoted;
+use shared_cluster::change_request::{key_argument, quoted};
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
 use shared_i18n::t;
@@ -15,8 +15,10 @@ use crate::view::dialog::{DialogView, Line};
 
 const FILE: Field = Field::Text("file");
 
-pub(crate) const DEFINITION: Definition =
-    Definition { usage: |program, _| Some(shell(program, "KEY", "FILE")), ..Definition::new(|| t!("Export"), open) };
+pub(crate) const DEFINITION: Definition = Definition {
+    usage: |program, _| Some(format!("{program} kv export KEY >FILE")),
+    ..Definition::new(|| t!("Export"), open)
+};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ExportKeys {
@@ -59,14 +61,11 @@ impl DialogAction for ExportKeys {
     }
 
     fn command(&self, model: &Model) -> Option<String> {
-        Some(shell(model.cluster.program(), &self.from, self.file.value()))
+        let arguments = format!("{} >{}", key_argument(&self.from), quoted(self.file.value()));
+        model.cluster.shell().command("kv export", &arguments)
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {
         Some(Plan::Run(Job::ExportKeys { from: self.from.clone(), file: self.file.value().to_owned() }))
     }
-}
-
-fn shell(program: &str, from: &str, file: &str) -> String {
-    format!("{program} kv export {} >{}", quoted(from), quoted(file))
 }

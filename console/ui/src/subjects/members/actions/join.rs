@@ -4,6 +4,7 @@ use shared_cluster::change_request::{ChangeRequest, join_addresses, quoted};
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
 use shared_cluster::operation::OperationKind;
+use shared_cluster::shell::Shell;
 use shared_events::{MemberStatus, Pool};
 use shared_i18n::t;
 use shared_text::format;
@@ -121,10 +122,10 @@ impl DialogAction for Join {
 
     fn command(&self, model: &Model) -> Option<String> {
         let mut addresses = self.valid_addresses().into_iter();
-        // Without an address yet, this is the start of the command.
         let first = self.request(addresses.next().unwrap_or_default());
-        let command = command_at(model, model.cluster.agent_node(), agent_address(model), false, &first);
-        Some(addresses.fold(command, |command, address| format!("{command} {}", quoted(address))))
+        let others: Vec<String> = addresses.map(quoted).collect();
+        let command = |shell: Shell<'_>| Some([vec![first.shell(shell)?], others.clone()].concat().join(" "));
+        command_at(model, model.cluster.agent_node(), agent_address(model), false, command)
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {

@@ -110,7 +110,7 @@ impl DialogAction for Leave {
     }
 
     fn command(&self, model: &Model) -> Option<String> {
-        Some(self.agent.command(model, &self.request(model)))
+        self.agent.command(model, &self.request(model))
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {

@@ -175,7 +175,7 @@ impl DialogAction for Maintain {
     }
 
     fn command(&self, model: &Model) -> Option<String> {
-        Some(self.agent.command(model, &self.request()))
+        self.agent.command(model, &self.request())
     }
 
     fn plan(&self, model: &Model) -> Option<Plan> {

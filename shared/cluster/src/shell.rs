@@ -1,0 +1,65 @@
+//! Shell commands that the front ends print beside an action. A command goes to the same agent and datacenter as the
+//! action, or is not printed.
+
+use shared_api::address;
+
+use crate::change_request::quoted;
+
+/// Consul's commands that concern the agent that receives them. `-datacenter` is unknown to them, or has no effect.
+const AGENT_COMMANDS: [&str; 8] =
+    ["force-leave", "join", "keyring", "leave", "maint", "members", "rtt", "services deregister"];
+
+/// The recipient of a command.
+#[derive(Clone, Copy, Debug)]
+pub struct Shell<'a> {
+    /// `agent` or `consul`.
+    pub program: &'a str,
+    /// The agent's address in the console's syntax, which may name another datacenter.
+    pub address: &'a str,
+}
+
+impl Shell<'_> {
+    /// One of Consul's commands, with `arguments` that are quoted already. `None` if it cannot reach the datacenter.
+    pub fn command(self, name: &str, arguments: &str) -> Option<String> {
+        let place = match address::datacenter(self.address) {
+            Some(_) if AGENT_COMMANDS.iter().any(|it| name.starts_with(it)) => return None,
+            Some(datacenter) => {
+                format!("-http-addr={} -datacenter={}", quoted(address::gateway(self.address)), quoted(datacenter))
+            }
+            None => format!("-http-addr={}", quoted(self.address)),
+        };
+        // Only Quorate's program opens a tunnel.
+        let program = if address::is_ssh(self.address) { "agent" } else { self.program };
+        Some(line(&[program, name, &place, arguments]))
+    }
+
+    /// One of the console's verbs, with `arguments` that are quoted already.
+    pub fn verb(self, name: &str, arguments: &str) -> String {
+        line(&["console", name, "--addr", &quoted(self.address), arguments])
+    }
+}
+
+fn line(parts: &[&str]) -> String {
+    let parts: Vec<&str> = parts.iter().map(|part| part.trim()).filter(|part| !part.is_empty()).collect();
+    parts.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_reaches_the_datacenter_of_the_address_or_is_not_printed() {
+        for (address, name, expected) in [
+            ("h:1", "kv delete", Some("consul kv delete -http-addr=h:1 x")),
+            ("h:1?dc=ams1", "kv delete", Some("consul kv delete -http-addr=h:1 -datacenter=ams1 x")),
+            ("h:1?dc=a b", "kv delete", Some("consul kv delete -http-addr=h:1 -datacenter='a b' x")),
+            ("ssh://h?dc=ams1", "kv delete", Some("agent kv delete -http-addr=ssh://h -datacenter=ams1 x")),
+            ("h:1", "force-leave", Some("consul force-leave -http-addr=h:1 x")),
+            ("h:1?dc=ams1", "force-leave", None),
+            ("h:1?dc=ams1", "services deregister", None),
+        ] {
+            assert_eq!(Shell { program: "consul", address }.command(name, "x").as_deref(), expected, "{address}");
+        }
+    }
+}
