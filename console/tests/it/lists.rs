@@ -1,7 +1,8 @@
 //! The lists of all panes: filters, sort order and columns work the same on each.
 
 use console_ui::kind::ObjectKind;
-use console_ui::msg::Effect;
+use console_ui::msg::{Action, CopyFormat, Effect, Msg};
+use console_ui::subjects::catalog::config_entries::CONFIG_ENTRIES;
 use console_ui::subjects::checks::kind::CHECKS;
 use console_ui::subjects::elections::kind::ELECTIONS;
 use console_ui::subjects::events::kind::EVENTS;
@@ -9,6 +10,7 @@ use console_ui::subjects::members::kind::MEMBERS;
 use console_ui::subjects::overview::kind::ATTENTION;
 use console_ui::subjects::raft::kind::{REPLICATION, SERVERS};
 use console_ui::subjects::services::kind::SERVICES;
+use console_ui::update::update;
 use serde_json::json;
 use shared_events::{Body, Level, MemberEvent, MemberStatus};
 
@@ -277,5 +279,50 @@ fn keys_of_lists_report_a_pane_without_one() {
         scenario.press(key);
         assert_shows(&mut scenario, &["this pane has no list with columns"]);
         scenario.press("tab");
+    }
+}
+
+#[test]
+fn a_row_that_a_filter_hides_loses_its_mark() {
+    for (keys, kind) in [("2", &MEMBERS), ("4", &SERVICES), ("4 tab tab", &CHECKS)] {
+        let mut scenario = fixture::catalog();
+        scenario.screen(120, 36);
+        scenario.press(&format!("{keys} m"));
+        let list = kind.list.expect("a list");
+        filter(&mut scenario, "!no-such-row");
+        assert_eq!(list.marked_ids(&scenario.model).len(), 1, "{kind:?} still shows the row");
+        scenario.press("esc");
+        filter(&mut scenario, "no-such-row");
+        assert_eq!(list.marked_ids(&scenario.model), [], "{kind:?}");
+    }
+}
+
+#[test]
+fn a_key_acts_on_the_row_that_was_drawn_under_the_cursor() {
+    // The keys before the frame, the rows that arrive after it, and the row that the next key gets.
+    for (keys, arrived, expected) in [
+        ("j", "abcd", Some("c")),
+        ("j", "cd", Some("c")),
+        ("j", "bd", None),
+        ("g", "abcd", Some("b")),
+        ("g", "cd", None),
+    ] {
+        let mut scenario = fixture::catalog();
+        scenario.type_text(":config-entries");
+        scenario.press("enter");
+        let rows = |names: &str| {
+            let rows = names.chars().map(|name| json!({"Kind": "service-defaults", "Name": name}));
+            fixture::listed(&CONFIG_ENTRIES, &rows.collect())
+        };
+        scenario.polled(600_000, rows("bcd"));
+        scenario.press(keys);
+        scenario.screen(120, 36);
+        scenario.polled(600_001, rows(arrived));
+        let effects = update(&mut scenario.model, Msg::Action(Action::Copy(CopyFormat::Row)));
+        let name = effects.iter().find_map(|effect| match effect {
+            Effect::Copy(row) => row.split_whitespace().find(|cell| cell.len() == 1),
+            _ => None,
+        });
+        assert_eq!(name, expected, "{keys}, then {arrived}");
     }
 }

@@ -16,7 +16,7 @@ use super::ObjectKind;
 use super::column::{Column, Heading, SortKey, Value};
 use super::object::RowId;
 use crate::model::Model;
-use crate::model::list::SelectionMode;
+use crate::model::list::{ListState, SelectionMode};
 use crate::model::search_texts::SearchTexts;
 use crate::model::table_state::{TableSettings, TableState};
 use crate::msg::Motion;
@@ -66,6 +66,9 @@ pub trait List: Sync {
     fn own_sort(&self) -> Option<usize>;
     /// Arranges the rows if they are outdated, and adapts the selection. `page` rows are visible.
     fn refresh(&self, model: &mut Model, page: usize, mode: SelectionMode);
+    /// Finds the row under the cursor again among rows that have arrived since the last frame. If it is gone, none is
+    /// selected until the next frame.
+    fn keep_selection(&self, _: &mut Model) {}
     fn go(&self, model: &mut Model, motion: Motion);
     /// Whether the row at a position matches the filter. Rows that do not are visible during a search.
     fn matches(&self, model: &Model, at: usize) -> bool;
@@ -74,7 +77,7 @@ pub trait List: Sync {
     fn toggle_mark(&self, _: &mut Model) -> bool {
         false
     }
-    /// The marked rows, also those that the filter hides.
+    /// The marked rows. A row that the filter hides loses its mark.
     fn marked_ids(&self, _: &Model) -> Vec<RowId> {
         Vec::new()
     }
@@ -292,16 +295,38 @@ impl<R: Rows> List for R {
         let mut table = std::mem::take(R::table_mut(model));
         table.list.mode = mode;
         if table.is_outdated() {
-            table.marked.retain(|key| is_listed::<R>(model, key));
             let order = match table.take_narrowed() {
                 Some(rows) => filter::<R>(model, &table.settings, rows),
                 None => order::<R>(model, &table.settings),
             };
+            let rows = || order.iter().filter_map(|at| R::row(model, *at));
+            table.marked.retain(|key| rows().any(|row| R::is(row, key)));
             table.set_order(order);
         }
         let row = |at: usize| R::row(model, at);
         table.reconcile(page, |at, key| row(at).is_some_and(|row| R::is(row, key)), |at| row(at).map(R::key));
         *R::table_mut(model) = table;
+    }
+
+    fn keep_selection(&self, model: &mut Model) {
+        let table = R::table_mut(model);
+        // Only the first key after a frame: a later one may follow the opening of another folder.
+        let drawn = table.list.drawn.take();
+        if !table.has_new_rows() && !R::CHANGES_OFTEN {
+            return;
+        }
+        let ListState { page, mode, .. } = table.list;
+        let follows_top = table.list.selected.is_none();
+        if follows_top {
+            table.list.selected = drawn;
+        }
+        self.refresh(model, page, SelectionMode::Held);
+        let list = &mut R::table_mut(model).list;
+        list.mode = mode;
+        list.drawn = None;
+        if follows_top && list.selected_index() == Some(0) {
+            list.selected = None;
+        }
     }
 
     fn go(&self, model: &mut Model, motion: Motion) {
@@ -364,11 +389,6 @@ impl<R: Rows> List for R {
     fn copy_view(&self, to: &mut Model, from: &Model) {
         R::table_mut(to).copy_view(R::table(from));
     }
-}
-
-/// Whether the displayed part of the data has this row, whatever the filter.
-fn is_listed<R: Rows>(model: &Model, key: &R::Key) -> bool {
-    (0..R::count(model)).filter_map(|at| R::row(model, at)).any(|row| R::is(row, key) && R::is_included(model, row))
 }
 
 /// Collects what [`Rows::search_text`] returns.

@@ -30,11 +30,13 @@ pub struct ListState<K> {
     pub mode: SelectionMode,
     /// The selected row disappeared in mode `Held`, so no row is selected.
     pub is_lost: bool,
+    /// The row under the cursor in the last frame, also if the user has never moved.
+    pub drawn: Option<K>,
 }
 
 impl<K> Default for ListState<K> {
     fn default() -> Self {
-        Self { selected: None, at: 0, top: 0, page: 1, mode: SelectionMode::Free, is_lost: false }
+        Self { selected: None, at: 0, top: 0, page: 1, mode: SelectionMode::Free, is_lost: false, drawn: None }
     }
 }
 
@@ -72,6 +74,7 @@ impl<K> ListState<K> {
         if self.selected.is_none() && self.mode != SelectionMode::Free {
             self.selected = key(self.at);
         }
+        self.drawn = self.selected_index().and_then(key);
         self.top = self.top.min(self.at).max((self.at + 1).saturating_sub(self.page));
         self.top = self.top.min(len.saturating_sub(self.page));
     }

@@ -68,6 +68,11 @@ impl<K: Clone> TableState<K> {
         self.is_outdated = true;
     }
 
+    /// Whether positions may point at other rows than at the last refresh.
+    pub fn has_new_rows(&self) -> bool {
+        self.is_outdated
+    }
+
     pub fn is_outdated(&self) -> bool {
         self.is_outdated || self.arranged_by.as_ref() != Some(&self.settings)
     }

@@ -26,6 +26,7 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     model.dirty = true;
     model.place.status_message = None;
     model.place.arrival = None;
+    selection::keep(model);
     model.cluster.attention.gathered_in.take_if(|_| changes_problems(action));
     if model.place.overlay == Overlay::Detail
         && let Some(effects) = detail::key(model, action)

@@ -41,6 +41,13 @@ pub(crate) fn select(model: &mut Model, motion: Motion) {
     }
 }
 
+/// Precedes each key. Rows are stored by position, and new data may have moved them since the last frame.
+pub(super) fn keep(model: &mut Model) {
+    for list in ObjectKind::on(model.place.screen).filter_map(|kind| kind.list) {
+        list.keep_selection(model);
+    }
+}
+
 /// Rebuilds the visible rows of a pane, of which this many fit, and adapts the selection.
 pub(super) fn refresh(model: &mut Model, kind: &'static ObjectKind, page: usize, mode: SelectionMode) {
     if let Some(list) = kind.list {
