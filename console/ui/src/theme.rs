@@ -88,7 +88,7 @@ const ASCII: Lines = Lines {
     ellipsis: "~",
     middle_dot: "-",
     arrow: ">",
-    cursor: "_",
+    cursor: "|",
     times: "x",
     up: "^",
     down: "v",

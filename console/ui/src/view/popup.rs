@@ -5,10 +5,13 @@ use ratatui::layout::Rect;
 use shared_i18n::t;
 
 use super::Scene;
+use crate::text_width;
 use crate::widget::panel::Panel;
 use crate::widget::{Piece, line, row};
 
 pub(crate) const WIDTH_MAX: u16 = 96;
+/// The corners and blanks around the hint in the lower border.
+const HINT_MARGINS: usize = 6;
 
 /// The lines that fit between the borders, in a terminal of this height.
 pub(crate) fn lines_max(height: u16) -> usize {
@@ -61,7 +64,9 @@ impl<'a> Popup<'a> {
                 let first = top + 1;
                 let last = top + page;
                 let all = lines.len();
-                t!("{first}-{last} of {all}   {keys}   {hint}", first, last, all, keys, hint)
+                let with = |hint: &str| t!("{first}-{last} of {all}   {keys}   {hint}", first, last, all, keys, hint);
+                let fits = text_width::of(&with(hint)) + HINT_MARGINS <= usize::from(width);
+                if fits { with(hint) } else { with("").trim_end().to_owned() }
             }
         };
         let panel = Panel { title: title.clone(), note: Vec::new(), hint: &hint, focused: true };

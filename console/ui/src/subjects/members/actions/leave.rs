@@ -47,12 +47,8 @@ impl DialogAction for Leave {
         &self.agent.node
     }
 
-    fn title(&self, model: &Model) -> Title {
-        let cluster = model.cluster.datacenter.as_deref().unwrap_or(t!("the cluster"));
-        Title {
-            target: self.agent.node.clone(),
-            rest: t!(": it leaves {cluster} and its agent process STOPS", cluster),
-        }
+    fn title(&self, _model: &Model) -> Title {
+        Title { target: self.agent.node.clone(), rest: t!(": it leaves and its agent STOPS").to_owned() }
     }
 
     fn fields(&self) -> Vec<Field> {
