@@ -76,7 +76,7 @@ pub(super) struct Running {
     /// The node ID, which is also the Raft ID of a server.
     pub server_id: String,
     pub requests: mpsc::Receiver<Request>,
-    pub refused_dev_joins: watch::Receiver<Option<SocketAddr>>,
+    pub merge_requests: watch::Receiver<Option<SocketAddr>>,
     pub agent_events: mpsc::Sender<AgentEvent>,
     pub addresses: edges::Addresses,
     /// The DNS servers, for a reload.
@@ -146,7 +146,7 @@ pub(super) async fn build(start: &StartContext, seed: Option<Seed>, tasks: &Task
         api,
         watchers,
         rpc_connections,
-        refused_dev_joins: lan.refused_dev_joins(),
+        merge_requests: lan.merge_requests(),
         edges,
         workers,
         engines,

@@ -1,6 +1,6 @@
 //! Starts a server that has no state, may elect itself (`bootstrap` or `-dev`) and has join addresses. It becomes part of
 //! the cluster at those addresses, and forms its own only if there is none: a wiped server would otherwise lead an empty
-//! cluster beside its former one.
+//! cluster beside its former one. `provisional` covers a cluster that answers only after the search.
 
 use std::time::Duration;
 

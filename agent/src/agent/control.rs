@@ -1,9 +1,9 @@
-//! Lets the HTTP API ask the agent to leave, to reload, or to merge two `-dev` clusters. The API holds a [`Control`]; the root receives each
-//! [`Request`] and answers after it was carried out.
+//! Lets the HTTP API ask the agent to leave, to reload, or to merge two `-dev` clusters. The API holds a [`Control`];
+//! the root receives each [`Request`] and answers after it was carried out.
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::dev_merge::DevMerge;
+use super::cluster_merge::ClusterMerge;
 use super::error::ReloadError;
 use super::quorum::LeaveImpact;
 
@@ -21,7 +21,7 @@ pub(super) enum Request {
     Reload {
         answer: oneshot::Sender<Result<(), Refused>>,
     },
-    MergeDevClusters(DevMerge),
+    MergeClusters(ClusterMerge),
 }
 
 /// Why a request was not carried out.
@@ -69,7 +69,7 @@ impl Control {
 
     /// Returns after this `-dev` server and that at `address` have become one cluster.
     pub(super) async fn merge_dev_clusters(&self, address: String) -> Result<(), Refused> {
-        self.send(|answer| Request::MergeDevClusters(DevMerge { address, answer: Some(answer) })).await
+        self.send(|answer| Request::MergeClusters(ClusterMerge { address, answer: Some(answer) })).await
     }
 
     async fn send(&self, make: impl FnOnce(oneshot::Sender<Result<(), Refused>>) -> Request) -> Result<(), Refused> {

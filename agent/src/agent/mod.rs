@@ -8,18 +8,19 @@ mod bootstrap_snapshot;
 mod build;
 mod certificates;
 mod cluster_id;
+mod cluster_merge;
 mod cluster_search;
 mod control;
 mod coordinate_updates;
 mod copied_server;
 mod descriptors;
-mod dev_merge;
 mod edges;
 mod error;
 mod federation;
 mod last_seen;
 mod local_wiring;
 mod protection;
+mod provisional;
 pub mod quorum;
 mod rpc_server;
 pub mod sandbox;
@@ -57,9 +58,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use self::build::{Running, build};
+use self::cluster_merge::ClusterMerge;
 use self::cluster_search::ClusterSearch;
 use self::control::{Refused, Request};
-use self::dev_merge::DevMerge;
 use self::error::{ReloadError, StartError};
 use self::shutdown::Cause;
 use self::start_context::StartContext;
@@ -243,13 +244,15 @@ async fn launch(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Resu
     }
     start.logs.print_line("==> Consul agent running!");
     running.watches.reload(watches);
+    let all_answered = CancellationToken::new();
     if let Some(raft) = &running.raft {
+        provisional::mark(&start.config, raft, &running.lan, all_answered.clone(), &running.workers).await;
         raft.start_first_election().await.map_err(|error| StartError::FirstElection(Box::new(error)))?;
         if raft.starts_alone() {
             cluster_id::until_announced(&start.config, &running.lan).await;
         }
     }
-    let all_answered = start_retry_join(&start.config, &running);
+    start_retry_join(&start.config, &running, &all_answered);
     if let (Some(raft), Some(bootstrap)) = (running.raft.clone(), running.bootstrap.clone()) {
         if !start.config.elects_itself() {
             bootstrap.start(&running.workers);
@@ -281,7 +284,7 @@ async fn try_serve(mut start: StartContext, seed: Option<Seed>, arguments: &[Str
                 start.logs.print_line(agent_http::metrics_text(&running.api.context).await.trim_end());
                 continue;
             }
-            Next::MergeDevClusters(merge) if dev_merge::may_start_over(&start, &running) => {
+            Next::MergeClusters(merge) if cluster_merge::may_start_over(&start, &running) => {
                 running = merge.start_over(&mut start, running, &tasks).await?;
                 config = start.config.clone();
                 if was_reloaded && let Err(error) = reload(&mut config, &start, arguments, &mut running).await {
@@ -289,7 +292,7 @@ async fn try_serve(mut start: StartContext, seed: Option<Seed>, arguments: &[Str
                 }
                 continue;
             }
-            Next::MergeDevClusters(merge) => {
+            Next::MergeClusters(merge) => {
                 merge.ask_peer(&running);
                 continue;
             }
@@ -317,10 +320,9 @@ async fn try_serve(mut start: StartContext, seed: Option<Seed>, arguments: &[Str
     }
 }
 
-/// Starts joining previously known members and those of `retry_join` and `retry_join_wan`. The token is cancelled when
+/// Starts joining previously known members and those of `retry_join` and `retry_join_wan`. Cancels `lan_answered` when
 /// all addresses of `retry_join` have answered.
-fn start_retry_join(config: &Config, running: &Running) -> CancellationToken {
-    let lan_answered = CancellationToken::new();
+fn start_retry_join(config: &Config, running: &Running, lan_answered: &CancellationToken) {
     let pools =
         [(Pool::Lan, Some(&running.lan), &config.join_lan), (Pool::Wan, running.wan.as_ref(), &config.join_wan)];
     for (pool, gossip, join) in pools {
@@ -337,13 +339,12 @@ fn start_retry_join(config: &Config, running: &Running) -> CancellationToken {
             RetryJoin { pool, entries, interval_max, attempts_max, is_client: !config.server, all_answered };
         retry_join.start(gossip.clone(), &running.workers);
     }
-    lan_answered
 }
 
 enum Next {
     PrintMetrics,
     End(Cause),
-    MergeDevClusters(DevMerge),
+    MergeClusters(ClusterMerge),
     Reload(Option<tokio::sync::oneshot::Sender<Result<(), Refused>>>),
 }
 
@@ -364,9 +365,9 @@ async fn wait(running: &mut Running, signals: &mut Signals, tasks: &Tasks) -> Ne
         Some(request) = running.requests.recv() => match request {
             Request::Leave { lose_quorum, answer } => Next::End(Cause::Leave { lose_quorum, answer }),
             Request::Reload { answer } => Next::Reload(Some(answer)),
-            Request::MergeDevClusters(merge) => Next::MergeDevClusters(merge),
+            Request::MergeClusters(merge) => Next::MergeClusters(merge),
         },
-        Some(merge) = DevMerge::requested_by_peer(&mut running.refused_dev_joins) => Next::MergeDevClusters(merge),
+        Some(merge) = ClusterMerge::requested_by_gossip(&mut running.merge_requests) => Next::MergeClusters(merge),
     }
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use shared_events::consul_server::STRANGER_MESSAGE;
+use shared_events::consul_server::{PROVISIONAL_TAG, STRANGER_MESSAGE};
 use tempfile::TempDir;
 
 use crate::cluster::Cluster;
@@ -106,6 +106,38 @@ fn a_wiped_server_with_bootstrap_returns_to_its_cluster() {
     first.start_again();
     has(&first, "before", 3, "&stale");
     assert_eq!(cluster_id(&dir), cluster_id(&second_dir), "{}", second.log());
+}
+
+#[test]
+fn a_wiped_server_with_bootstrap_gives_up_its_cluster_only_while_that_is_empty() {
+    for is_used in [false, true] {
+        let (mut other, other_dir) = start("-node=b -server -bootstrap");
+        let retry_join = format!("-retry-join={} -retry-interval=200ms", other.address);
+        let (client, client_dir) = start(&format!("-node=client {retry_join}"));
+        write(&client, "before", 3);
+        let id = cluster_id(&client_dir);
+        other.stop(Signal::KILL);
+        let (wiped, _wiped_dir) = start(&format!("-node=a -server -bootstrap {retry_join}"));
+        wait_for_id(&wiped);
+        if is_used {
+            write(&wiped, "new", 1);
+            let is_marked = || wiped.get("/v1/agent/members").body.contains(PROVISIONAL_TAG);
+            eventually("the end of the mark", is_marked, |is_marked| !is_marked);
+        }
+        // A leader with `bootstrap` adds no other server that has it.
+        let data = format!("-data-dir={}", other_dir.path().join("data").display());
+        let _other = Agent::launch_at(other.address.clone(), None, other_dir.path(), &["-node=b", "-server", &data]);
+        if is_used {
+            wait_until_shut_out(&wiped, "b");
+            has(&wiped, "new", 1, "");
+        } else {
+            let has_returned = format!("this agent belongs to a cluster: id={}", id.trim());
+            eventually("the cluster's ID", || wiped.log(), |log| log.contains(&has_returned));
+            has(&wiped, "before", 3, "&stale");
+        }
+        has(&client, "before", 3, "");
+        assert_eq!(cluster_id(&other_dir), id);
+    }
 }
 
 #[test]

@@ -8,6 +8,8 @@ OUTAGES = "; ".join(
     f"{down} s1 s2 s3; wait {seconds}; {up} s1 s2 s3; await"
     for down, seconds, up in [("stop", 0, "start"), ("kill", 15, "start"), ("silence", 20, "connect")]
 )
+# Longer than the pause between a client's attempts to reach a failed server.
+WIPED_FIRST = "kill s1 s2 s3; wipe s1; start s1; wait 45"
 # The former servers run beside their successors, which are then all stopped.
 FORMERS_RETURN = (
     f"{THREE} fixed-ids; save s1; silence s1 s2 s3; restore s4 s5 s6; join s4 c1; await; connect s1 s2 s3; wait 15; "
@@ -26,6 +28,10 @@ CASES = {
     ),
     "client-to-other-cluster": "form s1 c1; save s1; stop c1; restore s2; await servers; retry-max c1; start c1; await",
     "wiped-bootstrap-server": f"{THREE} bootstrap; stop s1; wipe s1; start s1; await",
+    "wiped-bootstrap-server-first": f"{THREE} bootstrap; {WIPED_FIRST}; start s2 s3; await",
+    "wiped-bootstrap-server-power-cut": (
+        f"{THREE} bootstrap; kill c1; {WIPED_FIRST}; start c1; stop s1; start s1; wait 10; start s2 s3; await"
+    ),
     "dev-as-in-the-image": "dev-image x1; dev-image x2 x1; await merged",
     "dev-joined-later": "dev x1; dev x2; wait 5; join-once x2 x1; await merged",
     "wiped-voter": f"{THREE} fixed-ids; stop s3; wait 2; stop s1 s2; wipe s1; start s1 s3; wait 1; start s2; await",

@@ -22,7 +22,7 @@ impl Gossip {
             members: watch::channel(Arc::default()).1,
             stats: watch::channel(Stats::default()).1,
             name: name.to_owned(),
-            refused_dev_joins: watch::channel(None).1,
+            merge_requests: watch::channel(None).1,
             has_state: Arc::default(),
             snapshot_writer: None,
             previous_nodes: Arc::default(),

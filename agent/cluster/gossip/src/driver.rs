@@ -56,7 +56,7 @@ pub(super) struct DriverParts {
     pub(super) members: watch::Sender<Arc<Vec<MemberState>>>,
     pub(super) stats: watch::Sender<Stats>,
     pub(super) member_events: mpsc::Sender<MemberEvent>,
-    pub(super) dev_joins: watch::Sender<Option<SocketAddr>>,
+    pub(super) merges: watch::Sender<Option<SocketAddr>>,
     pub(super) requests: mpsc::Receiver<Request>,
 }
 
@@ -71,7 +71,7 @@ pub(super) struct Driver {
     stats: watch::Sender<Stats>,
     member_events: mpsc::Sender<MemberEvent>,
     member_events_dropped: u64,
-    dev_joins: watch::Sender<Option<SocketAddr>>,
+    merges: watch::Sender<Option<SocketAddr>>,
     tasks: Tasks,
     pending_replies: PendingReplies,
     /// Replies to streams that peers opened.
@@ -112,7 +112,7 @@ impl Driver {
             stats: parts.stats,
             member_events: parts.member_events,
             member_events_dropped: 0,
-            dev_joins: parts.dev_joins,
+            merges: parts.merges,
             tasks: tasks.clone(),
             pending_replies: PendingReplies::default(),
             stream_replies: BTreeMap::new(),
@@ -259,8 +259,8 @@ impl Driver {
             Notice::UserEvent(event) => self.serf_events.send(SerfEvent::User(event)),
             Notice::Query(query) => self.serf_events.send(SerfEvent::Query(query)),
             Notice::KeyRequest { action, key, reply } => self.change_keys(action, key, reply),
-            Notice::DevJoinRefused { from } => {
-                self.dev_joins.send_replace(Some(from));
+            Notice::MergeRequested { peer } => {
+                self.merges.send_replace(Some(peer));
             }
             // Raft knows its servers by their IDs, and may need this one for its quorum.
             Notice::NameConflictLost { .. } if self.has_state.load(Ordering::Relaxed) => tracing::error!(

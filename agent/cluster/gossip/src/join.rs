@@ -67,9 +67,9 @@ impl Gossip {
         self.join_hosts(vec![address], true).boxed()
     }
 
-    /// The gossip address of the last `-dev` server of another cluster that an operator has told to join this server.
-    pub fn refused_dev_joins(&self) -> watch::Receiver<Option<SocketAddr>> {
-        self.refused_dev_joins.clone()
+    /// The gossip address of the last member of another cluster that this server should start over for.
+    pub fn merge_requests(&self) -> watch::Receiver<Option<SocketAddr>> {
+        self.merge_requests.clone()
     }
 
     async fn join_hosts(&self, hosts: Vec<String>, is_by_operator: bool) -> JoinOutcome {

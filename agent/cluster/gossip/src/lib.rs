@@ -130,7 +130,7 @@ pub struct Gossip {
     members: watch::Receiver<Arc<Vec<MemberState>>>,
     stats: watch::Receiver<Stats>,
     name: String,
-    refused_dev_joins: watch::Receiver<Option<SocketAddr>>,
+    merge_requests: watch::Receiver<Option<SocketAddr>>,
     has_state: Arc<AtomicBool>,
     snapshot_writer: Option<snapshot::Handle>,
     previous_nodes: Arc<Vec<PreviousNode>>,
@@ -168,9 +168,9 @@ impl Gossip {
                 .snapshot
                 .map(|options| snapshot::start(options, snapshot, scope, members.clone(), stats.clone(), tasks));
             let has_state = Arc::<AtomicBool>::default();
-            let (dev_joins, refused_dev_joins) = watch::channel(None);
+            let (merges, merge_requests) = watch::channel(None);
             let parts = DriverParts {
-                dev_joins,
+                merges,
                 has_state: Arc::clone(&has_state),
                 swim,
                 initial_output,
@@ -199,7 +199,7 @@ impl Gossip {
                 members,
                 stats,
                 name,
-                refused_dev_joins,
+                merge_requests,
                 has_state,
                 snapshot_writer,
                 previous_nodes,
@@ -216,6 +216,12 @@ impl Gossip {
     pub async fn announce_cluster(&self, id: String) {
         // Fails only when the pool's task has ended.
         let _ = self.requests.send(Request::AnnounceCluster(id)).await;
+    }
+
+    /// Announces whether this server would give its cluster up for one at its join addresses.
+    pub async fn set_provisional(&self, is_provisional: bool) {
+        // Fails only when the pool's task has ended.
+        let _ = self.requests.send(Request::SetProvisional(is_provisional)).await;
     }
 
     /// The encryption keys in use.

@@ -16,6 +16,7 @@ pub(super) enum Request {
     Join { to: SocketAddr, is_by_operator: bool, reply: Reply<Result<(), agent_swim::PushPullError>> },
     Ping { name: String, reply: Reply<()> },
     AnnounceCluster(String),
+    SetProvisional(bool),
     ForceLeave { name: String, prune: bool, unresponsive: bool, reply: Reply<Result<(), ForceLeaveRefusal>> },
     Leave { reply: Reply<()> },
     FireEvent { name: String, payload: Vec<u8>, reply: Reply<Result<(), FireEventRefusal>> },
@@ -72,6 +73,7 @@ impl PendingReplies {
                 Operation::Ping { id, name }
             }
             Request::AnnounceCluster(id) => Operation::AnnounceCluster(id),
+            Request::SetProvisional(is_provisional) => Operation::SetProvisional(is_provisional),
             Request::ForceLeave { name, prune, unresponsive, reply } => {
                 self.force_leaves.insert(id, reply);
                 Operation::ForceLeave { id, name, prune, unresponsive }

@@ -1,9 +1,9 @@
 //! Decides which cluster a client belongs to. operations.md has the rule as a table.
 //!
 //! A client moves to another cluster only while no server of its own answers, as after a migration or a restore on new
-//! servers. A *rival* is a cluster that has run beside a majority of the client's servers, or a `-dev` agent. It is no
-//! successor, so an outage must not hand the client over to it: only an operator's join does. The client that was joined
-//! announces that in a tag, so one join is enough for the whole pool.
+//! servers. A *rival* is a cluster that has run beside a majority of the client's servers, a `-dev` agent, or a
+//! provisional cluster. It is no successor, so an outage must not hand the client over to it: only an operator's join
+//! does. The client that was joined announces that in a tag, so one join is enough for the whole pool.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,10 +53,17 @@ impl Swim {
     /// A rival counts while a server of the own cluster is listed, even one that has left: it may only be restarting.
     /// A cluster of `-dev` agents has nothing to lose.
     pub(super) fn is_rival(&self, other: &Server) -> bool {
-        let is_no_successor = other.is_dev || self.cluster_choice.rivals.contains(&other.cluster);
+        let is_no_successor =
+            other.is_dev || self.may_be_wiped_peer(other) || self.cluster_choice.rivals.contains(&other.cluster);
         // A client records only a durable cluster for its next start.
         let has_durable_cluster = self.clusters.awaits_own_servers || self.own_servers().any(|(_, own)| !own.is_dev);
         is_no_successor && has_durable_cluster
+    }
+
+    /// A provisional cluster is a successor if its server has replaced the only one of this client's cluster.
+    fn may_be_wiped_peer(&self, other: &Server) -> bool {
+        let has_other_servers = || self.own_servers().any(|(_, own)| own.address != other.address);
+        other.is_provisional && (self.clusters.awaits_own_servers || has_other_servers())
     }
 
     /// Returns false if this agent would never move to the server.

@@ -104,7 +104,7 @@ impl Swim {
             // The state would not show a client's verdict: it may have no living server.
             Err(rejection) if !self.is_server() => return stream::error(&rejection.to_string()),
             Err(Rejection::OtherCluster(stranger)) if is_by_operator && stranger.server.is_dev => {
-                out.notices.push(Notice::DevJoinRefused { from: stranger.server.address });
+                out.notices.push(Notice::MergeRequested { peer: stranger.server.address });
             }
             _ => {}
         }

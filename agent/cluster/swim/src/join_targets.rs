@@ -2,18 +2,19 @@
 //!
 //! Such a server has no cluster ID, and every pool admits it. Gossip about it also reaches former servers that have
 //! returned after a restore, since they share clients with their successors.
+//! The server of a provisional cluster keeps watching those addresses.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use shared_events::Pool;
-use shared_events::consul_server::{CLUSTER_TAG, JOINS_TAG};
+use shared_events::consul_server::{CLUSTER_TAG, JOINS_TAG, PROVISIONAL_TAG};
 
 use super::admission::Exchange;
 use super::cluster_choice::largest_cluster;
 use super::codec::{Alive, State};
 use super::strangers::{Cluster, Server};
-use super::{Output, Swim};
+use super::{Notice, Output, Swim};
 
 /// Limit on join addresses. Further ones are joined, but name no cluster.
 const TARGETS_MAX: usize = 1024;
@@ -29,7 +30,8 @@ pub(super) struct JoinTargets {
 impl Swim {
     /// Notes an address of the configuration, or of the members from before a restart.
     pub(super) fn add_join_target(&mut self, address: SocketAddr) {
-        if !self.is_server_without_state() || address == self.config.address || self.join_targets.is_by_operator {
+        let looks_for_cluster = self.is_server_without_state() || self.is_provisional();
+        if !looks_for_cluster || address == self.config.address || self.join_targets.is_by_operator {
             return;
         }
         if self.join_targets.servers.len() >= TARGETS_MAX {
@@ -74,6 +76,22 @@ impl Swim {
             _ => return,
         };
         self.announce_tag(JOINS_TAG, id, out);
+    }
+
+    /// Follows each meeting with a stranger. Only one that is at a join address, or is listed by the agent there, counts.
+    pub(super) fn give_up_provisional_cluster(&self, stranger: &Server, exchange: Exchange, out: &mut Output) {
+        let peer = match exchange {
+            Exchange::OwnPreflight { to, .. } => to,
+            _ => stranger.address,
+        };
+        let is_durable = matches!(stranger.cluster, Cluster::Id(_)) && !stranger.is_dev && !self.is_own(stranger);
+        if self.is_provisional() && is_durable && self.join_targets.servers.contains_key(&peer) {
+            out.notices.push(Notice::MergeRequested { peer });
+        }
+    }
+
+    fn is_provisional(&self) -> bool {
+        self.config.tags.contains_key(PROVISIONAL_TAG)
     }
 
     fn is_server_without_state(&self) -> bool {

@@ -147,6 +147,8 @@ pub enum Operation {
     Ping { id: OperationId, name: String },
     /// Sets the cluster ID of this server. Has no reply.
     AnnounceCluster(String),
+    /// Announces whether this server would give its cluster up for one at its join addresses. Has no reply.
+    SetProvisional(bool),
     /// Ends in [`Notice::Left`] when the leave has spread, or at once in a pool of one.
     Leave,
     /// Sets the network coordinate of a node from an external measurement. Has no reply.
@@ -237,9 +239,10 @@ pub enum Notice {
         /// The other node has our node ID, too.
         is_copy: bool,
     },
-    /// The `-dev` server at `from` belongs to another cluster, and an operator has told it to join this server.
-    DevJoinRefused {
-        from: SocketAddr,
+    /// This server should start over, and join the other cluster of `peer`. Either `peer` is a `-dev` server that an
+    /// operator has told to join this one, or it is at a join address while this server's cluster is provisional.
+    MergeRequested {
+        peer: SocketAddr,
     },
     /// Our leave has spread; the driver may stop.
     Left,
@@ -568,6 +571,7 @@ impl Swim {
                 self.start_join(Join { id, to, is_by_operator }, out);
             }
             Input::Operation(Operation::AnnounceCluster(id)) => self.announce_cluster(id, out),
+            Input::Operation(Operation::SetProvisional(is_provisional)) => self.set_provisional(is_provisional, out),
             Input::Operation(Operation::SetCoordinate { name, coordinate }) => self.set_coordinate(&name, coordinate),
             Input::Operation(Operation::Ping { id, name }) => self.send_test_ping(id, &name, out),
             Input::Operation(Operation::Leave) => self.start_leave(now, out),

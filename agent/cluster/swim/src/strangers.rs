@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
-use shared_events::consul_server::{CLUSTER_TAG, DEV_TAG, JOINS_TAG, ServerTags, UNASSIGNED_CLUSTER};
+use shared_events::consul_server::{CLUSTER_TAG, DEV_TAG, JOINS_TAG, PROVISIONAL_TAG, ServerTags, UNASSIGNED_CLUSTER};
 use shared_events::{MemberEvent, MemberStatus, Pool};
 use shared_time::Moment;
 
@@ -38,6 +38,7 @@ pub struct Server {
     pub node_id: String,
     pub cluster: Cluster,
     pub is_dev: bool,
+    pub is_provisional: bool,
 }
 
 /// A refused server. Its text has the reason and the next step.
@@ -97,9 +98,22 @@ impl Swim {
         self.announce_tag(CLUSTER_TAG, id, out);
     }
 
+    pub(super) fn set_provisional(&mut self, is_provisional: bool, out: &mut Output) {
+        if is_provisional {
+            self.announce_tag(PROVISIONAL_TAG, "1".to_owned(), out);
+        } else if self.config.tags.remove(PROVISIONAL_TAG).is_some() {
+            self.announce_tags(out);
+        }
+    }
+
     pub(super) fn announce_tag(&mut self, name: &str, value: String, out: &mut Output) {
-        let is_announced = self.config.tags.insert(name.to_owned(), value.clone()) == Some(value);
-        if is_announced || self.leave_phase.is_leaving() {
+        if self.config.tags.insert(name.to_owned(), value.clone()) != Some(value) {
+            self.announce_tags(out);
+        }
+    }
+
+    fn announce_tags(&mut self, out: &mut Output) {
+        if self.leave_phase.is_leaving() {
             return;
         }
         let Some(us) = self.members.get_mut(&self.me) else { return };
@@ -146,8 +160,11 @@ impl Swim {
     ) -> Result<(), Rejection> {
         if let Some(liveness) = liveness {
             let is_named = match exchange {
-                // At its start, a client also obeys its own configuration.
-                Exchange::OwnPreflight { is_by_operator, .. } => is_by_operator || self.clusters.awaits_own_servers,
+                Exchange::OwnPreflight { is_by_operator: true, .. } => true,
+                // At its start, a client also obeys its own configuration, unless that may name a wiped server.
+                Exchange::OwnPreflight { .. } => {
+                    self.clusters.awaits_own_servers && !liveness.running.iter().any(|server| server.is_provisional)
+                }
                 // The user of a laptop does not decide for the clients of a cluster.
                 Exchange::TheirPreflight { is_by_operator } => {
                     is_by_operator && !liveness.running.iter().any(|server| server.is_dev)
@@ -166,6 +183,7 @@ impl Swim {
                 }
                 continue;
             }
+            self.give_up_provisional_cluster(&server, exchange, out);
             let is_candidate = self.add_candidate(now, alive, &server);
             let rejection = self.rejection(server, liveness);
             if liveness.is_some() || !is_candidate {
@@ -269,6 +287,7 @@ impl Swim {
             node_id: tags.get("id").cloned().unwrap_or_default(),
             cluster,
             is_dev: tags.contains_key(DEV_TAG),
+            is_provisional: tags.contains_key(PROVISIONAL_TAG),
         })
     }
 

@@ -1,7 +1,8 @@
-//! Makes one cluster of two running `-dev` servers when an operator joins them.
+//! Makes one cluster of two: when an operator joins two running `-dev` servers, or when the server of a provisional
+//! cluster finds another at its join addresses.
 //!
-//! Both have elected themselves, and two Raft logs cannot be merged. So a server that holds no data starts over, as if
-//! it had been started with `-join`. Consul: one of the two loses its data.
+//! Both have elected a leader, and two Raft logs cannot be merged. So a server that holds no data starts over, as if it
+//! had been started with `-join`. Consul: one of the two loses its data.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,23 +16,24 @@ use tokio::time::timeout;
 use super::build::Running;
 use super::control::Refused;
 use super::error::StartError;
+use super::provisional::{has_something_to_lose, management_secret};
 use super::start_context::StartContext;
 
 /// Time for a server to start over and join.
 const MERGE_TIME_MAX: Duration = Duration::from_secs(5);
 
-pub(super) struct DevMerge {
+pub(super) struct ClusterMerge {
     /// The gossip address of the other agent.
     pub address: String,
-    /// None if the operator has asked the other agent.
+    /// None if no operator has asked this agent.
     pub answer: Option<oneshot::Sender<Result<(), Refused>>>,
 }
 
-impl DevMerge {
-    /// Returns when another `-dev` server, which holds data, asks this one to start over.
-    pub(super) async fn requested_by_peer(refused_joins: &mut watch::Receiver<Option<SocketAddr>>) -> Option<Self> {
-        refused_joins.changed().await.ok()?;
-        let address = (*refused_joins.borrow_and_update())?;
+impl ClusterMerge {
+    /// Returns when gossip has met a cluster that this server should join.
+    pub(super) async fn requested_by_gossip(requests: &mut watch::Receiver<Option<SocketAddr>>) -> Option<Self> {
+        requests.changed().await.ok()?;
+        let address = (*requests.borrow_and_update())?;
         Some(Self { address: address.to_string(), answer: None })
     }
 
@@ -40,7 +42,7 @@ impl DevMerge {
         let Some(answer) = self.answer else { return };
         let lan = running.lan.clone();
         let end = running.workers.token();
-        running.workers.spawn("dev merge", async move {
+        running.workers.spawn("cluster merge", async move {
             let has_joined = end.run_until_cancelled(until_peer_joins(&lan, self.address)).await;
             let _ = answer.send(if has_joined == Some(true) { Ok(()) } else { Err(Refused::PeerKeepsCluster) });
         });
@@ -53,7 +55,7 @@ impl DevMerge {
         running: Running,
         tasks: &Tasks,
     ) -> Result<Running, StartError> {
-        tracing::info!(target: "agent.server", address = self.address, "this -dev server holds no data, and starts over to join another");
+        tracing::info!(target: "agent.server", address = self.address, "this server holds no data, and starts over to join another cluster");
         let registrations = running.local.unpersisted();
         running.stop_for_restart().await;
         if let Some(data_dir) = &start.config.data_dir {
@@ -70,7 +72,7 @@ impl DevMerge {
         }
         if let Some(answer) = self.answer {
             let lan = running.lan.clone();
-            running.workers.spawn("dev merge", async move {
+            running.workers.spawn("cluster merge", async move {
                 let has_joined = until_new_member(&lan, &[lan.name().to_owned()]).await;
                 let _ = answer.send(if has_joined { Ok(()) } else { Err(Refused::NotJoined) });
             });
@@ -79,15 +81,19 @@ impl DevMerge {
     }
 }
 
-/// Whether this is a `-dev` server that is alone and would lose nothing. Anti-entropy restores its own services.
+/// Whether this server would lose nothing. Anti-entropy restores its own services.
 pub(super) fn may_start_over(start: &StartContext, running: &Running) -> bool {
     let Some(raft) = &running.raft else { return false };
-    let store = raft.store();
-    let has_records = store.key_count() > 0 || !store.sessions().is_empty() || !store.prepared_queries().is_empty();
-    let was_restored = store.restore_index() > 0;
-    let has_other_nodes = store.node_dump().len() > 1 || raft.state().borrow().peers.len() > 1;
-    let may_have_tokens = start.config.acl.enabled;
-    start.config.dev && !has_records && !was_restored && !has_other_nodes && !may_have_tokens
+    let is_ready = if start.config.dev {
+        // Its clients would not follow it to another `-dev` cluster before their next join.
+        raft.store().node_dump().len() <= 1
+    } else {
+        // Just after a start, the store lacks the records of the log.
+        let state = raft.state();
+        let state = state.borrow();
+        start.config.looks_for_cluster() && state.applied >= state.last_log
+    };
+    is_ready && !has_something_to_lose(raft, &running.lan, &management_secret(&start.config))
 }
 
 async fn until_peer_joins(lan: &Gossip, address: String) -> bool {
