@@ -161,7 +161,7 @@ fn dialogs_ignore_confirmation_before_they_can_be_read() {
         };
         let (is_ordered, mut scenario) = ordered(1);
         assert!(!is_ordered, "{open}");
-        assert_shows(&mut scenario, &["the dialog has just changed: read it and press again ─"]);
+        assert_shows(&mut scenario, &["│ ▲ the dialog has just changed: read it and press again"]);
         assert!(ordered(300).0, "{open}");
     }
 }

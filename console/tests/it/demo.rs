@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use rustix::process::Signal;
 
 use crate::pseudo_terminal::{Console, Launch, console, eventually};
-use crate::tasks::confirm;
+use crate::tasks::{close_after, confirm};
 
 /// The demo's directory.
 fn directory(console: &Console) -> PathBuf {
@@ -160,14 +160,13 @@ fn leadership_is_transferred_and_a_peer_removed() {
     select_leader(&console);
     console.press("T");
     console.wait_for_text("(•) newest log");
-    console.wait_for_text("[ Transfer  enter ]");
+    console.wait_for_text("[ Transfer  y ]");
     console.wait_until_readable();
     console.press("\r");
+    close_after(&console, " now, after ");
+    console.press("5");
     console.wait_for_text("POST /v1/operator/raft/transfer-leader");
-    console.wait_until("another leader", |screen| screen.contents().contains(" now, after "));
-    console.press("\x1b");
-    // A letter right after escape would form another key.
-    console.wait_until_gone("[ Close  esc ]");
+    console.press("1");
     console.wait_until("a later term", |screen| leads_since(&screen.contents(), 2));
     // A new leader's first reports of health may differ, and a dialog then asks anew.
     let has_settled = |contents: String| (6..100).any(|seconds| contents.contains(&format!(" for {seconds}s")));
@@ -225,9 +224,7 @@ fn demo_services_change_status_and_maintenance_is_toggled() {
     // It is the last instance of its service.
     confirm(&console, "type  web-1  to confirm", "\x1b[200~web-1\x1b[201~");
     confirm(&console, "[ Enable  enter ]", "\r");
-    console.wait_for_text("files on web-1 is in maintenance: DNS no longer returns it");
-    console.press("\x1b");
-    console.wait_until_gone("[ Close  esc ]");
+    close_after(&console, "files on web-1 is in maintenance: DNS no longer returns it");
     console.wait_for_text("maint");
     console.press("M");
     console.wait_for_text("web-1's own agent answers");

@@ -100,11 +100,12 @@ fn one_key_confirms_only_a_known_and_harmless_effect() {
 #[test]
 fn button_names_the_keys_that_work_from_the_focus() {
     let mut scenario = dialog_of_client("M", Some(ServiceImpact::default()));
-    assert_shows(&mut scenario, &["[ Enable  tab, enter ]"]);
+    assert_shows(&mut scenario, &["[ Enable ]", "type into the field, or tab skips it"]);
     scenario.type_text("disk");
-    assert_shows(&mut scenario, &["[ Enable  tab ]"]);
-    assert_eq!(sent(&scenario.press("enter tab")), []);
-    assert_shows(&mut scenario, &["[ Enable  enter ]"]);
+    assert_shows(&mut scenario, &["[ Enable ]", "enter or tab leaves the field"]);
+    assert_eq!(sent(&scenario.press("enter")), []);
+    assert_shows(&mut scenario, &["[ Enable  y ]"]);
+    assert_eq!(sent(&scenario.press("tab")), []);
     assert_eq!(sent(&scenario.press("enter")).len(), 1);
 }
 

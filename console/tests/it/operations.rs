@@ -59,7 +59,7 @@ fn client_leaves_after_confirmation_by_one_key() {
     let effects = scenario.press("2 j j j L");
     let probe = AddressProbe::Agent { address: "172.20.20.31:8500".into(), node: "db-1".into() };
     assert_eq!(effects, [Effect::Probe { agent: AGENT, probe }]);
-    assert_shows(&mut scenario, &["Leave   db-1: it leaves dc1", "checking which agent answers", "Leave (locked)"]);
+    assert_shows(&mut scenario, &["dc1 ▸ Leave   db-1: it leaves", "checking which agent answers", "Leave (locked)"]);
     assert_eq!(scenario.press("y"), [], "the agent is not confirmed yet");
     send_probed_agent(&mut scenario, 60_100, "172.20.20.31:8500", "db-1");
     assert_eq!(scenario.press("enter"), [], "enter presses the focused button");
@@ -144,8 +144,7 @@ fn leave_that_loses_the_quorum_requires_typing_lose_quorum() {
     );
     assert_eq!(scenario.type_text("srv-2"), []);
     assert_eq!(scenario.press("enter"), []);
-    scenario.press("L");
-    send_probed_agent(&mut scenario, 60_200, "172.20.20.11:8500", "srv-2");
+    scenario.press("C-u");
     scenario.type_text("lose quorum");
     let effects = scenario.press("enter");
     let request = ChangeRequest::Leave { lose_quorum: true };
@@ -397,7 +396,7 @@ fn long_name_is_cut_before_the_description_of_the_change() {
     let name = "database-".repeat(12);
     send_member(&mut scenario, 60_010, member(&name, "172.20.20.40", "", MemberStatus::Alive));
     scenario.press("2 / e - d enter L");
-    assert_shows(&mut scenario, &["Leave   database-", "…: it leaves dc1 and its agent process STOPS ═"]);
+    assert_shows(&mut scenario, &["Leave   database-", "…: it leaves and its agent STOPS ═"]);
     scenario.press("esc M");
     assert_shows(&mut scenario, &["Maintenance   database-", "…: into maintenance ═"]);
 }

@@ -54,7 +54,7 @@ fn transfer_ends_when_the_chosen_server_leads() {
             "( ) newest log   (•) srv-2   ( ) srv-3",
             "srv-2 lacks 1 log entry, last contact 9ms ago",
             "command  agent operator raft transfer-leader -http-addr=172.20.20.10:8500",
-            "[ Transfer  enter ]",
+            "[ Transfer  y ]",
         ],
     );
     assert_eq!(scenario.press("enter"), request_effect(ChangeRequest::Transfer { to: Some(IDS[1].into()) }));
@@ -63,12 +63,10 @@ fn transfer_ends_when_the_chosen_server_leads() {
         &mut scenario,
         &["sent to 172.20.20.10:8500: POST /v1/operator/raft/transfer-leader?id=9a37be4", "accepted: 200"],
     );
+    assert_shows(&mut scenario, &["Transfer leadership   from srv-1 ═"]);
     assert_hides(&mut scenario, &["srv-2 leads"]);
     send_leader(&mut scenario, 60_200, 42, 1);
-    assert_shows(
-        &mut scenario,
-        &["Transfer leadership   from srv-1 ", "srv-2 leads term 42 now, after 181ms, no writes for 12ms"],
-    );
+    assert_shows(&mut scenario, &["● leadership transfer: srv-2 leads term 42 now, after 181ms, no writes for 12ms"]);
 }
 
 #[test]
@@ -121,7 +119,7 @@ fn transfer_to_a_failed_server_is_locked() {
     assert_eq!(scenario.press("tab tab enter"), []);
     // The dialog is locked and unlocked while it is open.
     scenario.press("tab space space");
-    assert_shows(&mut scenario, &["(•) srv-2", "[ Transfer  tab ]"]);
+    assert_shows(&mut scenario, &["(•) srv-2", "[ Transfer  y ]"]);
     let gone = member("srv-2", "172.20.20.11", IDS[1], MemberStatus::Failed);
     scenario.event(60_100, "srv-1", Body::Member(MemberEvent::Failed(gone.into())));
     assert_shows(&mut scenario, &["srv-2 is failed: it cannot lead", "Transfer (locked)"]);

@@ -20,7 +20,7 @@ fn with_text(keys: &str, text: &str) -> Scenario {
     scenario
 }
 
-/// The line after the label, with reversed characters in brackets.
+/// The line after the label, with reversed characters in brackets, and blanks for the line of a field.
 fn shown(scenario: &mut Scenario, label: &str) -> String {
     let buffer = scenario.buffer(80, 24);
     let line = |y| {
@@ -32,7 +32,7 @@ fn shown(scenario: &mut Scenario, label: &str) -> String {
             line += &if is_reversed { format!("[{symbol}]") } else { symbol.to_owned() };
             x += if text_width::of(symbol) > 1 { 2 } else { 1 };
         }
-        Some(line.split_once(label)?.1.to_owned())
+        Some(line.split_once(label)?.1.replace('_', " "))
     };
     (0..24).find_map(line).unwrap_or_else(|| panic!("no {label:?} in\n{}", fixture::text(&buffer)))
 }
