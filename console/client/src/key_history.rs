@@ -1,12 +1,12 @@
-//! Reads the history of keys, and restores from it.
+//! Reads the history of keys.
 
-use console_ui::subjects::keys::restore::query::{BulkWrite, Method, Preview, Selection};
-use shared_api::kv_history::{HISTORY_PATH, History, RESTORE_PATH, RestorePlan, View};
-use shared_client::{Client, Error, Request};
+use console_ui::subjects::keys::restore::query::{BulkWrite, Selection};
+use shared_api::kv_history::{HISTORY_PATH, History, View};
+use shared_client::{Client, Request};
 use shared_i18n::t;
 
 use crate::jobs::JobError;
-use crate::restore::{is_refusal, path};
+use crate::restore::path;
 
 const ROWS_MAX: usize = 20_000;
 
@@ -33,26 +33,6 @@ pub(crate) async fn folder_of(client: &Client, write: &BulkWrite) -> Result<Sele
     Ok(Selection::prefix(&write.folder))
 }
 
-pub(crate) async fn preview(client: &Client, keys: Selection, to_index: u64) -> Result<Preview, JobError> {
-    let request = select(client.get(&path(RESTORE_PATH, &keys)?), &keys).query("to-index", to_index);
-    let plan = request.query("consistent", "").json().await?;
-    Ok(Preview { keys, plan, method: Method::History { to_index } })
-}
-
-/// Returns the number of changed keys.
-pub(crate) async fn restore(client: &Client, preview: &Preview, to_index: u64) -> Result<usize, JobError> {
-    let request = select(client.put(&path(RESTORE_PATH, &preview.keys)?), &preview.keys).query("to-index", to_index);
-    let done: RestorePlan = request.query("cas", preview.plan.preview_index).json().await.map_err(failure)?;
-    Ok(done.total())
-}
-
-fn failure(error: Error) -> JobError {
-    if is_refusal(&error) {
-        return error.into();
-    }
-    JobError::Refused(t!("{error}; the latest writes show whether it was restored", error = JobError::from(error)))
-}
-
-fn select<'a>(request: Request<'a>, keys: &Selection) -> Request<'a> {
+pub(crate) fn select<'a>(request: Request<'a>, keys: &Selection) -> Request<'a> {
     request.query_some("recurse", keys.is_prefix.then_some(""))
 }

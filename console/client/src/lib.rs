@@ -12,7 +12,6 @@ pub mod agent_self;
 mod agent_session;
 mod backoff;
 mod backup_comparison;
-mod backup_restore;
 mod blocking_query;
 pub mod catalog_members;
 mod changes;
@@ -216,6 +215,8 @@ impl Client {
             Effect::Authorize { agent, node } => self.requests.authorize(agent, node),
             Effect::WatchProcesses(agents) => self.requests.watch_processes(&agents),
             Effect::Run { agent, job } => self.requests.run(agent, job),
+            Effect::Apply { agent, proposal } => self.requests.apply(agent, proposal),
+            Effect::StopPlan => self.requests.stop_plan(),
             // Only a recording has the answer.
             Effect::Lookup { lookup: Lookup::CheckHistory { .. }, .. } => return Some(effect),
             Effect::Lookup { agent, lookup } => self.requests.look_up(agent, self.contexts.clone(), lookup),

@@ -243,9 +243,8 @@ mod tests {
     #[test]
     fn every_polled_endpoint_is_hidden() {
         // These send single requests. Every other file of the package counts as polling.
-        const NOT_POLLING: [&str; 9] = [
+        const NOT_POLLING: &[&str] = &[
             "backup_comparison.rs",
-            "backup_restore.rs",
             "datacenters.rs",
             "inquiry",
             "jobs",

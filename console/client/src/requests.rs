@@ -1,9 +1,13 @@
 //! Single requests, each in a task of its own: change requests, probes of an address for a dialog, and files to save.
 
 use std::io::Write;
+use std::ops::ControlFlow;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use console_plan::journal::Journal;
 use console_platform::clock;
 use console_ui::actions::forecast::Change;
 use console_ui::change_request::{AddressProbe, OpenPort, ProbeResult, Response};
@@ -11,6 +15,7 @@ use console_ui::connection::{AgentId, ConnectionError, Destination};
 use console_ui::job::Job;
 use console_ui::lookup::Lookup;
 use console_ui::msg::{ListedServer, Msg, NodeAgent, RaftPort};
+use console_ui::subjects::keys::plan::{Intent, PlanEvent, PlanRequest, Proposal};
 use console_ui::subjects::keys::restore::query::Query;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
@@ -28,14 +33,14 @@ use crate::own_agent::{self, Uncertain};
 use crate::request_error::classify;
 use crate::secret::Secret;
 use crate::{
-    Contexts, check_policies, compare, discovery, jobs, lookups, permissions, process, public_status, restore,
+    Contexts, check_policies, compare, discovery, jobs, lookups, permissions, plan, process, public_status, restore,
 };
 
 /// Timeout of a change request. A join tries several addresses, and a leave is gossiped before the agent responds.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Tasks that may run when a change request starts. Further ones fail at once.
 const TASKS_MAX: usize = 16 + JOIN_ADDRESSES_MAX;
-/// Delay before an address is probed, so that it is not probed after each letter typed.
+/// Delay before a typed address is probed or a typed name is planned, so that this does not follow each letter.
 const TYPING_PAUSE: Duration = Duration::from_millis(250);
 /// A login by ssh may take longer than one request.
 const PROBE_ATTEMPTS_MAX: usize = 3;
@@ -56,6 +61,8 @@ pub(crate) struct RequestTasks {
     query: Option<AbortHandle>,
     forecast: Option<AbortHandle>,
     new_key: jobs::NewKey,
+    /// Ends the running plan before its next transaction.
+    is_plan_stopped: Arc<AtomicBool>,
     /// Tasks that poll the compared agents.
     compared: Vec<AbortHandle>,
     /// Tasks that watch the processes of servers.
@@ -76,6 +83,7 @@ impl RequestTasks {
             query: None,
             forecast: None,
             new_key: jobs::NewKey::default(),
+            is_plan_stopped: Arc::default(),
             compared: Vec::new(),
             processes: JoinSet::new(),
             check_policies: None,
@@ -207,6 +215,28 @@ impl RequestTasks {
         });
     }
 
+    /// The model applies one plan at a time.
+    pub(crate) fn apply(&mut self, agent: AgentId, proposal: Arc<Proposal>) {
+        self.reap();
+        let Some(settings) = self.settings(agent, None) else { return };
+        self.is_plan_stopped = Arc::default();
+        let is_stopped = self.is_plan_stopped.clone();
+        let messages = self.messages.clone();
+        self.tasks.spawn(async move {
+            let mut progress = |journal: &Journal| {
+                // A full queue drops the count, which the next one replaces.
+                let _ = messages.try_send(Msg::Plan { at: clock::now(), event: PlanEvent::Progress(journal.done()) });
+                if is_stopped.load(Ordering::Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            };
+            let event = plan::job::run(&settings, &proposal, &mut progress).await;
+            let _ = messages.send(Msg::Plan { at: clock::now(), event }).await;
+        });
+    }
+
+    pub(crate) fn stop_plan(&self) {
+        self.is_plan_stopped.store(true, Ordering::Relaxed);
+    }
+
     /// The settings of the agent in use, then those of the first `given` ones.
     pub(crate) fn starting_with(&self, in_use: AgentId, given: usize) -> Vec<Settings> {
         let in_use = usize::from(in_use.0);
@@ -241,6 +271,9 @@ impl RequestTasks {
         let Some(settings) = self.settings(agent, None) else { return };
         let messages = self.messages.clone();
         self.forecast = Some(self.tasks.spawn(async move {
+            if matches!(&change, Change::Keys(PlanRequest { intent: Intent::Copy { .. } | Intent::Import(_), .. })) {
+                tokio::time::sleep(TYPING_PAUSE).await;
+            }
             let forecast = Box::new(jobs::forecast::read(&settings, &change).await);
             let _ = messages.send(Msg::Forecast { change, forecast }).await;
         }));

@@ -70,3 +70,8 @@ impl fmt::Debug for Content {
         }
     }
 }
+
+/// Whether a URL with this name reaches the key. An agent redirects an empty, `.` or `..` segment.
+pub fn has_plain_path(key: &str) -> bool {
+    key.strip_suffix('/').unwrap_or(key).split('/').all(|part| !matches!(part, "" | "." | ".."))
+}

@@ -1,7 +1,10 @@
 //! The effect of a plan, for those who confirm it.
 
-use crate::object::Name;
+use crate::object::{Kind, Name};
 use crate::{Action, Plan, Step};
+
+/// A plan that overwrites or deletes more objects is grave.
+const SMALL_LOSS_MAX: usize = 10;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary<'a> {
@@ -27,5 +30,13 @@ impl Plan {
             locked: locked.map(|step| &step.name).collect(),
             rows,
         }
+    }
+}
+
+impl Summary<'_> {
+    /// Whether it is confirmed by a typed name. No undo restores a lock, or the links of tokens to a deleted object.
+    pub fn is_grave(&self) -> bool {
+        let deletes_document = self.rows.iter().any(|step| step.after.is_none() && step.name.kind != Kind::Key);
+        self.changed + self.deleted > SMALL_LOSS_MAX || !self.locked.is_empty() || deletes_document
     }
 }

@@ -1,6 +1,9 @@
 //! Changes of policies, tokens, folders and the catalog: the dialogs of a model, whose effects a real agent answers.
 
+use std::ops::ControlFlow;
+
 use console_client::jobs::{self, forecast};
+use console_client::plan::job;
 use console_ui::kind::ObjectKind;
 use console_ui::msg::{Effect, Msg};
 use console_ui::polled::Polled;
@@ -101,6 +104,10 @@ impl Operator {
                         update(&mut self.scenario.model, msg);
                     }
                     self.scenario.send(Msg::JobDone { at: t(NOW_MS), outcome });
+                }
+                Effect::Apply { proposal, .. } => {
+                    let event = runtime.block_on(job::run(&settings, &proposal, &mut |_| ControlFlow::Continue(())));
+                    update(&mut self.scenario.model, Msg::Plan { at: t(NOW_MS), event });
                 }
                 Effect::Edit { text, .. } => self.editor = text,
                 _ => continue,
@@ -261,26 +268,28 @@ fn folder_is_counted_deleted_and_restored_without_touching_later_writes() {
     }
     operator.open_keys(&["app/", "apple", "apples"]);
     operator.press("m m X");
-    operator.sees(&["Keys to delete: 72.", "U restores them"]);
+    operator.sees(&["to delete: 72.", "- app/00"]);
     operator.agent.put("kv/app/new", "theirs");
     operator.fill("72", "enter esc");
     assert_eq!(operator.get("kv/?keys=1"), json!(["app/new", "apples"]));
     operator.agent.put("kv/app/00", "theirs");
-    operator.press("U y");
-    operator.sees(&["keys restored: 71; left as they are now: 1"]);
+    operator.press("U");
+    operator.sees(&["Keys to create: 71,", "somebody else has changed them: app/00."]);
+    operator.press("y");
     assert_eq!(operator.agent.value("app/00").as_deref(), Some("theirs"));
     assert_eq!(operator.get("kv/app/69")[0]["Flags"], 7);
 
     operator.press("esc g X");
     operator.agent.put("kv/app/69", "theirs");
-    operator.fill("72", "enter");
-    operator.sees(&["64 of 72 keys were deleted"]);
-    // The second attempt adds to the undo, and one that deletes nothing leaves it.
-    operator.press("esc X");
-    operator.fill("8", "enter esc G m X");
+    operator.fill("app", "enter");
+    operator.sees(&["applied: 64 of 72"]);
+    // Finishing and a second attempt add to the undo, and a plan that changes nothing leaves it.
+    operator.press("esc U space");
+    operator.sees(&["to delete: 7.", "somebody else has changed them: app/69."]);
+    operator.press("esc X y esc G m X");
     operator.agent.put("kv/apples", "theirs");
     operator.press("y");
-    operator.sees(&["nothing was deleted"]);
+    operator.sees(&["nothing was changed"]);
     operator.press("esc U y");
     assert_eq!(["app/01", "app/69"].map(|key| operator.agent.value(key)), [Some("old".into()), Some("theirs".into())]);
 }

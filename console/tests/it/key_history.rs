@@ -1,15 +1,17 @@
 //! The history of keys on screen, and restores from it.
 
-use console_ui::job::Job;
+use console_ui::actions::forecast::{Change, Forecast};
 use console_ui::msg::{Effect, Msg};
-use console_ui::subjects::keys::restore::query::{BulkWrite, Method, Origin, Preview, Query, Reply, Selection};
+use console_ui::subjects::keys::plan::{HistoryRestore, Intent, PlanEvent, Proposal};
+use console_ui::subjects::keys::restore::query::{BulkWrite, Origin, Query, Reply, Selection};
 use console_ui::update::{refresh_derived, update};
-use shared_api::kv_history::{Action, Author, History, Operation, PlannedChange, Prefix, RestorePlan, Version};
+use shared_api::kv_history::{Author, History, Operation, Prefix, Version};
 use shared_cluster::mark::Mark;
 
 use crate::dev_agent::DevAgent;
 use crate::fake_agent::{FakeAgent, hashicorp};
 use crate::fixture::{self, Scenario, t};
+use crate::plans::{offer, proposal_of, propose, requested, run};
 use crate::pseudo_terminal::console;
 use crate::scenarios::{assert_hides, assert_shows};
 use crate::screens::check;
@@ -59,27 +61,31 @@ fn deleted_tree() -> Scenario {
     scenario
 }
 
-fn preview(updated: usize) -> Box<Preview> {
-    let change = |number| PlannedChange { key: format!("app/users/{number:04}"), action: Action::Create };
-    let changes = (0..10_000).map(change).collect();
-    let plan = RestorePlan { preview_index: 412, created: 10_000, updated, deleted: 0, changes };
-    Box::new(Preview { keys: Selection::prefix("app/users/"), plan, method: Method::History { to_index: 411 } })
+fn preview(updated: usize) -> Proposal {
+    let names: Vec<String> = (0..10_000).map(|number| format!("app/users/{number:04}")).collect();
+    let change = |(at, name): (usize, _)| (name, (at < updated).then_some("new"), Some("old"));
+    let mut proposal = proposal_of(&names.iter().map(String::as_str).enumerate().map(change).collect::<Vec<_>>());
+    proposal.restore =
+        Some(HistoryRestore { keys: Selection::prefix("app/users/"), to_index: 411, preview_index: 412 });
+    proposal
 }
 
 fn previewed() -> Scenario {
     let mut scenario = deleted_tree();
     scenario.press("U");
     let write = BulkWrite { folder: String::new(), index: 412, last_key: "app/users/9999".into(), keys: 10_000 };
-    assert_eq!(pending(&mut scenario), Query::Preview(Origin::Write { write, to_index: 411 }));
+    assert_eq!(requested(&mut scenario).intent, Intent::Restore(Origin::Write { write, to_index: 411 }));
     assert_eq!(scenario.press("y"), [], "the preview has not arrived");
-    reply(&mut scenario, Reply::Preview(preview(0)));
+    offer(&mut scenario, Ok(preview(0)));
     scenario
 }
 
 fn restored() -> Scenario {
     let mut scenario = previewed();
-    assert_eq!(scenario.press("y"), [Effect::Run { agent: fixture::AGENT, job: Job::Restore(preview(0)) }]);
-    scenario.send(Msg::JobDone { at: t(62_000), outcome: vec![(Mark::Good, "keys restored: 10,000".into())] });
+    let [Effect::Apply { proposal, .. }] = &scenario.press("y")[..] else { panic!("no plan") };
+    let outcome = vec![(Mark::Good, "keys created: 10,000, changed: 0, deleted: 0; transactions: 1".into())];
+    let event = PlanEvent::Ended { journal: Box::new(proposal.journal.clone()), outcome };
+    update(&mut scenario.model, Msg::Plan { at: t(62_000), event });
     scenario
 }
 
@@ -99,7 +105,7 @@ fn deleted_tree_and_its_restore_fit_every_size() {
         check("restore_preview", previewed, &["tab"], size);
         check("key_versions", versions, &["enter"], size);
     }
-    check("restored", restored, &["tab"], (80, 24));
+    check("restored", restored, &["esc"], (80, 24));
 }
 
 #[test]
@@ -108,8 +114,11 @@ fn version_is_restored_alone_and_never_compared_with_a_purged_one() {
     scenario.press("j");
     assert_hides(&mut scenario, &["+ {"]);
     scenario.press("R");
-    assert_eq!(pending(&mut scenario), Query::Preview(Origin::Version { key: "app/web.json".into(), to_index: 200 }));
-    reply(&mut scenario, Reply::Failed("it is locked".into()));
+    assert_eq!(
+        requested(&mut scenario).intent,
+        Intent::Restore(Origin::Version { key: "app/web.json".into(), to_index: 200 })
+    );
+    offer(&mut scenario, Err("it is locked".into()));
     assert_shows(&mut scenario, &["it is locked", "Restore (locked)"]);
     assert_eq!(scenario.press("y"), []);
     scenario.press("esc esc");
@@ -124,27 +133,28 @@ fn keys_deleted_one_by_one_are_restored_with_their_recorded_folder() {
         deleted: true,
         ..version(index, "cleanup job", "")
     };
-    let folder = |prefix: &str| Query::Preview(Origin::Folder { prefix: prefix.into(), to_index: 410 });
+    let folder = |prefix: &str| Intent::Restore(Origin::Folder { prefix: prefix.into(), to_index: 410 });
     let mut scenario = fixture::three();
     scenario.press("8 H");
     reply(&mut scenario, history(vec![deletion(412, "app/users/b"), deletion(411, "app/users/a")]));
     scenario.press("j");
     assert_shows(&mut scenario, &["F restores the whole folder"]);
     scenario.press("F");
-    assert_eq!(pending(&mut scenario), folder("app/"));
+    assert_eq!(requested(&mut scenario).intent, folder("app/"));
     scenario.press("esc enter");
     reply(&mut scenario, history(vec![deletion(411, "app/users/a")]));
     scenario.press("F");
-    assert_eq!(pending(&mut scenario), folder("app/users/"));
+    assert_eq!(requested(&mut scenario).intent, folder("app/users/"));
 }
 
 #[test]
 fn preview_of_a_cancelled_dialog_does_not_unlock_the_next_one() {
     let mut scenario = deleted_tree();
     scenario.press("U");
-    let query = pending(&mut scenario);
+    let change = Change::Keys(requested(&mut scenario));
     scenario.press("esc j R tab");
-    update(&mut scenario.model, Msg::Replied { at: t(61_000), query, reply: Reply::Preview(preview(0)) });
+    let forecast = Box::new(Forecast::Keys(Ok(preview(0).into())));
+    update(&mut scenario.model, Msg::Forecast { change, forecast });
     assert_eq!(scenario.press("y"), []);
 }
 
@@ -152,7 +162,7 @@ fn preview_of_a_cancelled_dialog_does_not_unlock_the_next_one() {
 fn overwriting_several_keys_needs_their_number() {
     let mut scenario = deleted_tree();
     scenario.press("U");
-    reply(&mut scenario, Reply::Preview(preview(12)));
+    offer(&mut scenario, Ok(preview(12)));
     assert_eq!(scenario.press("y bs"), []);
     assert_eq!(scenario.press("1 2 enter").len(), 1);
 }
@@ -197,9 +207,29 @@ fn deleted_folder_is_put_back_without_undoing_its_neighbours() {
     assert_eq!(agent.value("app/users/z/z"), None);
     console.press("U");
     confirm(&console, "Restore  y", "y");
-    close_after(&console, "keys restored: 2");
+    close_after(&console, "keys created: 1, changed: 1");
     let values = ["app/users/a", "app/users/z/z", "app/other"].map(|key| agent.value(key).expect("a value"));
     assert_eq!(values, ["old", "old", "new"]);
+}
+
+#[test]
+fn restore_from_the_history_is_one_write_and_is_undone_like_any_plan() {
+    let agent = DevAgent::start("");
+    agent.put("kv/app/changed", "old");
+    agent.put("kv/app/deleted", "old");
+    agent.put("kv-history/app/", "");
+    agent.put("kv/app/same", "old");
+    let to_index = agent.get("kv/app/same").expect("the key")[0]["ModifyIndex"].as_u64().expect("an index");
+    agent.put("kv/app/changed", "new");
+    agent.put("kv/app/created", "new");
+    agent.put("txn", r#"[{"KV": {"Verb": "delete", "Key": "app/deleted"}}]"#);
+    let values = || ["changed", "created", "deleted"].map(|key| agent.value(&format!("app/{key}")).unwrap_or_default());
+    let intent = Intent::Restore(Origin::Folder { prefix: "app/".into(), to_index });
+    let (journal, text) = run(&agent.address, &propose(&agent.address, intent, None).expect("a plan"), 9);
+    assert_eq!(text, "keys created: 1, changed: 1, deleted: 1; transactions: 1");
+    assert_eq!(values(), ["old", "", "old"]);
+    run(&agent.address, &propose(&agent.address, Intent::Undo, Some(journal)).expect("a plan"), 9);
+    assert_eq!(values(), ["new", "new", ""]);
 }
 
 #[test]

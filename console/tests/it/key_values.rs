@@ -3,11 +3,13 @@
 use console_ui::change_request::Response;
 use console_ui::msg::{Effect, KeyWatch, Msg};
 use console_ui::polled::{Polled, SessionEntry};
+use console_ui::subjects::keys::plan::Intent;
 use shared_api::kv::KvPair;
 use shared_cluster::change_request::ChangeRequest;
 use shared_events::{Body, LockEvent, SessionEnd, SessionEvent, SessionIdentity};
 
 use crate::fixture::{self, Scenario, t};
+use crate::plans::{offer, proposal_of, requested};
 use crate::pseudo_terminal::Launch;
 use crate::scenarios::{assert_hides, assert_shows};
 use crate::screens::check;
@@ -35,7 +37,7 @@ fn send_value(scenario: &mut Scenario, key: &str, value: &[u8], modify_index: u6
 }
 
 /// The Keys screen in the folder `config/`, with the value of `config/web.json` at index 117.
-fn store() -> Scenario {
+pub(crate) fn store() -> Scenario {
     let mut scenario = fixture::three();
     scenario.press("8");
     send_names(&mut scenario, "", &["readme", "config/"]);
@@ -50,11 +52,11 @@ fn store() -> Scenario {
     scenario
 }
 
-fn edited(scenario: &mut Scenario, text: &str) {
+pub(crate) fn edited(scenario: &mut Scenario, text: &str) {
     scenario.send(Msg::Edited { at: t(62_000), result: Ok(Some(text.to_owned())) });
 }
 
-fn answered(scenario: &mut Scenario, effects: &[Effect], text: &str) {
+pub(crate) fn answered(scenario: &mut Scenario, effects: &[Effect], text: &str) {
     let [Effect::Send { id, .. }] = effects else { panic!("one request: {effects:?}") };
     let response = Response::Answered { status: 200, text: text.into(), warning: None };
     scenario.send(Msg::Answered { id: *id, at: t(63_000), took_us: 1_000, response });
@@ -179,22 +181,13 @@ fn edited_value_is_written_only_if_nobody_else_changed_it() {
     edited(&mut scenario, &both.replace("8080", "8081"));
     assert_shows(&mut scenario, &["both texts are still in it", "Write (locked)"]);
     assert!(scenario.press("enter").is_empty());
-    scenario.press("esc e");
+    scenario.press("esc esc e");
     edited(&mut scenario, "{\"port\": 8081}\n");
     let effects = scenario.press("enter");
     assert!(matches!(requests(&effects)[..], [ChangeRequest::WriteKey { index: 120, .. }]), "{effects:?}");
     answered(&mut scenario, &effects, "true");
     assert_shows(&mut scenario, &["written"]);
     assert_eq!(scenario.model.cluster.private.keys.draft, None);
-}
-
-#[test]
-fn key_that_changes_under_the_dialog_is_not_deleted() {
-    let mut scenario = store();
-    scenario.press("X");
-    send_value(&mut scenario, "config/web.json", PORT_81, 120);
-    let effects = scenario.press("y");
-    assert_eq!(requests(&effects), [&ChangeRequest::DeleteKey { key: "config/web.json".into(), index: 117 }]);
 }
 
 #[test]
@@ -264,8 +257,10 @@ fn new_key_is_created_and_a_key_deleted_after_confirmation() {
     scenario.press("esc X");
     assert!(scenario.press("enter").is_empty(), "the focus is on Cancel");
     scenario.press("X");
-    let effects = scenario.press("y");
-    assert_eq!(requests(&effects), [&ChangeRequest::DeleteKey { key: "config/web.json".into(), index: 117 }]);
+    assert_eq!(requested(&mut scenario).intent, Intent::Delete(vec!["config/web.json".into()]));
+    offer(&mut scenario, Ok(proposal_of(&[("config/web.json", Some("{}"), None)])));
+    assert_shows(&mut scenario, &["-modify-index=117"]);
+    assert!(matches!(scenario.press("y")[..], [Effect::Apply { .. }]));
 }
 
 #[test]

@@ -4,19 +4,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use console_client::inquiry::backup_file;
-use console_client::{jobs, restore};
+use console_client::restore;
 use console_platform::executor::Executor;
-use console_ui::job::Job;
 use console_ui::subjects::keys::backup::contents::{Backup, Entries, Entry, Section};
-use console_ui::subjects::keys::restore::query::{Origin, Preview, Query, Reply, Selection};
+use console_ui::subjects::keys::plan::{Intent, Proposal};
+use console_ui::subjects::keys::restore::query::{Origin, Query, Reply, Selection};
 use console_ui::update::open_backup;
 use serde_json::json;
-use shared_client::Settings;
 
 use crate::dev_agent::{DevAgent, TOKEN};
 use crate::fake_agent::{FakeAgent, status};
 use crate::fixture::{self, Scenario, t};
 use crate::key_history::reply;
+use crate::plans::{self, propose, settings};
 use crate::pseudo_terminal::console;
 use crate::pty::run_without_terminal;
 use crate::screens::check;
@@ -32,32 +32,17 @@ fn numbered_keys(count: usize) -> Entries {
     (0..count).map(|number| entry(&format!("app/{number:03}"), "saved")).collect()
 }
 
-fn settings(address: &str) -> Settings {
-    Settings { address: address.to_owned(), token: Some(TOKEN.into()), ..Settings::default() }
-}
-
 fn ask(address: &str, query: &Query) -> Reply {
     Executor::new().expect("a runtime").block_on(restore::answer(&settings(address), query))
 }
 
-fn preview_query(keys: &Entries, selection: Selection) -> Query {
-    Query::Preview(Origin::Backup {
-        backup: Arc::new(Backup { keys: keys.clone(), ..Backup::default() }),
-        keys: selection,
-    })
+fn preview(address: &str, keys: &Entries) -> Result<Arc<Proposal>, String> {
+    let backup = Arc::new(Backup { keys: keys.clone(), ..Backup::default() });
+    propose(address, Intent::Restore(Origin::Backup { backup, keys: Selection::prefix("app/") }), None)
 }
 
-#[track_caller]
-fn preview(address: &str, keys: &Entries) -> Box<Preview> {
-    match ask(address, &preview_query(keys, Selection::prefix("app/"))) {
-        Reply::Preview(preview) => preview,
-        other => panic!("{other:?}"),
-    }
-}
-
-fn run(address: &str, preview: Box<Preview>) -> String {
-    let executor = Executor::new().expect("a runtime");
-    executor.block_on(jobs::run(&settings(address), Job::Restore(preview), &jobs::NewKey::default())).remove(0).1
+fn run(address: &str, preview: Result<Arc<Proposal>, String>) -> String {
+    plans::run(address, &preview.expect("a plan"), usize::MAX).1
 }
 
 fn save(agent: &DevAgent) -> PathBuf {
@@ -151,7 +136,7 @@ fn one_folder_is_restored_and_newer_keys_are_kept() {
     console.wait_for_text("1 changed, 1 new");
     console.press("R");
     confirm(&console, "Restore  y", "y");
-    close_after(&console, "keys restored: 1");
+    close_after(&console, "changed: 1,");
     console.wait_until_gone("1 changed");
     assert_eq!(keys.map(|key| agent.value(key).expect("a value")), ["old", "new", "new"]);
 }
@@ -164,34 +149,31 @@ fn restore_obeys_the_limits_of_transactions() {
     let small = numbered_keys(100);
     for (hcl, keys) in [("", &keys), ("limits { txn_max_req_len = 1000 kv_max_value_size = 1000 }", &small)] {
         let agent = DevAgent::start(hcl);
-        assert_eq!(run(&agent.address, preview(&agent.address, keys)), format!("keys restored: {}", keys.len()));
-        assert_eq!(preview(&agent.address, keys).plan.total(), 0);
+        let text = run(&agent.address, preview(&agent.address, keys));
+        assert!(text.starts_with(&format!("keys created: {},", keys.len())), "{text}");
+        assert_eq!(preview(&agent.address, keys).expect("a plan").counts.total(), 0);
     }
 }
 
 #[test]
 fn lock_after_the_preview_stops_the_restore_and_refuses_the_next() {
     let agent = DevAgent::start("");
-    let keys = numbered_keys(100);
-    agent.put("kv/app/070", "theirs");
+    let keys = numbered_keys(200);
+    agent.put("kv/app/170", "theirs");
     let planned = preview(&agent.address, &keys);
     let session = agent.put("session/create", "{}");
-    agent.put(&format!("kv/app/070?acquire={}", session["ID"].as_str().expect("an ID")), "theirs");
+    agent.put(&format!("kv/app/170?acquire={}", session["ID"].as_str().expect("an ID")), "theirs");
     let text = run(&agent.address, planned);
-    assert!(text.starts_with("64 of 100 keys were restored; R previews the rest. app/070"), "{text}");
-    assert_eq!((agent.value("app/063").as_deref(), agent.value("app/064")), (Some("saved"), None));
-    for (selection, cause) in
-        [(Selection::prefix("app/"), "a session holds app/070"), (Selection::key("app//070"), "cannot address")]
-    {
-        let reply = ask(&agent.address, &preview_query(&keys, selection));
-        assert!(matches!(&reply, Reply::Failed(why) if why.contains(cause)), "{reply:?}");
-    }
+    assert!(text.contains("has changed app/170") && text.contains("applied: 128 of 200"), "{text}");
+    assert_eq!((agent.value("app/127").as_deref(), agent.value("app/128")), (Some("saved"), None));
+    assert!(preview(&agent.address, &keys).is_err_and(|why| why.contains("a session holds app/170")));
 }
 
 #[test]
-fn batch_with_an_unknown_outcome_is_reported_and_not_repeated() {
-    let fake = FakeAgent::new(|request| status(if request.path() == "/v1/txn" { 500 } else { 404 }, ""));
-    let text = run(&fake.address, preview(&fake.address, &numbered_keys(3)));
-    assert!(text.starts_with("0 of 3 keys were restored, and maybe 3 more"), "{text}");
-    assert_eq!(fake.request_count("/v1/txn"), 1);
+fn transaction_that_no_read_can_settle_is_reported_and_not_repeated() {
+    let empty = FakeAgent::new(|_| status(404, ""));
+    let failing = FakeAgent::new(|_| status(500, ""));
+    let text = run(&failing.address, preview(&empty.address, &numbered_keys(3)));
+    assert!(text.contains("applied: 0 of 3, and maybe 3 more"), "{text}");
+    assert_eq!(failing.request_count("/v1/txn"), 1);
 }

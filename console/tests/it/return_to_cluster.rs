@@ -28,13 +28,13 @@ fn the_undo_stays_with_its_cluster() {
     console.wait_for_text("QUORUM OK");
     press_until("8", "before");
     console.press("e");
-    confirm(&console, "[ Write  enter ]", "\r");
-    close_after(&console, "● written");
+    confirm(&console, "[ Write  y ]", "\r");
+    close_after(&console, "● write of flag: written");
     open_keys("far");
     press_until("U", "no key was changed here");
     open_keys("near");
     console.press("U");
     confirm(&console, "[ Undo  y ]", "y");
-    close_after(&console, "is as it was before");
+    close_after(&console, "changed: 1,");
     assert_eq!(near.value("flag").as_deref(), Some("before"));
 }

@@ -1,7 +1,6 @@
 //! Sends messages to the model and checks the screen and the effects.
 
 use console_ui::connection::{AgentId, AgentKind, ConnectionError, ConnectionState};
-use console_ui::job::{KeyChange, Undoable};
 use console_ui::model::place::Overlay;
 use console_ui::msg::{Action, Effect, Msg, PollError, Screen, Source, StreamFrame};
 use console_ui::polled::Polled;
@@ -377,8 +376,7 @@ fn agent_of_another_datacenter_clears_the_data() {
         server: true,
         ..Default::default()
     };
-    let deletion = KeyChange { key: "a".into(), flags: 0, before: Some(vec![1]), after: None };
-    scenario.model.cluster.private.keys.undo = Some(Undoable::Change(deletion));
+    scenario.model.cluster.private.keys.undo = Some(std::sync::Arc::default());
     scenario.polled(12_000, Polled::Identity(identity));
     assert_eq!(scenario.model.cluster.private.keys.undo, None);
     scenario.press("2");

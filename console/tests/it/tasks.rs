@@ -14,11 +14,17 @@ pub(crate) fn confirm(console: &Console, button: &str, keys: &str) {
     console.press(keys);
 }
 
+/// Presses esc after a result, whether or not its dialog has closed itself.
 pub(crate) fn close_after(console: &Console, result: &str) {
-    console.wait_for_text(result);
-    console.wait_for_text("[ Close  esc ]");
+    let is_open = |contents: &str| contents.contains("esc cancel");
+    console.wait_until(result, |screen| {
+        let contents = screen.contents();
+        contents.contains(result) && (contents.contains("[ Close  esc ]") || !is_open(&contents))
+    });
+    let was_open = is_open(&console.contents());
     console.press("\x1b");
-    console.wait_until_gone("[ Close  esc ]");
+    // A letter right after escape would form another key.
+    if was_open { console.wait_until_gone("[ Close  esc ]") } else { console.wait_for_text("closed already: ") }
 }
 
 /// Runs a line of the palette.
@@ -49,8 +55,9 @@ fn keys_are_found_copied_moved_exported_and_restored() {
     console.press("8");
     console.wait_for_text("▸app/");
     fill(&console, "C", "taken");
-    confirm(&console, "[ Copy  enter ]", "\r");
-    close_after(&console, "taken/name exists already; nothing was written");
+    console.wait_for_text("taken/name exists already");
+    console.press("\x1b");
+    console.wait_until_gone("[ Cancel  esc ]");
     assert_eq!([agent.value("taken/name"), agent.value("taken/db/host")], [Some("theirs".into()), None]);
     fill(&console, "O", "app.json");
     confirm(&console, "[ Save  enter ]", "\r");
@@ -60,9 +67,10 @@ fn keys_are_found_copied_moved_exported_and_restored() {
             .expect("JSON");
     assert_eq!(saved[0], json!({"key": "app/db/host", "flags": 7, "value": "MTAuMC4wLjU="}));
     fill(&console, "V", "web");
+    console.wait_for_text("+ web/name");
     console.press("\t\t");
     confirm(&console, "[ Move  y ]", "y");
-    close_after(&console, "keys moved to web/: 2");
+    close_after(&console, "keys created: 2, changed: 0, deleted: 2");
     assert_eq!([agent.value("app/name"), agent.value("web/name")], [None, Some("shop".into())]);
 
     console.press("/host\r");
@@ -71,11 +79,11 @@ fn keys_are_found_copied_moved_exported_and_restored() {
     console.wait_for_text("10.0.0.5");
     console.press("X");
     confirm(&console, "[ Delete  y ]", "y");
-    close_after(&console, "● deleted");
+    close_after(&console, "changed: 0, deleted: 1");
     assert_eq!(agent.value("web/db/host"), None);
     console.press("U");
     confirm(&console, "[ Undo  y ]", "y");
-    close_after(&console, "is as it was before");
+    close_after(&console, "keys created: 1");
     assert_eq!(agent.value("web/db/host").as_deref(), Some("10.0.0.5"));
     assert_eq!(agent.get("kv/web/db/host").expect("the key")[0]["Flags"], 7);
 }

@@ -1,7 +1,6 @@
 //! Jobs: work that the model hands to the client, as plain data.
 
 use std::fmt;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared_api::acl::Policy;
@@ -9,7 +8,6 @@ use shared_cluster::dependents::AclObject;
 use shared_cluster::mark::Mark;
 
 use crate::subjects::access::actions::write_token::TokenDraft;
-use crate::subjects::keys::restore::query::{CasWrite, Preview};
 
 /// One step of a [task](crate::model::task). It may take many requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,23 +33,11 @@ pub enum Job {
     },
     Keyring(KeyringStep),
     Deregister(Vec<InstanceAt>),
-    /// `from` is a key, or a folder with a `/` at its end. With `removes`, the originals are deleted afterwards.
-    CopyKeys {
-        from: String,
-        to: String,
-        removes: bool,
-    },
+    /// `from` is a key, or a folder with a `/` at its end.
     ExportKeys {
         from: String,
         file: String,
     },
-    /// An outcome with only [`Mark::Failed`] leaves the previous undo in place.
-    #[serde(skip)]
-    DeleteKeys(Arc<KeyDeletion>),
-    #[serde(skip)]
-    Undo(Undoable),
-    #[serde(skip)]
-    Restore(Box<Preview>),
     /// The ID and the label of each.
     EndSessions(Vec<(String, String)>),
     RemoveNodes(Vec<String>),
@@ -107,36 +93,6 @@ pub struct InstanceAt {
     pub id: String,
     /// The HTTP address of the node's agent, if that lives.
     pub agent: Option<String>,
-}
-
-/// A change of a key. `None` is no key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyChange {
-    pub key: String,
-    pub flags: u64,
-    pub before: Option<Vec<u8>>,
-    pub after: Option<Vec<u8>>,
-}
-
-/// The keys that a deletion finds.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KeyDeletion {
-    /// Keys, and folders with a `/` at their end.
-    pub names: Vec<String>,
-    pub count: usize,
-    /// All keys with their values, unless they are too many or too large.
-    pub keys: Option<Vec<CasWrite>>,
-    pub locked: Vec<String>,
-    /// The agent says that ACLs hide keys.
-    pub is_filtered: bool,
-    /// It has stopped halfway.
-    pub is_interrupted: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Undoable {
-    Change(KeyChange),
-    Deletion(Arc<KeyDeletion>),
 }
 
 /// The secret of a token that a job has created. It can neither be serialized nor printed by `Debug`.

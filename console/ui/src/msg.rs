@@ -5,6 +5,8 @@
 //! compared. `keymap` turns keys into [`Action`]s, `client` turns responses into messages. Every message from
 //! outside carries its arrival time (`at`): `update` reads no clock.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::inquiry::Answer;
@@ -24,6 +26,7 @@ use crate::polled::Polled;
 use crate::subjects::changes::kind::CHANGES;
 use crate::subjects::doctor::state::Diagnosis;
 use crate::subjects::events::node_log::{LogReport, LogWatch};
+use crate::subjects::keys::plan::{PlanEvent, Proposal};
 use crate::subjects::keys::restore::query::{Query, Reply};
 use crate::subjects::raft::public_status::ServerStatus;
 use crate::text_field::Edit;
@@ -99,6 +102,9 @@ pub enum Msg {
     /// Result of [`Effect::Forecast`].
     #[serde(skip)]
     Forecast { change: Change, forecast: Box<Forecast> },
+    /// Results of [`Effect::Apply`].
+    #[serde(skip)]
+    Plan { at: WallTime, event: PlanEvent },
     /// Results of [`Effect::PlanMigration`].
     Migration { at: WallTime, event: MigrationEvent },
     /// Result of [`Effect::Lookup`].
@@ -557,6 +563,11 @@ pub enum Effect {
     /// The result is a [`Msg::Replied`]. A newer query cancels the previous one.
     #[serde(skip)]
     Query { agent: AgentId, query: Query },
+    /// Apply a plan of keys. The results are [`Msg::Plan`].
+    #[serde(skip)]
+    Apply { agent: AgentId, proposal: Arc<Proposal> },
+    /// End the plan after its current transaction.
+    StopPlan,
     /// Read what a change would affect. A newer forecast cancels the previous one.
     #[serde(skip)]
     Forecast { agent: AgentId, change: Change },

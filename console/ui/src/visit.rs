@@ -30,6 +30,7 @@ pub fn leave(mut model: Model) -> Cluster {
     cluster.checks.gaps.begin(now);
     cluster.doctor.is_running = false;
     cluster.private.keys.reading = None;
+    cluster.private.keys.application = None;
     cluster.private.dialog = None;
     cluster
 }

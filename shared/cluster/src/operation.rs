@@ -54,8 +54,10 @@ pub enum Task {
     RestoreBefore,
     /// Restores a whole folder to the state just before a write, also if that wrote only one key.
     RestoreFolder,
-    /// Deletes folders, or several keys.
+    /// Deletes keys or folders.
     DeleteKeys,
+    /// Writes the keys of a file of `kv export`.
+    Import,
     /// Removes nodes without a living agent from the catalog.
     RemoveNode,
     CreatePolicy,
@@ -67,12 +69,6 @@ pub enum Task {
     RotateToken,
     EditToken,
     DeleteToken,
-}
-
-impl Task {
-    pub fn is_restore(self) -> bool {
-        matches!(self, Self::RestoreKeys | Self::RestoreBefore | Self::RestoreFolder)
-    }
 }
 
 impl OperationKind {

@@ -8,8 +8,9 @@ use futures_util::{FutureExt, TryFutureExt};
 use shared_client::{Client, Settings};
 use shared_cluster::dependents::AclObject;
 
-use super::{JobError, access, key_deletion};
+use super::{JobError, access};
 use crate::inquiry::{dependents, service_impact};
+use crate::plan::proposal;
 
 pub fn read<'a>(settings: &'a Settings, change: &'a Change) -> BoxFuture<'a, Forecast> {
     try_read(settings, change).unwrap_or_else(|error| Forecast::Failed(error.to_string())).boxed()
@@ -24,6 +25,8 @@ async fn try_read(settings: &Settings, change: &Change) -> Result<Forecast, JobE
             current: Box::new(access::read_policy(&client, id).await?),
             dependents: dependents::read(&client, &[AclObject::Policy(id.clone())]).await,
         },
-        Change::DeleteKeys(names) => Forecast::Keys(Arc::new(key_deletion::find(&client, names).await?)),
+        Change::Keys(request) => {
+            Forecast::Keys(proposal::make(&client, request).await.map(Arc::new).map_err(|error| error.to_string()))
+        }
     })
 }

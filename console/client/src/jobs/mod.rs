@@ -3,9 +3,8 @@
 mod access;
 pub mod exec;
 pub mod forecast;
-mod key_deletion;
 mod keyring;
-pub(crate) mod keys;
+mod keys;
 
 use std::fmt::Display;
 use std::fs::File;
@@ -13,7 +12,7 @@ use std::io::{self, BufReader, Write};
 use std::process::Stdio;
 use std::time::Duration;
 
-use console_ui::job::{InstanceAt, Job, NewSecret, Outcome, Undoable};
+use console_ui::job::{InstanceAt, Job, NewSecret, Outcome};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 pub use keyring::NewKey;
@@ -113,12 +112,7 @@ async fn try_run(
         Job::RemoveNodes(nodes) => {
             one_by_one(nodes.iter().map(|node| (node.clone(), remove_node(&client, node))).collect()).await
         }
-        Job::CopyKeys { from, to, removes } => good(keys::copy(&client, &from, &to, removes).await?),
         Job::ExportKeys { from, file } => good(keys::export(&client, &from, &file).await?),
-        Job::DeleteKeys(deletion) => key_deletion::run(&client, &deletion).await?,
-        Job::Undo(Undoable::Deletion(deletion)) => good(key_deletion::undo(&client, &deletion).await?),
-        Job::Undo(Undoable::Change(change)) => good(keys::undo(&client, change).await?),
-        Job::Restore(preview) => good(crate::restore::run(&client, &preview).await?),
         Job::EndSessions(sessions) => {
             one_by_one(sessions.iter().map(|(id, label)| (label.clone(), end_session(&client, id))).collect()).await
         }

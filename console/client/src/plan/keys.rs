@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use console_plan::Step;
-use console_plan::object::{Content, Name, State, Stored};
+use console_plan::object::{Content, Name, State, Stored, has_plain_path};
 use console_plan::transaction::Size;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -95,11 +95,6 @@ pub fn named<'a>(client: &'a Client, names: &'a [&'a str]) -> BoxFuture<'a, Resu
         Ok(state)
     }
     .boxed()
-}
-
-/// Whether a URL with this name reaches the key. An agent redirects an empty, `.` or `..` segment.
-pub(super) fn has_plain_path(name: &str) -> bool {
-    name.strip_suffix('/').unwrap_or(name).split('/').all(|part| !matches!(part, "" | "." | ".."))
 }
 
 /// The longest beginning of a name that a URL can have. Consul: a path with an unprintable character is refused.

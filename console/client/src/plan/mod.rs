@@ -1,7 +1,10 @@
 //! Applies [plans](console_plan) in check-and-set transactions. Knows no screen.
 
 pub mod export_file;
+mod history;
+pub mod job;
 pub mod keys;
+pub(crate) mod proposal;
 
 use std::ops::ControlFlow;
 use std::time::Duration;

@@ -19,7 +19,7 @@ pub enum Confirmation {
 impl Confirmation {
     pub(crate) fn of(model: &Model, action: &dyn DialogAction) -> Self {
         let forecast = action.change(model).and_then(|change| model.forecast_of(&change));
-        let Stakes { name, is_grave } = action.stakes(model);
+        let Stakes { name, is_grave, .. } = action.stakes(model);
         if is_grave || forecast.is_some_and(Forecast::is_severe) { Self::Words(name) } else { Self::Key }
     }
 
@@ -38,11 +38,18 @@ pub(crate) struct Stakes {
     /// The name or count that the operator types if the effect is grave, or its forecast severe.
     name: String,
     pub(crate) is_grave: bool,
+    /// Typing this count confirms too, whichever form the dialog asks for.
+    pub(crate) count: Option<String>,
 }
 
 impl Stakes {
     pub(crate) fn named(name: impl Into<String>) -> Self {
-        Self { name: name.into(), is_grave: false }
+        Self { name: name.into(), is_grave: false, count: None }
+    }
+
+    /// Keeps the keys of release 0.4.0 working, which asked for the count of the lost keys.
+    pub(crate) fn or_count(self, count: usize) -> Self {
+        Self { count: (count > 0).then(|| count.to_string()), ..self }
     }
 
     pub(crate) fn grave_if(self, is_grave: bool) -> Self {

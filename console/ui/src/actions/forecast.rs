@@ -11,8 +11,8 @@ use shared_cluster::service_impact::{Disruption, ServiceImpact};
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use crate::job::KeyDeletion;
 use crate::model::Model;
+use crate::subjects::keys::plan::{PlanRequest, Proposal};
 
 /// The names that are listed for each kind of effect. The others are counted.
 const NAMED_MAX: usize = 12;
@@ -29,8 +29,7 @@ pub enum Change {
     Access(Vec<AclObject>),
     /// Replaces the policy with this ID.
     Policy(String),
-    /// Keys, and folders with a `/` at their end.
-    DeleteKeys(Vec<String>),
+    Keys(PlanRequest),
 }
 
 impl Change {
@@ -47,7 +46,8 @@ pub enum Forecast {
         current: Box<Policy>,
         dependents: Dependents,
     },
-    Keys(Arc<KeyDeletion>),
+    /// The plan, or why there is none.
+    Keys(Result<Arc<Proposal>, String>),
     /// The target itself could not be read, for this reason.
     Failed(String),
 }
@@ -58,7 +58,7 @@ impl Forecast {
         match self {
             Self::Services(impact) => impact.is_severe(),
             Self::Dependents(dependents) | Self::Policy { dependents, .. } => dependents.is_severe(),
-            Self::Keys(deletion) => deletion.count > 1 || !deletion.locked.is_empty() || deletion.keys.is_none(),
+            Self::Keys(proposal) => proposal.as_ref().is_ok_and(|proposal| proposal.is_grave()),
             Self::Failed(_) => true,
         }
     }
@@ -79,8 +79,8 @@ impl Reading {
     pub(crate) fn overdue_us(&self, now: WallTime) -> Option<u64> {
         let (forecast, at) = self.result.as_ref()?;
         let period_us = match forecast {
-            // A deletion checks that the keys are as they were shown.
-            Forecast::Keys(_) => return None,
+            // A plan checks that the keys are as they were shown.
+            Forecast::Keys(Ok(_)) => return None,
             Forecast::Services(impact) if impact.sessions > 0 => PERIOD_WITH_SESSIONS_US,
             _ => PERIOD_US,
         };
@@ -103,7 +103,7 @@ pub(crate) fn lines(model: &Model, change: &Change) -> Vec<(Mark, String)> {
         None => vec![(Mark::Unknown, t!("reading what this affects ...").to_owned())],
         Some(Forecast::Services(impact)) => impact.lines(NAMED_MAX),
         Some(Forecast::Dependents(dependents) | Forecast::Policy { dependents, .. }) => dependents.lines(NAMED_MAX),
-        Some(Forecast::Keys(deletion)) => deletion.lines(),
+        Some(Forecast::Keys(_)) => Vec::new(),
         Some(Forecast::Failed(why)) => vec![(Mark::Failed, why.clone())],
     }
 }

@@ -32,6 +32,7 @@ use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
 use crate::model::rollout::Rollout;
+use crate::subjects::keys::plan::Application;
 use crate::subjects::keys::state::Draft;
 use crate::subjects::{access, instances, keys, members, raft};
 use crate::text_field::TextField;
@@ -87,12 +88,8 @@ any_action! {
     RemovePeer(raft::actions::remove_peer::RemovePeer),
     CreateKey(keys::actions::create::CreateKey),
     WriteKey(keys::actions::write::WriteKey),
-    DeleteKey(keys::actions::delete::DeleteKey),
-    DeleteKeys(keys::actions::delete_many::DeleteKeys),
-    CopyKeys(keys::actions::copy::CopyKeys),
+    ChangeKeys(keys::actions::change::ChangeKeys),
     ExportKeys(keys::actions::export::ExportKeys),
-    Undo(keys::actions::undo::Undo),
-    Restore(keys::actions::restore::Restore),
     Deregister(instances::actions::deregister::Deregister),
     EndSession(access::actions::end_session::EndSession),
     ExplainToken(access::actions::explain_token::ExplainToken),
@@ -123,14 +120,15 @@ pub(crate) fn definition(kind: OperationKind) -> Definition {
         OperationKind::RemovePeer => raft::actions::remove_peer::DEFINITION,
         OperationKind::CreateKey => keys::actions::create::DEFINITION,
         OperationKind::WriteKey => keys::actions::write::DEFINITION,
-        OperationKind::DeleteKey | OperationKind::Task(Task::DeleteKeys) => keys::actions::delete::DEFINITION,
-        OperationKind::Task(Task::CopyKeys) => keys::actions::copy::COPY,
-        OperationKind::Task(Task::MoveKeys) => keys::actions::copy::MOVE,
+        OperationKind::DeleteKey | OperationKind::Task(Task::DeleteKeys) => keys::actions::change::DELETE,
+        OperationKind::Task(Task::CopyKeys) => keys::actions::change::COPY,
+        OperationKind::Task(Task::MoveKeys) => keys::actions::change::MOVE,
+        OperationKind::Task(Task::Import) => keys::actions::change::IMPORT,
         OperationKind::Task(Task::ExportKeys) => keys::actions::export::DEFINITION,
-        OperationKind::Task(Task::Undo) => keys::actions::undo::DEFINITION,
-        OperationKind::Task(Task::RestoreKeys) => keys::actions::restore::TO_ROW,
-        OperationKind::Task(Task::RestoreBefore) => keys::actions::restore::BEFORE_ROW,
-        OperationKind::Task(Task::RestoreFolder) => keys::actions::restore::FOLDER,
+        OperationKind::Task(Task::Undo) => keys::actions::change::UNDO,
+        OperationKind::Task(Task::RestoreKeys) => keys::actions::change::RESTORE,
+        OperationKind::Task(Task::RestoreBefore) => keys::actions::change::RESTORE_BEFORE,
+        OperationKind::Task(Task::RestoreFolder) => keys::actions::change::RESTORE_FOLDER,
         OperationKind::Task(Task::Deregister) => instances::actions::deregister::DEFINITION,
         OperationKind::Task(Task::EndSession) => access::actions::end_session::DEFINITION,
         OperationKind::Task(Task::ExplainToken) => access::actions::explain_token::DEFINITION,
@@ -220,6 +218,8 @@ pub(crate) enum Plan {
     Run(Job),
     /// Like [`Self::Run`], with the action that is offered when the task has succeeded.
     RunAndOffer(Job, Box<AnyAction>),
+    /// A task that applies a plan of keys.
+    Apply(Application),
     Restart(Rollout),
     Migrate,
     Editor(Draft),

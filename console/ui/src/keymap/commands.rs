@@ -5,7 +5,7 @@
 use shared_cluster::change_request::quoted;
 use shared_cluster::inquiry::Question;
 use shared_cluster::member::status_word;
-use shared_cluster::operation::OperationKind;
+use shared_cluster::operation::{OperationKind, Task};
 use shared_events::MemberStatus;
 use shared_i18n::{t, translate};
 
@@ -318,9 +318,10 @@ fn of_binding(binding: &Binding) -> Vec<Command> {
     commands
 }
 
-fn takes(action: Action) -> Argument {
+pub(super) fn takes(action: Action) -> Argument {
     match action {
         Action::OpenDialog(OperationKind::Join) => Argument::Address,
+        Action::OpenDialog(OperationKind::Task(Task::Import)) => Argument::Text("FILE"),
         Action::OpenDialog(OperationKind::Task(_)) => Argument::None,
         Action::OpenDialog(_) | Action::Demo(_) => Argument::Node,
         Action::FilterOpen => Argument::Filter,

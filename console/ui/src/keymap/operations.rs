@@ -3,7 +3,7 @@
 use shared_cluster::operation::{OperationKind, Task};
 use shared_i18n::t;
 
-use super::commands::{Argument, Command, Run, name};
+use super::commands::{Command, Run, name, takes};
 use super::table::c;
 use super::{Binding, Group, KeySet, Valid};
 use crate::model::Model;
@@ -290,6 +290,7 @@ pub(super) fn without_keys(model: &Model) -> impl Iterator<Item = Command> {
         (Task::Restart, t!("restart or upgrade the servers one by one")),
         (Task::Migrate, t!("replace the servers of Consul by those of Quorate, or go back")),
         (Task::Snapshot, t!("save a snapshot and verify it")),
+        (Task::Import, t!("write the keys of a file of `kv export`")),
         (Task::RotateKey, t!("rotate the gossip key, step by step")),
         (Task::Datacenters, t!("show all datacenters, and find a service in them")),
     ];
@@ -300,6 +301,6 @@ pub(super) fn without_keys(model: &Model) -> impl Iterator<Item = Command> {
         let action = Action::OpenDialog(OperationKind::Task(task));
         let name = name(action);
         let help = help.to_owned();
-        Command { name, run: Run::Action(action), takes: Argument::None, argument: None, help, key: String::new() }
+        Command { name, run: Run::Action(action), takes: takes(action), argument: None, help, key: String::new() }
     })
 }

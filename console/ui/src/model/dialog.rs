@@ -121,6 +121,8 @@ pub struct Form {
     pub focus: Field,
     /// Required confirmation, as of the last refresh.
     pub confirmation: Confirmation,
+    /// The count that confirms too, as of the last refresh.
+    count: Option<String>,
     /// The required confirmation became stronger while the dialog was open.
     pub is_worse: bool,
     /// The addresses of its probe that wait for the operator to accept them.
@@ -152,6 +154,7 @@ impl Form {
             is_typing: action.get().fields().contains(&Field::Remark),
             typed_at: WallTime::default(),
             is_worse: false,
+            count: None,
             action,
         }
     }
@@ -209,10 +212,14 @@ impl Form {
     /// Whether enter confirms now: after typed words, or where nothing is removed.
     pub(crate) fn is_sent_by_enter(&self) -> bool {
         if self.focus.is_button() {
-            return self.focus == Field::Do && (self.needs_words() || self.is_harmless());
+            return self.focus == Field::Do && (self.needs_words() || self.is_harmless() || self.has_typed_count());
         }
         let is_prompt = self.action.get().first_focus().is_text();
         is_prompt && self.is_harmless() && !self.needs_words()
+    }
+
+    fn has_typed_count(&self) -> bool {
+        self.count.as_deref() == Some(self.typed_confirmation.value())
     }
 
     fn is_harmless(&self) -> bool {
@@ -252,6 +259,7 @@ impl Form {
     pub(crate) fn is_mistyped(&self) -> bool {
         let typed = self.typed_confirmation.value();
         matches!(&self.confirmation, Confirmation::Words(words) if !typed.is_empty() && typed != words)
+            && !self.has_typed_count()
     }
 
     /// Whether `e` opens the editor, and is no letter of a text.
@@ -285,7 +293,9 @@ impl Form {
         }
         self.is_typing = true;
         self.typed_at = now;
-        match self.text_field().map(|field| field.insert(text)) {
+        let is_count = self.count.is_some() && !self.focus.is_text() && text.bytes().all(|byte| byte.is_ascii_digit());
+        let field = if is_count { Some(&mut self.typed_confirmation) } else { self.text_field() };
+        match field.map(|field| field.insert(text)) {
             None => InsertResult::NoTextField,
             Some(false) => InsertResult::TooLong,
             Some(true) => InsertResult::Accepted,
@@ -297,7 +307,7 @@ impl Form {
     pub fn is_unlocked(&self) -> bool {
         let is_confirmed = match &self.confirmation {
             Confirmation::Key => true,
-            Confirmation::Words(words) => self.typed_confirmation.value() == words,
+            Confirmation::Words(words) => self.typed_confirmation.value() == words || self.has_typed_count(),
         };
         is_confirmed && !self.awaits_forecast && self.blocked_reason.is_none() && self.action.get().has_target()
     }
@@ -305,7 +315,10 @@ impl Form {
     /// Moves the focus to the action once the words are complete, and away from it while they are not.
     pub fn follow_typed_words(&mut self, focus_before: Field) {
         let has_chosen_focus = self.focus != focus_before;
-        if has_chosen_focus || !self.needs_words() || !self.focus.is_button() {
+        let is_typed = self.needs_words() || self.has_typed_count();
+        // Enter on a choice would change it.
+        let leaves_choice = self.focus == Field::Choice && self.count.is_some();
+        if has_chosen_focus || !is_typed || !(self.focus.is_button() || leaves_choice) {
             return;
         }
         if self.is_unlocked() {
@@ -326,6 +339,7 @@ impl Form {
             self.unread_since = model.now;
         }
         self.blocked_reason = self.action.get().blocked_reason(model);
+        self.count = self.action.get().stakes(model).count;
         let confirmation = Confirmation::of(model, self.action.get());
         if self.confirmation != confirmation {
             self.unread_since = model.now;

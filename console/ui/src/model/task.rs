@@ -20,6 +20,8 @@ pub enum TaskState {
         question: String,
         job: Option<Job>,
     },
+    /// The client applies a plan of keys.
+    Applying,
     /// Waits for the next event of a migration.
     Migrating,
     /// Waits for the operator to confirm the plan of a migration.

@@ -18,7 +18,7 @@ use crate::model::place::{Overlay, StatusMessage};
 use crate::model::task::{TaskRun, TaskState};
 use crate::msg::{DemoAction, DemoFault, DialogKey, Effect};
 use crate::subjects::events::state::{Kind, NewEntry};
-use crate::subjects::keys::{editor, secret};
+use crate::subjects::keys::{editor, plan, secret};
 use crate::text_field::Edit;
 use crate::view::dialog::withheld;
 
@@ -29,7 +29,7 @@ pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
     // There is one task at a time.
     let is_busy = model.cluster.private.task.as_ref().is_some_and(|run| !run.has_ended());
     if is_busy && matches!(opened, OperationKind::Task(_)) {
-        set(model, Some(Dialog::Running(TaskDialog::default())));
+        show_task(model);
         return Vec::new();
     }
     match opening {
@@ -57,6 +57,13 @@ pub(crate) fn show(model: &mut Model, action: AnyAction) {
     model.cluster.private.forecast = None;
     let form = Form::new(model, action);
     set(model, Some(Dialog::Asking(Box::new(form))));
+}
+
+/// Shows the steps of the running task.
+pub(crate) fn show_task(model: &mut Model) {
+    if !matches!(model.cluster.private.dialog, Some(Dialog::Running(_))) {
+        set(model, Some(Dialog::Running(TaskDialog::default())));
+    }
 }
 
 pub(super) fn set(model: &mut Model, dialog: Option<Dialog>) {
@@ -91,6 +98,8 @@ fn task_key(model: &mut Model, key: DialogKey) -> Vec<Effect> {
     let Some(Dialog::Running(dialog)) = &mut model.cluster.private.dialog else { return Vec::new() };
     match (key, model.cluster.private.task.as_ref().map(|run| &run.state)) {
         (DialogKey::Char('y'), Some(TaskState::Asking { .. } | TaskState::Planned)) => return task::proceed(model),
+        (DialogKey::Char('y'), Some(TaskState::Applying)) => return plan::update::confirm_exit(model),
+        (DialogKey::Char('q'), Some(TaskState::Applying)) => plan::update::ask_before(model, Effect::Quit),
         (DialogKey::Char('s'), _) => return task::stop(model),
         (DialogKey::Char('u'), _) if let Some((_, disclosure)) = &mut dialog.secret => *disclosure = Disclosure::Shown,
         (DialogKey::Char('c'), _) if let Some((secret, disclosure)) = &mut dialog.secret => {
@@ -345,6 +354,7 @@ fn send(model: &mut Model) -> Vec<Effect> {
             effects
         }
         Plan::Run(job) | Plan::RunAndOffer(job, _) => task::run(model, job),
+        Plan::Apply(application) => plan::update::begin(model, application),
         Plan::Restart(rollout) => task::restart(model, rollout),
         Plan::Migrate => task::migrate(model),
         Plan::Editor(draft) => {
@@ -378,6 +388,7 @@ pub(super) fn refresh(model: &mut Model) {
 pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
     let mut effects = sequence::advance(model);
     effects.extend(forecast::request(model));
+    effects.extend(model.cluster.private.keys.due_exit.take());
     if model.form().is_some_and(|form| form.is_editor_due) {
         effects.extend(open_editor(model));
     }

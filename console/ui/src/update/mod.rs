@@ -43,11 +43,17 @@ use crate::msg::{Action, Effect, Msg, PaletteKey, TimeStep};
 use crate::subjects::doctor;
 use crate::subjects::elections::election_cause;
 use crate::subjects::events::{log_entries, past_events};
-use crate::subjects::keys::{editor, restore};
+use crate::subjects::keys::{editor, plan, restore};
 use crate::subjects::raft::{leadership, public_status, recovery};
 
 /// The only way to change the model. Never fails.
 pub fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
+    let mut effects = dispatch(model, msg);
+    plan::update::guard_exit(model, &mut effects);
+    effects
+}
+
+fn dispatch(model: &mut Model, msg: Msg) -> Vec<Effect> {
     let success = model.cluster.private.success.take_if(|_| matches!(msg, Msg::Action(_)));
     match msg {
         Msg::Action(Action::Back) if let Some(result) = &success => {
@@ -177,6 +183,7 @@ fn apply(model: &mut Model, msg: Msg) {
         Msg::PublicStatus { at, statuses } => public_status::answered(model, at, &statuses),
         Msg::RaftPorts { at, open, closed } => discovery::probed(model, at, open, closed),
         Msg::Examined { at, diagnosis } => doctor::update::examined(model, at, diagnosis),
+        Msg::Plan { at, event } => plan::update::event(model, at, event),
         Msg::Migration { at, event } => task::migration_event(model, at, event),
         Msg::TokenCreated(secret) => dialog::token_created(model, secret),
         Msg::Forecast { change, forecast } => forecast::received(model, &change, *forecast),

@@ -1,7 +1,7 @@
 //! The command palette: edits its text, and runs the selected command as its key would.
 
 use shared_cluster::member::status_word;
-use shared_cluster::operation::OperationKind;
+use shared_cluster::operation::{OperationKind, Task};
 use shared_events::Pool;
 use shared_i18n::t;
 
@@ -12,7 +12,7 @@ use crate::keymap::{self, TABLE, Valid};
 use crate::kind::ObjectKind;
 use crate::model::Model;
 use crate::model::place::Overlay;
-use crate::msg::{Action, Effect, Msg, PaletteKey, Screen};
+use crate::msg::{Action, DialogKey, Effect, Msg, PaletteKey, Screen};
 use crate::subjects::answer::kind::question_ref;
 use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::MEMBERS;
@@ -141,6 +141,14 @@ fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effec
         Action::OpenDialog(OperationKind::Join) => {
             let mut effects = update(model, Msg::Action(action));
             effects.extend(dialog::paste(model.shown_mut(), argument));
+            effects
+        }
+        Action::OpenDialog(OperationKind::Task(Task::Import)) => {
+            let mut effects = update(model, Msg::Action(action));
+            if model.form().is_some() {
+                effects.extend(dialog::paste(model, argument));
+                effects.extend(dialog::key(model, DialogKey::NextField));
+            }
             effects
         }
         Action::FilterOpen => {

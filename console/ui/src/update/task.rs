@@ -16,7 +16,6 @@ use crate::model::task::TaskState;
 use crate::model::{Model, process};
 use crate::msg::Effect;
 use crate::subjects::events::state::{Kind, NewEntry};
-use crate::subjects::keys::actions::delete_many;
 
 /// A rolling restart has no first job: [`advance`] looks at the cluster first.
 pub(super) fn restart(model: &mut Model, rollout: Rollout) -> Vec<Effect> {
@@ -41,7 +40,7 @@ pub(crate) fn agent_with_token(model: &Model) -> AgentId {
     if model.cluster.has_access_control() { discovery::given_agent(model) } else { model.cluster.active }
 }
 
-fn set_state(model: &mut Model, state: TaskState) {
+pub(crate) fn set_state(model: &mut Model, state: TaskState) {
     if let Some(run) = &mut model.cluster.private.task {
         run.state = state;
     }
@@ -74,7 +73,7 @@ fn end(model: &mut Model, has_failed: bool) {
     set_state(model, TaskState::Ended { at: model.now, has_failed });
 }
 
-pub(super) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> bool {
+pub(crate) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> bool {
     model.now = model.now.max(at);
     let state = model.cluster.private.task.as_ref().map(|run| run.state.clone());
     if state == Some(TaskState::Running(Job::RollCall)) {
@@ -83,10 +82,6 @@ pub(super) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> boo
         return true;
     }
     let has_failed = outcome.iter().any(|(mark, _)| *mark == Mark::Failed);
-    let has_effect = outcome.iter().any(|(mark, _)| *mark != Mark::Failed);
-    if has_effect && let Some(TaskState::Running(Job::DeleteKeys(deletion))) = &state {
-        delete_many::keep_for_undo(model, deletion, has_failed);
-    }
     outcome.into_iter().for_each(|(mark, text)| step(model, mark, text));
     match state {
         _ if has_failed => end(model, true),
@@ -98,10 +93,6 @@ pub(super) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> boo
         }
         Some(TaskState::Running(Job::Transfer { .. })) => set_state(model, TaskState::Waiting),
         Some(TaskState::Running(Job::Exec { .. })) => resume(model, Rollout::restarted),
-        Some(TaskState::Running(Job::Undo(_))) => {
-            model.cluster.private.keys.undo = None;
-            end(model, false);
-        }
         _ => end(model, false),
     }
     true
@@ -149,6 +140,7 @@ pub fn stop(model: &mut Model) -> Vec<Effect> {
             end(model, true);
         }
         TaskState::Migrating | TaskState::Planned => return vec![Effect::InterruptMigration],
+        TaskState::Applying => return vec![Effect::StopPlan],
         TaskState::Running(_) | TaskState::Ended { .. } => {}
     }
     Vec::new()

@@ -17,6 +17,7 @@ use crate::model::discovery::Discover;
 use crate::model::place::Overlay;
 use crate::model::{Model, Recording, discovery};
 use crate::msg::{Action, DemoFault, FaultKind, Screen};
+use crate::subjects::keys::plan::Application;
 use crate::subjects::keys::restore;
 use crate::subjects::members::state::Member;
 use crate::subjects::raft::public_status;
@@ -68,7 +69,8 @@ fn last_action(scene: Scene<'_>) -> Option<(Mark, String)> {
     {
         let title = (actions::definition(OperationKind::Task(run.task)).name)();
         let name = commands::name(Action::OpenDialog(OperationKind::Task(run.task)));
-        let last = run.steps.last().map_or("", |step| &step.text);
+        let progress = model.cluster.private.keys.application.as_ref().map(Application::progress);
+        let last = progress.as_deref().or(run.steps.last().map(|step| step.text.as_str())).unwrap_or_default();
         return Some((Mark::Candidate, t!("{title} goes on, :{name} shows it: {last}", title, name, last)));
     }
     if let Some(last) = model

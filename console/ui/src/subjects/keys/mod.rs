@@ -7,6 +7,7 @@ pub mod diff;
 pub(crate) mod editor;
 pub mod kind;
 pub mod layout;
+pub mod plan;
 pub mod restore;
 pub(crate) mod secret;
 pub mod state;

@@ -3,6 +3,7 @@
 //! Never part of the history or of a recording: values may be secrets.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use shared_api::kv::KvPair;
 use shared_cluster::locks::{self, LockChangeKind, LockLog};
@@ -15,12 +16,12 @@ use shared_values::secret::Hidden;
 
 use super::backup::state::BackupBrowser;
 use super::diff::Diff;
+use super::plan::{Application, Record};
 use super::restore::query::Query;
 use super::value_text;
 use super::versions::state::KeyHistory;
-use crate::job::{KeyChange, Undoable};
 use crate::model::table_state::TableState;
-use crate::msg::KeyWatch;
+use crate::msg::{Effect, KeyWatch};
 
 /// Names kept of one folder.
 pub const NAMES_MAX: usize = 100_000;
@@ -112,8 +113,11 @@ pub struct KeyValues {
     /// Text that is in the editor, or was not written yet.
     pub draft: Option<Draft>,
     /// The change that was sent last, until it succeeds; then it can be undone.
-    pub attempted: Option<KeyChange>,
-    pub undo: Option<Undoable>,
+    pub attempted: Option<Record>,
+    pub undo: Option<Arc<Record>>,
+    pub(crate) application: Option<Application>,
+    /// The exit that has waited for a plan to stop.
+    pub(crate) due_exit: Option<Effect>,
     pub history: KeyHistory,
     pub browser: BackupBrowser,
     pub diff: Diff,
@@ -206,6 +210,7 @@ impl KeyValues {
     pub(crate) fn forget_undo(&mut self) {
         self.attempted = None;
         self.undo = None;
+        self.application = None;
     }
 
     fn forget_value(&mut self) {

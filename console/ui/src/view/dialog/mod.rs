@@ -243,7 +243,8 @@ impl<'a> DialogView<'a> {
             );
         }
         let mut sections = vec![action.lines(self)];
-        if let Some(change) = action.change(self.model()) {
+        // A plan of keys is shown by its action, below the input that it depends on.
+        if let Some(change) = action.change(self.model()).filter(|it| !matches!(it, forecast::Change::Keys(_))) {
             // Only a lost quorum matters more.
             sections.insert(usize::from(form.confirmation.loses_quorum()), self.forecast(&change));
         }

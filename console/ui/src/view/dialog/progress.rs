@@ -51,6 +51,11 @@ impl DialogView<'_> {
             TaskState::Running(_) if run.rollout.is_none() || run.is_stopping => t!("running   esc hides this"),
             TaskState::Migrating if run.is_stopping => t!("running   esc hides this"),
             TaskState::Running(_) | TaskState::Waiting | TaskState::Migrating => t!("s stops   esc hides this"),
+            TaskState::Applying => {
+                let sentences = self.scene.model.cluster.private.keys.application.iter().flat_map(|it| it.sentences());
+                footer.splice(0..0, sentences.flat_map(|(mark, text)| self.marked(mark, &text)));
+                if run.is_stopping { t!("running   esc hides this") } else { t!("s stops   esc hides this") }
+            }
             TaskState::Asking { question, .. } => {
                 footer.extend(self.marked(Mark::Candidate, question));
                 t!("y goes on   s stops   esc hides this")

@@ -1,13 +1,11 @@
 //! Actions on keys. Writes and deletions check the key's index, so that nobody overwrites the change of somebody else.
 
-pub mod copy;
+pub mod change;
 pub mod create;
-pub mod delete;
-pub mod delete_many;
 pub mod export;
-pub mod restore;
-pub mod undo;
 pub mod write;
+
+use std::sync::Arc;
 
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
@@ -15,7 +13,6 @@ use shared_i18n::t;
 
 use crate::actions::progress::expire;
 use crate::change_request::Response;
-use crate::job::Undoable;
 use crate::model::Model;
 use crate::model::operation::Operation;
 use crate::view::dialog::{DialogView, Line};
@@ -30,7 +27,6 @@ pub(crate) fn conflict(request: &ChangeRequest, response: &Response) -> Option<&
         ChangeRequest::WriteKey { .. } => {
             Some(t!("not written: somebody else changed the key meanwhile; press e to see both texts"))
         }
-        ChangeRequest::DeleteKey { .. } => Some(t!("not deleted: somebody else changed the key meanwhile")),
         _ => None,
     }
 }
@@ -45,6 +41,6 @@ fn end_when_accepted(model: &mut Model, operation: &mut Operation, result: &str)
         return expire(model, operation, false);
     }
     model.cluster.private.keys.draft = None;
-    model.cluster.private.keys.undo = model.cluster.private.keys.attempted.take().map(Undoable::Change);
+    model.cluster.private.keys.undo = model.cluster.private.keys.attempted.take().map(Arc::new);
     operation.end(model.now, Mark::Good, result.to_owned());
 }

@@ -10,10 +10,10 @@ use shared_values::secret::Hidden;
 use super::{end_when_accepted, index_note};
 use crate::actions::document::{self, Document};
 use crate::actions::{Definition, DialogAction, Opening, Plan, Refusal};
-use crate::job::KeyChange;
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::model::operation::Operation;
+use crate::subjects::keys::plan::Record;
 use crate::subjects::keys::state::{Draft, VALUE_MAX};
 use crate::subjects::keys::{editor, secret};
 use crate::view::dialog::{DialogView, Line};
@@ -111,12 +111,7 @@ impl DialogAction for WriteKey {
     }
 
     fn begin(&mut self, model: &mut Model) {
-        model.cluster.private.keys.attempted = model.cluster.private.keys.draft.clone().map(|draft| KeyChange {
-            key: draft.key,
-            flags: draft.flags,
-            before: (draft.index != 0).then(|| draft.original.into()),
-            after: Some(draft.text.into()),
-        });
+        model.cluster.private.keys.attempted = model.cluster.private.keys.draft.as_ref().map(Record::of_write);
     }
 
     fn follow(&mut self, model: &mut Model, operation: &mut Operation) {

@@ -4,8 +4,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use shared_api::kv_history::{History, RestorePlan, View};
+use shared_api::kv_history::{History, View};
 use shared_cluster::change_request::key_argument;
 
 use crate::subjects::keys::backup::contents::{Backup, Entries, Section};
@@ -54,7 +53,6 @@ pub enum Query {
         section: Section,
         folder: String,
     },
-    Preview(Origin),
 }
 
 /// The state to restore.
@@ -92,31 +90,6 @@ pub struct BulkWrite {
 pub enum Reply {
     History(History),
     Live(Entries),
-    Preview(Box<Preview>),
     /// The reason, for the operator.
     Failed(String),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Preview {
-    pub keys: Selection,
-    pub plan: RestorePlan,
-    pub method: Method,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Method {
-    /// The servers restore from their history, in one write.
-    History { to_index: u64 },
-    /// The console writes the values of a backup. `kept` counts the keys that the backup lacks.
-    Writes { writes: Vec<CasWrite>, kept: usize },
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CasWrite {
-    pub key: String,
-    pub value: Bytes,
-    pub flags: u64,
-    /// The key's index in the preview; 0 for no key.
-    pub index: u64,
 }

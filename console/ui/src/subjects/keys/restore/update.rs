@@ -1,4 +1,4 @@
-//! Opens the history of keys and a backup, and requests what they and the dialog of a restore show.
+//! Opens the history of keys and a backup, and requests what they show.
 //!
 //! These reads can be large, so they are not polled: they are repeated for `r`, a new connection and a restore.
 
@@ -7,8 +7,7 @@ use std::sync::Arc;
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::query::{Preview, Query, Reply, Selection};
-use crate::actions::AnyAction;
+use super::query::{Query, Reply, Selection};
 use crate::model::Model;
 use crate::model::place::Overlay;
 use crate::msg::{Effect, Screen};
@@ -75,14 +74,11 @@ pub(crate) fn effects(model: &mut Model) -> Option<Effect> {
 
 fn wanted(model: &Model) -> Option<Query> {
     let keys = &model.cluster.private.keys;
-    let is_restoring = model.cluster.private.task.as_ref().is_some_and(|run| run.task.is_restore() && !run.has_ended());
-    match (model.form().map(|form| &form.action), model.place.screen) {
-        _ if is_restoring || !model.cluster.is_live() => None,
-        (Some(AnyAction::Restore(restore)), _) => restore.awaited().cloned().map(Query::Preview),
-        (_, Screen::KeyHistory) => Some(Query::History { keys: keys.history.keys.clone(), view: keys.history.view }),
-        (_, Screen::Backup) => {
-            Some(Query::Live { section: keys.browser.section, folder: keys.browser.live_folder.clone() })
-        }
+    let is_applying = keys.application.is_some();
+    match model.place.screen {
+        _ if is_applying || !model.cluster.is_live() => None,
+        Screen::KeyHistory => Some(Query::History { keys: keys.history.keys.clone(), view: keys.history.view }),
+        Screen::Backup => Some(Query::Live { section: keys.browser.section, folder: keys.browser.live_folder.clone() }),
         _ => None,
     }
 }
@@ -98,8 +94,6 @@ pub(crate) fn replied(model: &mut Model, at: WallTime, query: &Query, reply: Rep
     match (reply, query) {
         (Reply::History(history), _) => keys.history.set(history),
         (Reply::Live(entries), _) => keys.browser.set_live(Some(entries)),
-        (Reply::Preview(preview), _) => previewed(model, Ok(preview)),
-        (Reply::Failed(why), Query::Preview(_)) => previewed(model, Err(why)),
         (Reply::Failed(why), Query::Live { .. }) => {
             keys.browser.set_live(None);
             reading.failure = Some(why);
@@ -111,14 +105,4 @@ pub(crate) fn replied(model: &mut Model, at: WallTime, query: &Query, reply: Rep
         }
     }
     true
-}
-
-fn previewed(model: &mut Model, result: Result<Box<Preview>, String>) {
-    let now = model.now;
-    if let Some(form) = model.form_mut()
-        && let AnyAction::Restore(restore) = &mut form.action
-    {
-        restore.set_preview(result);
-        form.unread_since = now;
-    }
 }

@@ -1,0 +1,305 @@
+//! Deletes, copies, moves, imports or restores keys, or undoes that. The dialog unlocks when its plan has arrived.
+
+use std::sync::Arc;
+
+use console_plan::object::has_plain_path;
+use shared_cluster::change_request::{ChangeRequest, key_argument, quoted};
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{OperationKind, Task};
+use shared_cluster::shell::Shell;
+use shared_i18n::t;
+use shared_values::key_value::name_error;
+
+use crate::actions::forecast::{Change, Forecast};
+use crate::actions::target::selected_key;
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, marks};
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::msg::Screen;
+use crate::subjects::keys::backup::contents::Section;
+use crate::subjects::keys::kind::KEYS;
+use crate::subjects::keys::plan::{Application, Intent, PlanRequest, Proposal};
+use crate::subjects::keys::restore::query::Origin;
+use crate::text_field::TextField;
+use crate::theme::Part;
+use crate::view::dialog::{DialogView, Line};
+use crate::widget::piece;
+
+const NAME: Field = Field::Text("name");
+/// The count of the keys stands in for a longer name in the typed confirmation.
+const TYPED_BYTES_MAX: usize = 40;
+
+pub(crate) const DELETE: Definition = Definition {
+    usage: |program, _| Some(format!("{program} kv delete KEY")),
+    marks: Marks::Of(|kind| kind == &KEYS),
+    ..Definition::new(|| t!("Delete"), delete)
+};
+pub(crate) const COPY: Definition = Definition::new(|| t!("Copy"), |model| copy(model, Task::CopyKeys));
+pub(crate) const MOVE: Definition = Definition::new(|| t!("Move"), |model| copy(model, Task::MoveKeys));
+pub(crate) const IMPORT: Definition = Definition {
+    usage: |program, file| Some(format!("{program} kv import {}", quoted(&format!("@{}", file.unwrap_or("FILE"))))),
+    marks: Marks::Ignored,
+    ..Definition::new(
+        || t!("Import"),
+        |_| Ok(ChangeKeys::new(Task::Import, "", Input::File(TextField::long(""))).into()),
+    )
+};
+pub(crate) const UNDO: Definition = Definition { marks: Marks::Ignored, ..Definition::new(|| t!("Undo"), undo) };
+pub(crate) const RESTORE: Definition = Definition::new(|| t!("Restore"), |model| restore(model, Task::RestoreKeys));
+pub(crate) const RESTORE_BEFORE: Definition =
+    Definition { open: |model| restore(model, Task::RestoreBefore), ..RESTORE };
+pub(crate) const RESTORE_FOLDER: Definition =
+    Definition { open: |model| restore(model, Task::RestoreFolder), ..RESTORE };
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ChangeKeys {
+    task: Task,
+    subject: String,
+    input: Input,
+    /// The plan for the current input, or why there is none.
+    proposal: Option<Result<Arc<Proposal>, String>>,
+}
+
+/// The part of the intent that the dialog asks for.
+#[derive(Clone, Debug, PartialEq)]
+enum Input {
+    Nothing(Intent),
+    /// The new name of the subject.
+    Target(TextField),
+    File(TextField),
+    /// An interrupted plan is undone, or finished.
+    Direction {
+        finishes: bool,
+    },
+}
+
+fn delete(model: &Model) -> Result<Opening, Refusal> {
+    let mut names: Vec<String> = marks::keys(model, &KEYS);
+    if names.is_empty() {
+        names.push(selected_key(model)?);
+    }
+    Ok(ChangeKeys::new(Task::DeleteKeys, names.join(", "), Input::Nothing(Intent::Delete(names))).into())
+}
+
+fn copy(model: &Model, task: Task) -> Result<Opening, Refusal> {
+    let from = selected_key(model)?;
+    Ok(ChangeKeys::new(task, &from, Input::Target(TextField::long(&from))).into())
+}
+
+fn undo(model: &Model) -> Result<Opening, Refusal> {
+    let record = model.cluster.private.keys.undo.as_ref().ok_or(Refusal::NothingToUndo)?;
+    let input = match &record.interrupted {
+        Some(Intent::Undo) => Input::Nothing(Intent::Finish),
+        Some(Intent::Restore(Origin::Backup { .. })) => Input::Direction { finishes: false },
+        // A restore from the history is one write, and so has no rest.
+        None | Some(Intent::Restore(_)) => Input::Nothing(Intent::Undo),
+        Some(_) => Input::Direction { finishes: false },
+    };
+    Ok(ChangeKeys::new(Task::Undo, &record.subject, input).into())
+}
+
+fn restore(model: &Model, task: Task) -> Result<Opening, Refusal> {
+    let keys = &model.cluster.private.keys;
+    let origin = match model.place.screen {
+        _ if model.cluster.agents.is_empty() => return Err(Refusal::NoCluster),
+        Screen::Backup if keys.browser.section != Section::Keys => return Err(Refusal::NotKeys),
+        Screen::Backup => keys.browser.origin(),
+        _ if task == Task::RestoreFolder => keys.history.folder_origin(),
+        _ => keys.history.origin(task == Task::RestoreBefore),
+    };
+    let origin = origin.ok_or(Refusal::NoKey)?;
+    // The plan of a restore from the history names its folder.
+    let subject = if let Origin::Backup { keys, .. } = &origin { format!("/{}", keys.name) } else { String::new() };
+    Ok(ChangeKeys::new(task, subject, Input::Nothing(Intent::Restore(origin))).into())
+}
+
+impl ChangeKeys {
+    fn new(task: Task, subject: impl Into<String>, input: Input) -> Self {
+        Self { task, subject: subject.into(), input, proposal: None }
+    }
+
+    /// Fails with the objection to the input.
+    fn intent(&self) -> Result<Intent, &'static str> {
+        match &self.input {
+            Input::Nothing(intent) => Ok(intent.clone()),
+            Input::Target(to) => self.copy_to(to.value()),
+            Input::File(file) if file.value().is_empty() => Err(t!("give the name of a file")),
+            Input::File(file) => Ok(Intent::Import(file.value().to_owned())),
+            Input::Direction { finishes } => Ok(if *finishes { Intent::Finish } else { Intent::Undo }),
+        }
+    }
+
+    fn copy_to(&self, typed: &str) -> Result<Intent, &'static str> {
+        let from = self.subject.clone();
+        let is_folder = from.ends_with('/');
+        let name = if is_folder { typed.strip_suffix('/').unwrap_or(typed) } else { typed };
+        let to = if is_folder { format!("{name}/") } else { name.to_owned() };
+        let is_inside = to == from || is_folder && to.starts_with(&from);
+        if is_inside {
+            return Err(t!("give a name outside of the original"));
+        }
+        name_error(name).map_or(Ok(Intent::Copy { from, to, removes: self.task == Task::MoveKeys }), Err)
+    }
+
+    fn proposal(&self) -> Option<&Arc<Proposal>> {
+        self.proposal.as_ref()?.as_ref().ok()
+    }
+
+    fn input_line(&self, view: &DialogView<'_>) -> Option<Line> {
+        let choice = |is_chosen: bool, text: &str| {
+            let part = if is_chosen && view.has_focus(Field::Choice) { Part::Selected } else { Part::Text };
+            piece(format!("({}) {text}", view.radio(is_chosen)), view.theme().part(part))
+        };
+        match &self.input {
+            Input::Nothing(_) => None,
+            Input::Target(to) => Some(view.field(t!("To"), to, NAME)),
+            Input::File(file) => Some(view.field(t!("File"), file, NAME)),
+            Input::Direction { finishes } => Some(vec![
+                choice(!finishes, t!("undo the applied part")),
+                view.text("   "),
+                choice(*finishes, t!("finish the rest")),
+                view.faint(t!("   space chooses")),
+            ]),
+        }
+    }
+
+    fn effect(&self, view: &DialogView<'_>) -> Vec<(Mark, String)> {
+        match (&self.proposal, view.blocked_reason()) {
+            (Some(Ok(proposal)), _) => {
+                let mut sentences = proposal.sentences();
+                sentences.extend(self.other_datacenter(view.model()));
+                sentences
+            }
+            (Some(Err(why)), _) => vec![(Mark::Failed, why.clone())],
+            (None, Some(objection)) => vec![(Mark::Quiet, objection.to_owned())],
+            (None, None) => vec![(Mark::Unknown, t!("reading what this affects ...").to_owned())],
+        }
+    }
+
+    fn other_datacenter(&self, model: &Model) -> Option<(Mark, String)> {
+        let Input::Nothing(Intent::Restore(Origin::Backup { backup, .. })) = &self.input else { return None };
+        let there = &backup.datacenter;
+        let here = model.cluster.datacenter.as_ref().filter(|here| !there.is_empty() && *here != there)?;
+        Some((Mark::Warning, t!("The backup is of {there}, and this cluster is {here}.", there, here)))
+    }
+
+    fn delete_command(&self, names: &[String], shell: Shell<'_>) -> Option<String> {
+        // The command would take another key for such a name, and the whole store for `/`.
+        if !names.iter().all(|name| has_plain_path(name)) {
+            return None;
+        }
+        let steps = self.proposal().map_or(&[][..], |proposal| &proposal.journal.plan().steps);
+        if let ([name], [step]) = (names, steps)
+            && *name == step.name.text
+        {
+            return ChangeRequest::DeleteKey { key: name.clone(), index: step.expected_index() }.shell(shell);
+        }
+        let command = |name: &String| {
+            let recurse = if name.ends_with('/') { "-recurse " } else { "" };
+            shell.command("kv delete", &format!("{recurse}{}", key_argument(name)))
+        };
+        Some(names.iter().map(command).collect::<Option<Vec<_>>>()?.join(" && "))
+    }
+}
+
+impl DialogAction for ChangeKeys {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Task(self.task)
+    }
+
+    fn subject(&self) -> &str {
+        if let Input::File(file) = &self.input { file.value() } else { &self.subject }
+    }
+
+    fn button(&self) -> &'static str {
+        match self.input {
+            Input::Direction { finishes: true } => t!("Finish"),
+            _ => (crate::actions::definition(self.kind()).name)(),
+        }
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        match self.input {
+            Input::Nothing(_) => Vec::new(),
+            Input::Target(_) | Input::File(_) => vec![NAME],
+            Input::Direction { .. } => vec![Field::Choice],
+        }
+    }
+
+    fn first_focus(&self) -> Field {
+        self.fields().first().copied().unwrap_or(Field::Cancel)
+    }
+
+    fn text_field(&mut self, _field: Field) -> Option<&mut TextField> {
+        if let Input::Target(text) | Input::File(text) = &mut self.input { Some(text) } else { None }
+    }
+
+    fn next_choice(&mut self, _model: &Model) {
+        if let Input::Direction { finishes } = &mut self.input {
+            *finishes = !*finishes;
+        }
+    }
+
+    fn has_target(&self) -> bool {
+        self.proposal().is_some_and(|proposal| proposal.counts.total() > 0)
+    }
+
+    fn refresh(&mut self, model: &Model) -> bool {
+        let proposal = match self.change(model).and_then(|change| model.forecast_of(&change)) {
+            Some(Forecast::Keys(proposal)) => Some(proposal.clone()),
+            _ => None,
+        };
+        let is_new = proposal.is_some() && proposal != self.proposal;
+        self.proposal = proposal;
+        if let Some(restore) = self.proposal().and_then(|proposal| proposal.restore.as_ref()) {
+            self.subject = format!("/{}", restore.keys.name);
+        }
+        is_new
+    }
+
+    fn blocked_reason(&self, _model: &Model) -> Option<String> {
+        self.intent().err().map(str::to_owned)
+    }
+
+    fn change(&self, model: &Model) -> Option<Change> {
+        Some(Change::Keys(PlanRequest::new(self.intent().ok()?, model.cluster.private.keys.undo.as_ref())))
+    }
+
+    fn stakes(&self, _model: &Model) -> Stakes {
+        let count = self.proposal().map_or(0, |proposal| proposal.counts.lost());
+        let name = self.subject().trim_matches('/');
+        let is_easy = (1..=TYPED_BYTES_MAX).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic());
+        let stakes = if is_easy { Stakes::named(name) } else { Stakes::named(count.to_string()) };
+        stakes.or_count(count)
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let input = Vec::from_iter(self.input_line(view));
+        let effect = self.effect(view).iter().flat_map(|(mark, text)| view.marked(*mark, text)).collect();
+        let rows = self.proposal().map(|proposal| proposal.lines(view)).unwrap_or_default();
+        let sections: Vec<Vec<Line>> = [input, effect, rows].into_iter().filter(|lines| !lines.is_empty()).collect();
+        sections.join(&Line::new())
+    }
+
+    fn command(&self, model: &Model) -> Option<String> {
+        let shell = model.cluster.shell();
+        match self.intent().ok()? {
+            Intent::Delete(names) => self.delete_command(&names, shell),
+            Intent::Import(file) => shell.command("kv import", &quoted(&format!("@{file}"))),
+            Intent::Restore(_) => {
+                let restore = self.proposal()?.restore.as_ref()?;
+                let flags = format!("-index={} -preview-index={}", restore.to_index, restore.preview_index);
+                Shell { program: "agent", ..shell }.command("kv restore", &(flags + &restore.keys.arguments()))
+            }
+            Intent::Copy { .. } | Intent::Undo | Intent::Finish => None,
+        }
+    }
+
+    fn plan(&self, model: &Model) -> Option<Plan> {
+        let intent = match self.intent().ok()? {
+            Intent::Finish => model.cluster.private.keys.undo.as_ref()?.interrupted.clone()?,
+            intent => intent,
+        };
+        Some(Plan::Apply(Application::new(self.subject().to_owned(), intent, self.proposal()?.clone())))
+    }
+}

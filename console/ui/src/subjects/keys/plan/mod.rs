@@ -1,0 +1,194 @@
+//! Changes of keys as [plans](console_plan): the operator's intent, the proposal that the client makes of it, and the
+//! record that an undo needs.
+//!
+//! None of these types can be serialized, so no recording has them: values may be secrets.
+
+pub(crate) mod update;
+mod view;
+
+use std::sync::Arc;
+
+use console_plan::journal::Journal;
+use console_plan::object::{Content, Name, Stored};
+use console_plan::{Action, Plan, Step};
+use shared_cluster::mark::Mark;
+
+use super::restore::query::{Origin, Selection};
+use super::state::Draft;
+use crate::job::Outcome;
+use crate::msg::Effect;
+
+/// Keys that are listed for each action. The others are counted. Those that lose a value need more attention.
+const LOST_ROWS_MAX: usize = 200;
+const CREATED_ROWS_MAX: usize = 10;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Intent {
+    /// Keys, and folders with a `/` at their end.
+    Delete(Vec<String>),
+    /// With `removes`, it is a move.
+    Copy {
+        from: String,
+        to: String,
+        removes: bool,
+    },
+    /// The path of a file of `kv export`.
+    Import(String),
+    Restore(Origin),
+    Undo,
+    Finish,
+}
+
+impl Intent {
+    /// Whether this is another attempt at `earlier`.
+    fn repeats(&self, earlier: &Self) -> bool {
+        match (self, earlier) {
+            // The keys that are gone cannot be marked again.
+            (Self::Delete(names), Self::Delete(earlier)) => names.iter().any(|name| earlier.contains(name)),
+            _ => self == earlier,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlanRequest {
+    pub intent: Intent,
+    /// The change to undo, or the interrupted one to continue.
+    pub earlier: Option<Arc<Record>>,
+}
+
+impl PlanRequest {
+    pub(super) fn new(intent: Intent, last: Option<&Arc<Record>>) -> Self {
+        let concerns = |record: &&Arc<Record>| {
+            let is_repeated = record.interrupted.as_ref().is_some_and(|earlier| intent.repeats(earlier));
+            is_repeated || matches!(intent, Intent::Undo | Intent::Finish)
+        };
+        Self { earlier: last.filter(concerns).cloned(), intent }
+    }
+}
+
+/// A plan that waits for its confirmation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Proposal {
+    /// Nothing of its plan is applied yet.
+    pub journal: Journal,
+    pub counts: Counts,
+    /// The first steps of each action.
+    rows: Vec<Step>,
+    locked: Vec<String>,
+    is_grave: bool,
+    pub notes: Vec<(Mark, String)>,
+    pub restore: Option<HistoryRestore>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub created: usize,
+    pub changed: usize,
+    pub deleted: usize,
+}
+
+impl Counts {
+    pub fn total(self) -> usize {
+        self.created + self.lost()
+    }
+
+    /// The keys that lose their value.
+    pub(crate) fn lost(self) -> usize {
+        self.changed + self.deleted
+    }
+}
+
+/// The one write in which the servers apply a plan from their history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HistoryRestore {
+    pub keys: Selection,
+    pub to_index: u64,
+    pub preview_index: u64,
+}
+
+impl Proposal {
+    pub fn new(journal: Journal, notes: Vec<(Mark, String)>) -> Self {
+        let summary = journal.plan().summary();
+        let listed = |action, most| summary.rows.iter().filter(move |step| step.action() == action).take(most);
+        let lost = listed(Action::Delete, LOST_ROWS_MAX).chain(listed(Action::Change, LOST_ROWS_MAX));
+        Self {
+            counts: Counts { created: summary.created, changed: summary.changed, deleted: summary.deleted },
+            rows: lost.chain(listed(Action::Create, CREATED_ROWS_MAX)).copied().cloned().collect(),
+            locked: summary.locked.iter().map(|name| name.text.clone()).collect(),
+            is_grave: summary.is_grave(),
+            notes,
+            restore: None,
+            journal,
+        }
+    }
+
+    /// The servers cut the list of a very large restore.
+    pub fn has_all_steps(&self) -> bool {
+        self.counts.total() == self.journal.total()
+    }
+
+    pub(crate) fn is_grave(&self) -> bool {
+        self.is_grave || !self.has_all_steps()
+    }
+
+    fn rows(&self, action: Action) -> impl Iterator<Item = &Step> {
+        self.rows.iter().filter(move |step| step.action() == action)
+    }
+}
+
+/// The last change of keys that was made here.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Record {
+    pub subject: String,
+    pub journal: Journal,
+    /// The intent of a plan that has steps left.
+    pub interrupted: Option<Intent>,
+}
+
+impl Record {
+    /// The response to a single write has no index, so the undo first settles it like a transaction in doubt.
+    pub(super) fn of_write(draft: &Draft) -> Self {
+        let value = |text: &String| Content::Value { bytes: text.clone().into(), flags: draft.flags };
+        let before = (draft.index != 0).then(|| Stored::new(value(&draft.original), draft.index));
+        let step = Step { name: Name::key(&draft.key), before, after: Some(value(&draft.text)), group: 0 };
+        let mut journal = Journal::new(Arc::new(Plan { steps: vec![step] }));
+        journal.doubt(1);
+        Self { subject: draft.key.clone(), journal, interrupted: None }
+    }
+}
+
+/// The plan that the client applies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Application {
+    subject: String,
+    /// A plan that finishes another one has the intent of that.
+    intent: Intent,
+    proposal: Arc<Proposal>,
+    done: usize,
+    exit: Option<Exit>,
+}
+
+impl Application {
+    pub(super) fn new(subject: String, intent: Intent, proposal: Arc<Proposal>) -> Self {
+        Self { subject, intent, proposal, done: 0, exit: None }
+    }
+}
+
+/// The operator wants to quit or open another cluster, either of which would cut the plan off.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Exit {
+    Asked(Box<Effect>),
+    /// It happens when the plan has stopped.
+    Confirmed(Box<Effect>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PlanEvent {
+    /// This many steps are applied.
+    Progress(usize),
+    Ended {
+        journal: Box<Journal>,
+        outcome: Outcome,
+    },
+}
