@@ -8,7 +8,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 
 use super::chaos::seeds;
-use super::datacenter::{CLIENTS, CONSUL, DEV, Datacenter, Server, Stop};
+use super::datacenter::{CLIENTS, CONSUL, DEV, Datacenter, PROVISIONAL, Server, Stop};
 use super::network::NodeId;
 
 const RUNS: u64 = 50;
@@ -350,4 +350,19 @@ fn a_renamed_server_counts_once_for_the_majority() {
     datacenter.stop(renamed[0].host, Stop::Kill);
     datacenter.run(seconds(30));
     assert_eq!(datacenter.violation, None);
+}
+
+#[test]
+fn clients_wait_beside_a_provisional_cluster_unless_it_replaces_their_only_server() {
+    for count in [1, 3] {
+        let (mut datacenter, old) = Datacenter::with_cluster(1, "own", count);
+        old.iter().for_each(|server| datacenter.stop(server.host, Stop::Kill));
+        datacenter.run(seconds(30));
+        let wiped = [Server { cluster: PROVISIONAL.to_owned(), ..old[0].clone() }];
+        datacenter.permitted.insert(PROVISIONAL.to_owned());
+        datacenter.start_servers(&wiped);
+        datacenter.retry_joins.extend(CLIENTS.map(|client| (client, wiped[0].host)));
+        let has_moved = datacenter.run_until(seconds(90), |it| it.all_clients_use(PROVISIONAL));
+        assert_eq!(has_moved, count == 1, "{count} servers");
+    }
 }
