@@ -158,6 +158,16 @@ def scripts(cluster: Cluster) -> str:
         return terminal.picture("payments-api loses its last healthy instance", r"\n\$ *\n")
 
 
+def apply(cluster: Cluster) -> str:
+    with cluster.shell(30) as terminal:
+        terminal.enter("console export cluster --kind policies --folder shop/")
+        terminal.shows("exported keys")
+        terminal.enter("sed -i '/shop/s/read/write/' cluster/policies/payments.hcl")
+        terminal.enter("printf on > cluster/keys/shop/features/coupons; rm cluster/keys/shop/motd")
+        terminal.enter("console apply cluster --prune")
+        return terminal.picture("~ policy payments", "affected tokens", "2 to change, 1 to delete", "Apply to")
+
+
 def remove_server(cluster: Cluster) -> str:
     with connected(cluster, 27) as terminal:
         terminal.press("2")
@@ -223,6 +233,6 @@ SCENES: dict[str, Callable[[Cluster], str]] = {
     scene.__name__.replace("_", "-"): scene
     for scene in (
         *(overview, attach, failing_check, drain, log, edit_key, key_history, backup, changes, who_may, tokens),
-        *(scripts, remove_server, restart, doctor, election, replay, recovery, console),
+        *(apply, scripts, remove_server, restart, doctor, election, replay, recovery, console),
     )
 }

@@ -67,8 +67,15 @@ pub struct Options {
     /// Only rehearse the migration.
     pub check: bool,
     pub migration: console_migration::Options,
-    /// The plan of a migration needs no confirmation.
+    /// A plan needs no confirmation.
     pub yes: bool,
+    /// The kinds of objects and the folders of keys to export, plan or apply.
+    pub kinds: Vec<String>,
+    pub folders: Vec<String>,
+    /// A plan also deletes the objects that have no file.
+    pub prune: bool,
+    /// The ID of the only plan that may be applied.
+    pub plan: Option<String>,
     /// How far a report reaches back.
     pub since: Option<Duration>,
     /// The given flags that only some verbs obey, each with these verbs.
@@ -127,6 +134,8 @@ macro_rules! sets {
 
 /// The verb, and the screen with its `:migrate`.
 const MIGRATING: &[&str] = &["migrate", ""];
+
+const WITH_FILES: &[&str] = &["export", "plan", "apply"];
 
 /// All flags, in the order of the help. Help, completions and the parser use this table.
 pub const FLAGS: &[Flag] = &[
@@ -357,7 +366,7 @@ pub const FLAGS: &[Flag] = &[
         options.set_command(Command::UndoStop, value)
     })
     .only(MIGRATING),
-    switch("yes", "migrate: carry out the plan without asking", sets!(yes)).only(&["migrate"]),
+    switch("yes", "carry out the plan of migrate or apply without asking", sets!(yes)).only(&["migrate", "apply"]),
     switch("undo", "migrate: undo an unfinished run instead of resuming it", sets!(migration.undoes)).only(MIGRATING),
     flag(
         "journal",
@@ -385,6 +394,26 @@ pub const FLAGS: &[Flag] = &[
         Ok(())
     })
     .only(&["report"]),
+    flag("kind", "KIND", "only keys, policies, roles, binding-rules or queries; repeat it for more", |options, value| {
+        options.kinds.extend(value.split(',').map(str::to_owned));
+        Ok(())
+    })
+    .only(WITH_FILES),
+    flag("folder", "FOLDER", "only the keys in this folder, and any --kind; repeat it for more", |options, value| {
+        if value.is_empty() {
+            bail!("needs a folder of keys, or / for all");
+        }
+        options.folders.push(value.to_owned());
+        Ok(())
+    })
+    .only(WITH_FILES),
+    switch("prune", "also delete what has no file, in the kinds and folders that DIR claims", sets!(prune))
+        .only(&["plan", "apply"]),
+    flag("plan", "ID", "apply: stop unless the plan is still the one that console plan printed", |options, value| {
+        options.plan = Some(value.to_owned());
+        Ok(())
+    })
+    .only(&["apply"]),
     switch("version", "print the version", sets!(version)),
     switch("help", "print this help", sets!(help)),
 ];
@@ -469,7 +498,10 @@ impl Options {
     pub fn check_verb(&self, verb: &str) -> Result<()> {
         match self.restricted.iter().find(|(_, verbs)| !verbs.contains(&verb)) {
             Some((flag, [""])) => bail!("--{flag} is for console without a verb; see console --help"),
-            Some((flag, verbs)) => bail!("--{flag} is for console {}; see console --help", verbs[0]),
+            Some((flag, verbs)) => {
+                let verbs: Vec<&str> = verbs.iter().copied().filter(|verb| !verb.is_empty()).collect();
+                bail!("--{flag} is for console {}; see console --help", verbs.join(", "))
+            }
             None => Ok(()),
         }
     }

@@ -19,8 +19,8 @@ use shared_cluster::inquiry::Question;
 
 use crate::output::{print, remark};
 use crate::{
-    backup, completion, datacenters, discover, doctor, help, impact, inquiry, migrate, rehearsal, replay, report,
-    restart, status, tables, top, wait, why,
+    backup, completion, datacenters, discover, doctor, files, help, impact, inquiry, migrate, rehearsal, replay,
+    report, restart, status, tables, top, wait, why,
 };
 
 #[derive(Clone, Copy)]
@@ -136,7 +136,7 @@ const BEFORE_LISTS: &[Verb] = &[
         help: "replace the servers of Consul by those of Quorate, or go back\n\
                Exit code: 0 when done, 2 if undone or no go, 3 if unfinished, 4 if different, 1 if it could not begin.\n\
                It needs a management token. console --help has the flags for address, token and TLS.",
-        flags: &["send-token", "ssh-servers", "json"],
+        flags: &["send-token", "ssh-servers", "json", "yes"],
         run: Run::Function(|options| {
             if options.check {
                 return Ok(print_report(rehearsal::report(&target(options)?, options)?));
@@ -152,6 +152,33 @@ const BEFORE_LISTS: &[Verb] = &[
                Exit code: 0, 2 if only the command of --exec has failed, 1 on an error.",
         flags: SCRIPT,
         run: Run::Function(|options| backup::run(&target(options)?.agents, options)),
+    },
+    Verb {
+        name: "export",
+        arguments: "DIR",
+        help: "write keys, policies, roles, binding rules and queries as files\n\
+               A later export refreshes what DIR claims, and removes the files of deleted objects.\n\
+               Tokens and auth methods are not exported.",
+        flags: &["addr", "json", "kind", "folder"],
+        run: Run::Function(|options| files::export(&target(options)?, options)),
+    },
+    Verb {
+        name: "plan",
+        arguments: "DIR",
+        help: "print what apply would change; only reads\n\
+               DIR is a directory of console export, or the file of kv export.\n\
+               Exit code: 0 if nothing would change, 2 if something would, 1 on an error.",
+        flags: &["addr", "json", "kind", "folder", "prune"],
+        run: Run::Function(|options| files::plan(&target(options)?, options)),
+    },
+    Verb {
+        name: "apply",
+        arguments: "DIR",
+        help: "show the plan, ask, and write the files to the cluster\n\
+               DIR is a directory of console export, or the file of kv export.\n\
+               Exit code: 0 when done, 2 if declined or outdated before the first write, 1 on an error.",
+        flags: &["addr", "json", "yes", "kind", "folder", "prune"],
+        run: Run::Function(|options| files::apply(&target_to_change(options, "apply")?, options)),
     },
     Verb {
         name: "datacenters",

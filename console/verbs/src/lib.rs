@@ -6,6 +6,7 @@ pub mod completion;
 pub mod datacenters;
 pub mod discover;
 pub mod doctor;
+mod files;
 mod help;
 pub mod impact;
 mod inquiry;

@@ -90,7 +90,8 @@ pub enum Access {
 }
 
 impl Resource {
-    const ALL: [Self; 7] = [Self::Agent, Self::Event, Self::Key, Self::Node, Self::Query, Self::Service, Self::Session];
+    pub const ALL: [Self; 7] =
+        [Self::Agent, Self::Event, Self::Key, Self::Node, Self::Query, Self::Service, Self::Session];
 
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|resource| resource.name() == name)
@@ -111,7 +112,7 @@ impl Resource {
 }
 
 impl Scope {
-    const ALL: [Self; 3] = [Self::Acl, Self::Keyring, Self::Operator];
+    pub const ALL: [Self; 3] = [Self::Acl, Self::Keyring, Self::Operator];
 
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|scope| scope.name() == name)

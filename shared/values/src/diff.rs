@@ -15,6 +15,8 @@ const SEARCH_TIME_MAX: Duration = Duration::from_millis(50);
 pub struct Hunk<'a> {
     /// The unchanged lines since the previous hunk; 0 for the first.
     skipped: usize,
+    /// The unchanged line before it.
+    pub context: Option<&'a str>,
     pub removed: Vec<&'a str>,
     pub added: Vec<&'a str>,
 }
@@ -37,9 +39,10 @@ pub fn hunks<'a>(before: &'a str, after: &'a str) -> Vec<Hunk<'a>> {
     let mut skipped = 0;
     for (tag, old, new) in config.diff_slices(&before, &after).ops().iter().map(|op| op.as_tag_tuple()) {
         if tag != DiffTag::Equal {
+            let context = old.start.checked_sub(1).and_then(|at| before.get(at)).copied();
             let removed = before.get(old).unwrap_or_default().to_vec();
             let added = after.get(new).unwrap_or_default().to_vec();
-            hunks.push(Hunk { skipped: std::mem::take(&mut skipped), removed, added });
+            hunks.push(Hunk { skipped: std::mem::take(&mut skipped), context, removed, added });
         } else if !hunks.is_empty() {
             skipped += old.len();
         }

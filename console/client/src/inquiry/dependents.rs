@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, TryFutureExt};
 use shared_client::{Client, Error, Request};
 use shared_cluster::dependents::{ANONYMOUS, AclObject, AclRecords, Dependents};
 
@@ -15,18 +15,33 @@ pub(crate) const OWN_TOKEN: &str = "/v1/acl/token/self";
 /// A dialog waits for the result.
 const TIME_LIMIT: Duration = Duration::from_secs(15);
 
-/// A failed read becomes dependents that are unknown.
+/// The dependents of all objects together. A failed read becomes dependents that are unknown.
 pub fn read<'a>(client: &'a Client, changed: &'a [AclObject]) -> BoxFuture<'a, Dependents> {
-    let unknown = |error: InquiryError| Dependents { unreadable: Some(error.to_string()), ..Dependents::default() };
-    within(TIME_LIMIT, try_read(client, changed)).unwrap_or_else(unknown).boxed()
+    async move { read_groups(client, &[changed]).await.pop().unwrap_or_default() }.boxed()
 }
 
-async fn try_read(client: &Client, changed: &[AclObject]) -> Result<Dependents, InquiryError> {
+/// The dependents of each object, from one read of the lists.
+pub fn read_each<'a>(client: &'a Client, changed: &'a [AclObject]) -> BoxFuture<'a, Vec<Dependents>> {
+    let groups: Vec<&[AclObject]> = changed.chunks(1).collect();
+    async move { if groups.is_empty() { Vec::new() } else { read_groups(client, &groups).await } }.boxed()
+}
+
+async fn read_groups(client: &Client, groups: &[&[AclObject]]) -> Vec<Dependents> {
+    within(TIME_LIMIT, try_read(client, groups)).await.unwrap_or_else(|error| {
+        vec![Dependents { unreadable: Some(error.to_string()), ..Dependents::default() }; groups.len()]
+    })
+}
+
+async fn try_read(client: &Client, groups: &[&[AclObject]]) -> Result<Vec<Dependents>, InquiryError> {
     let records = records(client).await?;
     let own_accessor = own_accessor(client.get(OWN_TOKEN)).await?;
-    let can_be_linked = changed.iter().any(|it| !matches!(it, AclObject::Token(_)));
+    let can_be_linked = groups.iter().copied().flatten().any(|it| !matches!(it, AclObject::Token(_)));
     let has_unseen_local_tokens = can_be_linked && datacenters(client).await?.len() > 1;
-    Ok(Dependents { has_unseen_local_tokens, ..Dependents::of(changed, &records, &own_accessor) })
+    let of = |changed: &&[AclObject]| Dependents {
+        has_unseen_local_tokens,
+        ..Dependents::of(changed, &records, &own_accessor)
+    };
+    Ok(groups.iter().map(of).collect())
 }
 
 /// Sends a request for [`OWN_TOKEN`]. Consul: one without a token is refused.

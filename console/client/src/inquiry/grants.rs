@@ -120,7 +120,7 @@ pub(super) async fn reads_all(
     datacenter: Option<&str>,
 ) -> Result<bool, InquiryError> {
     let resolver = Resolver::for_token(client, token, datacenter).await?;
-    let authorizer = Authorizer::new(valid_rules(&resolver.grants(token))?, resolver.default);
+    let authorizer = resolver.authorizer(token)?;
     Ok(resources.iter().all(|resource| authorizer.reads_all(*resource)))
 }
 
@@ -133,6 +133,11 @@ pub(super) struct Resolver {
 }
 
 impl Resolver {
+    pub(super) fn new(datacenter: String, default: DefaultPolicy, roles: Vec<Role>) -> Self {
+        let roles = roles.into_iter().map(|role| (role.id.clone(), role)).collect();
+        Self { datacenter, default, roles, policies: BTreeMap::new() }
+    }
+
     pub(super) async fn for_token(client: &Client, token: &Token, datacenter: Option<&str>) -> Result<Self, Error> {
         let roles = if token.roles.is_empty() { Vec::new() } else { client.get("/v1/acl/roles").json().await? };
         let datacenter = match datacenter {
@@ -149,24 +154,27 @@ impl Resolver {
         roles: Vec<Role>,
         datacenter: String,
     ) -> Result<Self, Error> {
-        let mut resolver = Self {
-            datacenter,
-            default: default_policy(client).await?,
-            roles: roles.into_iter().map(|role| (role.id.clone(), role)).collect(),
-            policies: BTreeMap::new(),
-        };
+        let resolver = Self::new(datacenter, default_policy(client).await?, roles);
         let mut paths = BTreeSet::new();
         for token in tokens {
             let links = resolver.roles_of(token).flat_map(|role| &role.policies).chain(&token.policies);
             paths.extend(links.map(|link| format!("/v1/acl/policy/{}", link.id)));
         }
         let reads = paths.iter().map(|path| client.get(path).json::<Policy>()).collect();
-        for policy in read_all(reads).await? {
+        Ok(resolver.with_policies(&read_all(reads).await?))
+    }
+
+    pub(super) fn with_policies(mut self, policies: &[Policy]) -> Self {
+        for policy in policies {
             let name = t!("the policy {name}", name = policy.name);
-            let grant = Grant::new(name, Rules::parse_stored(&policy.rules).ok(), resolver.is_in(&policy.datacenters));
-            resolver.policies.insert(policy.id, grant);
+            let grant = Grant::new(name, Rules::parse_stored(&policy.rules).ok(), self.is_in(&policy.datacenters));
+            self.policies.insert(policy.id.clone(), grant);
         }
-        Ok(resolver)
+        self
+    }
+
+    pub(super) fn authorizer(&self, token: &Token) -> Result<Authorizer, InquiryError> {
+        Ok(Authorizer::new(valid_rules(&self.grants(token))?, self.default))
     }
 
     pub(super) fn grants(&self, token: &Token) -> Vec<Grant> {
@@ -210,7 +218,7 @@ impl Resolver {
 }
 
 /// The default policy of the servers. Consul before 1.12 reports only that of the agent.
-async fn default_policy(client: &Client) -> Result<DefaultPolicy, Error> {
+pub(super) async fn default_policy(client: &Client) -> Result<DefaultPolicy, Error> {
     let expanded: Value = client.get(&format!("/v1/acl/token/{ANONYMOUS}")).query("expanded", true).json().await?;
     let denies = match expanded["AgentACLDefaultPolicy"].as_str().filter(|policy| !policy.is_empty()) {
         Some(policy) => policy == "deny",

@@ -13,6 +13,7 @@ mod permission;
 mod reader;
 mod search;
 pub mod service_impact;
+pub mod token_access;
 mod who_may;
 
 use std::time::Duration;

@@ -1,0 +1,224 @@
+//! The normal form of policies, roles, binding rules and prepared queries, in which equal objects are equal values.
+//!
+//! A document has the fields of the API in a fixed order, without empty ones and those that servers assign. It refers
+//! to policies by name, since their IDs differ between clusters.
+
+use console_plan::object::Kind;
+use serde_json::{Map, Value, json};
+
+use self::Shape::{Assigned, Bool, Link, List, Number, Record, Rules, Set, Text, TextMap};
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidField {
+    #[error("unknown field {path}; the fields there are {}", .known.join(", "))]
+    Unknown { path: String, known: Vec<&'static str> },
+    #[error("{0} is given twice, in different cases")]
+    Repeated(String),
+    #[error("{} must be {expected}", if .path.is_empty() { "the content" } else { .path })]
+    Type { path: String, expected: &'static str },
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// A response may have fields of later versions.
+    Api,
+    /// An unknown field of a file is a typing mistake, which could drop a grant.
+    File,
+}
+
+#[derive(Clone, Copy)]
+enum Shape {
+    /// Dropped, so that a file may be a pasted response.
+    Assigned,
+    Text,
+    /// A text whose line ends do not count.
+    Rules,
+    Bool,
+    Number,
+    TextMap,
+    /// A name, or an object with one.
+    Link,
+    List(&'static Shape),
+    /// A list whose order does not count.
+    Set(&'static Shape),
+    Record(&'static [(&'static str, Shape)]),
+}
+
+const ASSIGNED: [&str; 5] = ["ID", "Hash", "CreateIndex", "ModifyIndex", "RaftIndex"];
+const DATACENTERS: (&str, Shape) = ("Datacenters", Set(&Text));
+const VARIABLES: Shape = Record(&[("Name", Text)]);
+
+const POLICY: Shape = Record(&[("Name", Text), ("Description", Text), DATACENTERS, ("Rules", Rules)]);
+
+const ROLE: Shape = Record(&[
+    ("Name", Text),
+    ("Description", Text),
+    ("Policies", Set(&Link)),
+    ("ServiceIdentities", Set(&Record(&[("ServiceName", Text), DATACENTERS]))),
+    ("NodeIdentities", Set(&Record(&[("NodeName", Text), ("Datacenter", Text)]))),
+    ("TemplatedPolicies", Set(&TEMPLATED_POLICY)),
+]);
+
+const TEMPLATED_POLICY: Shape =
+    Record(&[("TemplateID", Assigned), ("TemplateName", Text), ("TemplateVariables", VARIABLES), DATACENTERS]);
+
+const BINDING_RULE: Shape = Record(&[
+    ("AuthMethod", Text),
+    ("BindType", Text),
+    ("BindName", Text),
+    ("BindVars", VARIABLES),
+    ("Selector", Text),
+    ("Description", Text),
+]);
+
+const QUERY: Shape = Record(&[
+    ("Name", Text),
+    ("Template", Record(&[("Type", Text), ("Regexp", Text), ("RemoveEmptyTags", Bool)])),
+    ("Service", SERVICE),
+    ("DNS", Record(&[("TTL", Text)])),
+]);
+
+const SERVICE: Shape = Record(&[
+    ("Service", Text),
+    ("Failover", Record(&[("NearestN", Number), ("Datacenters", List(&Text)), ("Targets", List(&TARGET))])),
+    ("OnlyPassing", Bool),
+    ("IgnoreCheckIDs", List(&Text)),
+    ("Near", Text),
+    ("Tags", List(&Text)),
+    ("NodeMeta", TextMap),
+    ("ServiceMeta", TextMap),
+    ("Connect", Bool),
+    ("Peer", Text),
+    ("SamenessGroup", Text),
+]);
+
+const TARGET: Shape = Record(&[("Datacenter", Text), ("Peer", Text)]);
+
+/// The normal form of an object of any kind but keys.
+pub(crate) fn normalize(kind: Kind, value: &Value, source: Source) -> Result<Value, InvalidField> {
+    let shape = match kind {
+        Kind::Key => Record(&[]),
+        Kind::Policy => POLICY,
+        Kind::Role => ROLE,
+        Kind::BindingRule => BINDING_RULE,
+        Kind::PreparedQuery => QUERY,
+    };
+    shape.normalize(value, "", source)
+}
+
+/// The body of the request that writes a document.
+pub(crate) fn to_body(document: &Value) -> Map<String, Value> {
+    let mut body = document.as_object().cloned().unwrap_or_default();
+    if let Some(links) = body.get_mut("Policies") {
+        *links = policy_names(document).map(|name| json!({ "Name": name })).collect();
+    }
+    body
+}
+
+/// The text of a field, which is empty if the document lacks it.
+pub(crate) fn text<'a>(document: &'a Value, field: &str) -> &'a str {
+    document[field].as_str().unwrap_or_default()
+}
+
+pub(crate) fn policy_names(role: &Value) -> impl Iterator<Item = &str> {
+    role["Policies"].as_array().into_iter().flatten().filter_map(Value::as_str)
+}
+
+/// A binding rule has no name, so its auth method and its grant stand for one. `is_used` tells the names of others.
+pub(crate) fn rule_name(rule: &Value, is_used: impl Fn(&str) -> bool) -> String {
+    let first = format!("{} ({}:{})", text(rule, "AuthMethod"), text(rule, "BindType"), text(rule, "BindName"));
+    let mut name = first.clone();
+    let mut number = 1;
+    while is_used(&name) {
+        number += 1;
+        name = format!("{first} #{number}");
+    }
+    name
+}
+
+impl Shape {
+    fn normalize(self, value: &Value, path: &str, source: Source) -> Result<Value, InvalidField> {
+        match (self, value) {
+            (Assigned, _) => Ok(Value::Null),
+            (Text | Link, Value::String(_)) | (Bool, Value::Bool(_)) => Ok(value.clone()),
+            (Number, Value::Number(number)) if number.is_i64() => Ok(value.clone()),
+            (Rules, Value::String(rules)) => Ok(with_unix_line_ends(rules).into()),
+            (Link, Value::Object(_)) if value["Name"].is_string() => Ok(value["Name"].clone()),
+            (TextMap, Value::Object(map)) if map.values().all(Value::is_string) => {
+                let mut sorted = map.clone();
+                sorted.sort_keys();
+                Ok(sorted.into())
+            }
+            (List(shape) | Set(shape), Value::Array(items)) => {
+                let normal = |(at, item)| shape.normalize(item, &format!("{path}[{at}]"), source);
+                let mut items = items.iter().enumerate().map(normal).collect::<Result<Vec<_>, _>>()?;
+                if matches!(self, Set(_)) {
+                    items.sort_by_cached_key(|item| item.to_string().to_lowercase());
+                    items.dedup();
+                }
+                Ok(items.into())
+            }
+            (Record(fields), Value::Object(given)) => normalize_record(fields, given, path, source),
+            _ => Err(InvalidField::Type { path: path.to_owned(), expected: self.description() }),
+        }
+    }
+
+    fn description(self) -> &'static str {
+        match self {
+            Assigned | Text | Rules => "a text in quotes",
+            Link => "the name of a policy",
+            Bool => "true or false",
+            Number => "a whole number",
+            TextMap => "an object of texts",
+            List(_) | Set(_) => "a list",
+            Record(_) => "an object",
+        }
+    }
+}
+
+/// Consul: the case of a field's name does not count.
+fn normalize_record(
+    fields: &[(&'static str, Shape)],
+    given: &Map<String, Value>,
+    path: &str,
+    source: Source,
+) -> Result<Value, InvalidField> {
+    let path_of = |name: &str| if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
+    let known = || fields.iter().map(|(name, _)| *name);
+    let is_known = |name: &str| known().chain(ASSIGNED).any(|known| known.eq_ignore_ascii_case(name));
+    let given = || given.iter().filter(|(_, value)| !is_empty(value));
+    if source == Source::File
+        && let Some((name, _)) = given().find(|(name, _)| !is_known(name))
+    {
+        return Err(InvalidField::Unknown { path: path_of(name), known: known().collect() });
+    }
+    let mut normal = Map::new();
+    for (name, shape) in fields {
+        let mut values = given().filter(|(spelling, _)| spelling.eq_ignore_ascii_case(name));
+        let Some((_, value)) = values.next() else { continue };
+        if values.next().is_some() {
+            return Err(InvalidField::Repeated(path_of(name)));
+        }
+        let value = shape.normalize(value, &path_of(name), source)?;
+        if !is_empty(&value) {
+            normal.insert((*name).to_owned(), value);
+        }
+    }
+    Ok(normal.into())
+}
+
+/// Go's zero values, which mean the same as a missing field.
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(is_set) => !is_set,
+        Value::Number(number) => number.as_i64() == Some(0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+    }
+}
+
+fn with_unix_line_ends(text: &str) -> String {
+    text.trim_start_matches('\u{feff}').lines().flat_map(|line| [line.trim_end_matches('\r'), "\n"]).collect()
+}

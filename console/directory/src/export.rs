@@ -1,0 +1,152 @@
+//! Writes the objects of a cluster into a directory, and removes the files of those that are gone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use console_client::inquiry::token_access;
+use console_plan::object::{Content, Kind, Name};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use shared_client::Client;
+use shared_cluster::mark::Mark;
+use shared_cluster::wording::first_names;
+use shared_values::secret::Hidden;
+
+use crate::current::{self, Current};
+use crate::error::{Error, FileError};
+use crate::layout;
+use crate::manifest::{MANIFEST, Manifest};
+use crate::scope::{KINDS, Scope, folder_name, is_acl};
+use crate::tree::{self, Tree};
+
+/// Keeps git on Windows from converting the line ends of values.
+const GIT_ATTRIBUTES: &[u8] = b"/keys/** -text\n";
+
+#[derive(Debug, Default)]
+pub struct Exported {
+    /// The number of objects of each exported kind.
+    pub counts: BTreeMap<Kind, usize>,
+    /// The paths below the directory.
+    pub written: Vec<String>,
+    pub removed: Vec<String>,
+    pub notes: Vec<(Mark, String)>,
+}
+
+/// A directory before an export.
+pub(crate) struct Destination {
+    root: PathBuf,
+    manifest: Manifest,
+    /// The part that the export refreshes. The rest of the claim stays as it is.
+    scope: Scope,
+    tree: Tree,
+}
+
+/// Without a `selection`, exports the claim of the directory, or everything into a new one.
+pub fn export<'a>(
+    client: &'a Client,
+    root: &'a Path,
+    selection: Option<Scope>,
+) -> BoxFuture<'a, Result<Exported, Error>> {
+    async move {
+        let manifest = Manifest::read(root)?;
+        let scope = match (selection, &manifest) {
+            (Some(selection), _) => selection,
+            (None, Some(manifest)) => manifest.claim.clone(),
+            (None, None) => {
+                let has_acls = token_access::has_acls(client).await?;
+                Scope::new(KINDS.into_iter().filter(|kind| has_acls || !is_acl(*kind)).collect(), &[])
+            }
+        };
+        let destination = Destination::open(root, manifest.unwrap_or_default(), scope)?;
+        let current = Current::read(client, &destination.scope).await?;
+        let missing = destination.names().filter(|name| current.may_hide(name)).collect();
+        let readable = current::may_read(client, missing).await;
+        destination.write(&current, &|name| current.may_hide(name) && readable.get(name) != Some(&true))
+    }
+    .boxed()
+}
+
+impl Destination {
+    pub(crate) fn open(root: &Path, manifest: Manifest, scope: Scope) -> Result<Self, Error> {
+        let scope = scope.or_folders(&manifest.claim.folders);
+        let tree = Tree::read(root, &manifest.claim.union(&scope).kinds, &manifest.long_names)?;
+        let is_newly_claimed = |name: Name| scope.has(&name) && !manifest.claim.has(&name);
+        let is_in_the_way = |logical: &&String| match layout::owner(logical) {
+            Ok(name) => is_newly_claimed(name),
+            Err(_) => !manifest.claim.kinds.iter().any(|kind| logical.starts_with(folder_name(*kind))),
+        };
+        if let Some(logical) = tree.files.keys().find(is_in_the_way) {
+            return Err(FileError::InTheWay.at(&tree.path(logical)));
+        }
+        Ok(Self { root: root.to_owned(), manifest, scope, tree })
+    }
+
+    /// The owners of the files in the scope.
+    fn names(&self) -> impl Iterator<Item = Name> {
+        self.tree.files.keys().filter_map(|logical| layout::owner(logical).ok()).filter(|name| self.scope.has(name))
+    }
+
+    /// `is_hidden` tells the objects that may exist although `current` lacks them. Their files stay.
+    pub(crate) fn write(&self, current: &Current, is_hidden: &dyn Fn(&Name) -> bool) -> Result<Exported, Error> {
+        let is_replaced = |name: &Name| self.scope.has(name) && !is_hidden(name);
+        let mut files = self.tree.files.clone();
+        files.retain(|logical, _| !layout::owner(logical).is_ok_and(|name| is_replaced(&name)));
+        files.extend(layout::files(current, &self.scope));
+        let update = self.tree.update_to(&files)?;
+
+        let mut flags = self.manifest.flags.clone();
+        flags.retain(|key, _| !is_replaced(&Name::key(key)));
+        let mut counts: BTreeMap<Kind, usize> = self.scope.kinds.iter().map(|kind| (*kind, 0)).collect();
+        for (name, stored) in current.managed(&self.scope) {
+            *counts.entry(name.kind).or_default() += 1;
+            if let Content::Value { flags: bits @ 1.., .. } = stored.content {
+                flags.insert(name.text.clone(), bits);
+            }
+        }
+        let claim = self.manifest.claim.union(&self.scope);
+        let partial = self.partial_kinds(current, &claim);
+        let manifest = Manifest { claim, partial, flags, long_names: update.long_names.clone() };
+
+        // An interrupted export must not pass for a complete one, or --prune would delete the rest.
+        let mut unfinished = manifest.clone();
+        unfinished.partial.extend(&self.scope.kinds);
+        unfinished.long_names.extend(self.manifest.long_names.iter().cloned());
+        unfinished.write(&self.root)?;
+        self.tree.apply(&update)?;
+        let attributes = self.root.join(".gitattributes");
+        if self.scope.kinds.contains(&Kind::Key) && attributes.symlink_metadata().is_err() {
+            tree::write_plain(&attributes, GIT_ATTRIBUTES)?;
+        }
+        manifest.write(&self.root)?;
+
+        let written = update.written.into_iter().map(|(path, _)| path).collect();
+        Ok(Exported { counts, written, removed: update.removed, notes: self.notes(current) })
+    }
+
+    fn partial_kinds(&self, current: &Current, claim: &Scope) -> BTreeSet<Kind> {
+        let is_refreshed = |kind: &Kind| {
+            self.scope.kinds.contains(kind) && (*kind != Kind::Key || self.scope.folders == claim.folders)
+        };
+        let still_partial = self.manifest.partial.iter().filter(|kind| !is_refreshed(kind));
+        still_partial.chain(current.partial.keys()).copied().collect()
+    }
+
+    fn notes(&self, current: &Current) -> Vec<(Mark, String)> {
+        let mut notes = Vec::new();
+        for hidden in current.hidden_kinds() {
+            notes.push((
+                Mark::Warning,
+                format!("{hidden}; {MANIFEST} marks the export as partial, which stops --prune"),
+            ));
+        }
+        let secrets = current.managed(&self.scope).filter(|(name, stored)| match &stored.content {
+            Content::Value { bytes, .. } => !bytes.is_empty() && Hidden::of(&name.text, bytes) != Hidden::Nothing,
+            Content::Document(_) | Content::Recorded => false,
+        });
+        let secrets = first_names(secrets.map(|(name, _)| name.text.as_str()), 3);
+        if !secrets.is_empty() {
+            notes.push((Mark::Warning, format!("check these values for secrets before you commit: {secrets}")));
+        }
+        notes
+    }
+}

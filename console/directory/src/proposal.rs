@@ -1,0 +1,208 @@
+//! The plan that makes a cluster equal to a declaration, with everything that its reader must know.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use console_client::inquiry::dependents;
+use console_client::inquiry::token_access::{self, Grants};
+use console_client::plan::keys;
+use console_plan::object::{Content, Kind, Name, State};
+use console_plan::{Action, Plan, Step};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use serde::de::DeserializeOwned;
+use sha2::{Digest, Sha256};
+use shared_client::Client;
+use shared_cluster::dependents::{AclObject, Dependents};
+use shared_cluster::mark::Mark;
+use shared_cluster::wording::first_names;
+use shared_values::secret::Hidden;
+
+use crate::comparison::{Comparison, compare};
+use crate::current::{self, Current, document_of};
+use crate::declaration::Declaration;
+use crate::error::{Error, ObjectError};
+use crate::scope::{is_acl, label};
+use crate::store::Objects;
+use crate::{difference, document, file_name};
+
+/// Names in one line.
+const NAMED_MAX: usize = 5;
+
+#[derive(Debug)]
+pub struct Proposal {
+    pub datacenter: String,
+    pub plan: Arc<Plan>,
+    pub notes: Vec<(Mark, String)>,
+    dependents: BTreeMap<Name, Dependents>,
+    loses_access: bool,
+    queries_with_token: BTreeSet<Name>,
+}
+
+impl Proposal {
+    /// Only reads. `prunes`: also delete the objects in the declaration's scope that it lacks.
+    pub fn make<'a>(
+        client: &'a Client,
+        declaration: &'a Declaration,
+        prunes: bool,
+    ) -> BoxFuture<'a, Result<Self, Error>> {
+        async move {
+            let datacenters = token_access::datacenters(client).await?;
+            let datacenter = datacenters.first().cloned().unwrap_or_default();
+            let current = read(client, declaration, prunes).await?;
+            let Comparison { mut plan, extra } = compare(declaration, &current, prunes)?;
+            let dependents = read_dependents(client, &plan).await;
+            let is_own = |step: &Step| dependents.get(&step.name).is_some_and(|it| it.has_own_token);
+            let mut notes = notes(declaration, &current, &extra);
+            if datacenters.len() > 1 && plan.steps.iter().any(|it| matches!(it.name.kind, Kind::Policy | Kind::Role)) {
+                notes.push((Mark::Warning, "policies and roles change in all datacenters".to_owned()));
+            }
+            let loss = if plan.steps.iter().any(is_own) {
+                own_loss(client, &current.state, &plan, &datacenter).await
+            } else {
+                None
+            };
+            let loses_access = loss.is_some();
+            notes.extend(loss);
+            // The token gains its permissions before the writes that may need them, and loses them at the very end.
+            plan.steps.sort_by_key(|step| {
+                let needs_grants = matches!(step.name.kind, Kind::Key | Kind::PreparedQuery);
+                (loses_access && is_own(step), step.action() == Action::Delete, needs_grants)
+            });
+            let queries_with_token = current.query_tokens.into_keys().collect();
+            Ok(Self { datacenter, plan: Arc::new(plan), notes, dependents, loses_access, queries_with_token })
+        }
+        .boxed()
+    }
+
+    /// Equal for two plans with the same steps on the same versions. Values that may be secrets do not count, since a
+    /// hash in a public log would let anybody test guesses.
+    pub fn id(&self) -> String {
+        let mut hash = Sha256::new_with_prefix(&self.datacenter);
+        for step in &self.plan.steps {
+            let content = match &step.after {
+                Some(Content::Value { bytes, flags }) if Hidden::of(&step.name.text, bytes) == Hidden::Nothing => {
+                    format!("{flags} {}", file_name::hex(&Sha256::digest(bytes)))
+                }
+                Some(content) => document_of(content).to_string(),
+                None => String::new(),
+            };
+            hash.update(format!("\n{:?} {} {content}", label(&step.name), step.expected_index()));
+        }
+        file_name::hex(&hash.finalize()[..6])
+    }
+
+    /// Whether its confirmation is a typed name instead of a key.
+    pub fn is_grave(&self) -> bool {
+        self.loses_access || self.plan.summary().is_grave()
+    }
+
+    /// The changed lines of a step, without secrets.
+    pub fn difference(step: &Step) -> Vec<String> {
+        difference::lines(step)
+    }
+
+    /// The lock on a key, or the dependents of a policy or role.
+    pub fn effects(&self, step: &Step) -> Vec<(Mark, String)> {
+        if step.before.as_ref().is_some_and(|stored| stored.is_locked) {
+            return vec![(Mark::Warning, "a session holds this key".to_owned())];
+        }
+        let Some(dependents) = self.dependents.get(&step.name) else { return Vec::new() };
+        // The caveats would repeat for each policy.
+        let is_caveat = |mark: Mark| mark == Mark::Unknown && dependents.unreadable.is_none();
+        let lines = dependents.lines(NAMED_MAX).into_iter().filter(|(mark, _)| !is_caveat(*mark));
+        let unseen = dependents.has_unseen_local_tokens && dependents.unreadable.is_none();
+        lines
+            .chain(unseen.then(|| (Mark::Unknown, "local tokens of other datacenters are not listed".to_owned())))
+            .collect()
+    }
+
+    /// The place to apply the plan to. Fails if the client cannot write all of it.
+    pub fn store<'a>(&self, client: &'a Client) -> Result<Objects<'a>, Error> {
+        let is_forwarded = shared_api::address::datacenter(client.address()).is_some();
+        if is_forwarded && self.plan.steps.iter().any(|step| is_acl(step.name.kind)) {
+            return Err(Error::AclsOutOfReach(self.datacenter.clone()));
+        }
+        Ok(Objects::new(client, self.queries_with_token.clone()))
+    }
+}
+
+/// Fails if the token may not read a declared object, which would pass for a missing one.
+async fn read(client: &Client, declaration: &Declaration, prunes: bool) -> Result<Current, Error> {
+    let mut current = Current::read(client, &declaration.scope).await?;
+    let has_scope = !declaration.scope.kinds.is_empty();
+    if !has_scope {
+        if prunes {
+            return Err(Error::NothingToPrune);
+        }
+        let names: Vec<&str> = declaration.objects.keys().map(|name| name.text.as_str()).collect();
+        let found = keys::named(client, &names).await;
+        current.state = found.map_err(|cause| Error::of_read(Kind::Key, cause))?;
+    }
+    let may_hide = |name: &&Name| if has_scope { current.may_hide(name) } else { !current.state.contains_key(name) };
+    let missing = declaration.objects.keys().filter(may_hide).cloned().collect();
+    match current::may_read(client, missing).await.into_iter().find(|(_, is_readable)| !is_readable) {
+        Some((name, _)) => Err(ObjectError::Unreadable.of(&name)),
+        None => Ok(current),
+    }
+}
+
+fn notes(declaration: &Declaration, current: &Current, extra: &[Name]) -> Vec<(Mark, String)> {
+    let mut notes: Vec<_> = declaration.notes.iter().map(|text| (Mark::Quiet, text.clone())).collect();
+    if !extra.is_empty() {
+        let labels: Vec<String> = extra.iter().map(label).collect();
+        let names = first_names(labels.iter().map(String::as_str), NAMED_MAX);
+        notes.push((Mark::Quiet, format!("only in the cluster, and kept without --prune: {names}")));
+    }
+    notes.extend(current.hidden_kinds().map(|text| (Mark::Warning, format!("{text}; the plan leaves those alone"))));
+    let has_token =
+        |name: &Name| current.query_tokens.keys().any(|known| known.text.to_lowercase() == name.text.to_lowercase());
+    for name in declaration.queries_with_token.iter().filter(|name| !has_token(name)) {
+        let text = format!("{} was exported without its token, and has none here; set it in :queries", label(name));
+        notes.push((Mark::Warning, text));
+    }
+    notes
+}
+
+async fn read_dependents(client: &Client, plan: &Plan) -> BTreeMap<Name, Dependents> {
+    let changed = plan.steps.iter().filter_map(|step| {
+        let id = step.before.as_ref()?.id.clone();
+        match step.name.kind {
+            Kind::Policy => Some((step.name.clone(), AclObject::Policy(id))),
+            Kind::Role => Some((step.name.clone(), AclObject::Role(id))),
+            Kind::Key | Kind::BindingRule | Kind::PreparedQuery => None,
+        }
+    });
+    let (names, objects): (Vec<Name>, Vec<AclObject>) = changed.unzip();
+    names.into_iter().zip(dependents::read_each(client, &objects).await).collect()
+}
+
+/// The warning if the token in use would lose a permission, or may do so.
+async fn own_loss(client: &Client, state: &State, plan: &Plan, datacenter: &str) -> Option<(Mark, String)> {
+    let mut contents: BTreeMap<&Name, &Content> = state.iter().map(|(name, it)| (name, &it.content)).collect();
+    let before = grants(&contents);
+    for step in &plan.steps {
+        match &step.after {
+            Some(content) => contents.insert(&step.name, content),
+            None => contents.remove(&step.name),
+        };
+    }
+    let after = grants(&contents);
+    let text = match token_access::losses(client, datacenter, before, after).await {
+        Ok(lost) if lost.is_empty() => return None,
+        Ok(lost) => {
+            let lost: Vec<String> = lost.iter().map(ToString::to_string).collect();
+            format!("the token in use would lose {}", first_names(lost.iter().map(String::as_str), NAMED_MAX))
+        }
+        Err(cause) => format!("the token in use may lose access; its permissions are unreadable: {cause}"),
+    };
+    Some((Mark::Failed, text))
+}
+
+fn grants(contents: &BTreeMap<&Name, &Content>) -> Grants {
+    fn records<T: DeserializeOwned>(contents: &BTreeMap<&Name, &Content>, kind: Kind) -> Vec<T> {
+        let documents = contents.iter().filter(|(name, _)| name.kind == kind).map(|(_, it)| document_of(it));
+        documents.filter_map(|it| serde_json::from_value(document::to_body(it).into()).ok()).collect()
+    }
+    Grants { policies: records(contents, Kind::Policy), roles: records(contents, Kind::Role) }
+}

@@ -1,0 +1,129 @@
+//! Lets the applier of plans write policies, roles, binding rules and prepared queries, beside keys.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
+use console_client::jobs::JobError;
+use console_client::objects;
+use console_client::plan::keys::Keys;
+use console_client::plan::{Store, WriteError};
+use console_objects::ObjectType;
+use console_objects::secrets::HIDDEN;
+use console_plan::Step;
+use console_plan::object::{Kind, Name, State, Stored};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use serde_json::Value;
+use shared_client::Client;
+
+use crate::current::{self, Current, document_of, object_type};
+use crate::document::{self, InvalidField};
+use crate::scope::label;
+
+#[derive(Debug)]
+pub struct Objects<'a> {
+    client: &'a Client,
+    /// The queries whose stored token a write must keep.
+    queries_with_token: BTreeSet<Name>,
+    altered: Mutex<Vec<Name>>,
+}
+
+impl Store for Objects<'_> {
+    fn read<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, JobError>> {
+        async move {
+            match single_object(steps) {
+                Some((object, step)) => Ok(state_of(step, self.find(object, step).await?)),
+                None => Keys(self.client).read(steps).await,
+            }
+        }
+        .boxed()
+    }
+
+    fn write<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, WriteError>> {
+        async move {
+            let Some((object, step)) = single_object(steps) else { return Keys(self.client).write(steps).await };
+            let response = self.send(object, step).await.map_err(|error| explain(error, &step.name))?;
+            let stored = response.map(|fields| current::to_stored(step.name.kind, &fields)).transpose();
+            let written = state_of(step, stored.map_err(|cause| WriteError::Unknown(unreadable(&cause)))?);
+            if !step.is_reached(&written) {
+                self.altered.lock().unwrap_or_else(PoisonError::into_inner).push(step.name.clone());
+            }
+            Ok(written)
+        }
+        .boxed()
+    }
+}
+
+impl<'a> Objects<'a> {
+    pub(crate) fn new(client: &'a Client, queries_with_token: BTreeSet<Name>) -> Self {
+        Self { client, queries_with_token, altered: Mutex::default() }
+    }
+
+    /// The objects that the cluster has stored otherwise than they were sent, such as without a field of a later version.
+    pub fn into_altered(self) -> Vec<Name> {
+        self.altered.into_inner().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the object as it is stored afterwards.
+    async fn send(&self, object: ObjectType, step: &Step) -> Result<Option<Value>, objects::WriteError> {
+        let Some(after) = &step.after else {
+            let id = step.before.as_ref().map_or("", |stored| &stored.id);
+            return objects::delete(self.client, object, id, Some(step.expected_index())).await.map(|()| None);
+        };
+        let mut body = document::to_body(document_of(after));
+        if self.queries_with_token.contains(&step.name) {
+            body.insert("Token".to_owned(), HIDDEN.into());
+        }
+        // The servers refuse a second object with the same name.
+        let response = match &step.before {
+            Some(stored) => objects::replace(self.client, object, &stored.id, stored.index, &body).await?,
+            None => objects::create(self.client, object, &body).await?,
+        };
+        if object != ObjectType::Query {
+            return Ok(Some(response.into()));
+        }
+        // Consul: the response has at most the ID of a query.
+        let id = step.before.as_ref().map_or(console_objects::text_of(&response, "ID"), |stored| &stored.id);
+        Ok(objects::read(self.client, object, id).await?.map(Value::Object))
+    }
+
+    async fn find(&self, object: ObjectType, step: &Step) -> Result<Option<Stored>, JobError> {
+        let kind = step.name.kind;
+        if let Some(stored) = &step.before {
+            let found = objects::read(self.client, object, &stored.id).await?;
+            return found.map(|it| current::to_stored(kind, &it.into())).transpose().map_err(|it| unreadable(&it));
+        }
+        let mut all = Current::default();
+        all.add(kind, &current::list_with_rules(self.client, object).await?.objects).map_err(|it| unreadable(&it))?;
+        // The name of a binding rule depends on its neighbours.
+        if kind == Kind::BindingRule {
+            return Ok(all.state.into_values().find(|stored| Some(&stored.content) == step.after.as_ref()));
+        }
+        Ok(all.state.remove(&step.name))
+    }
+}
+
+/// Only keys share a transaction.
+fn single_object(steps: &[Step]) -> Option<(ObjectType, &Step)> {
+    let step = steps.first()?;
+    Some((object_type(step.name.kind)?, step))
+}
+
+fn state_of(step: &Step, stored: Option<Stored>) -> State {
+    stored.map(|stored| (step.name.clone(), stored)).into_iter().collect()
+}
+
+fn unreadable(cause: &InvalidField) -> JobError {
+    JobError::Refused(format!("invalid response: {cause}"))
+}
+
+fn explain(error: objects::WriteError, name: &Name) -> WriteError {
+    let named = JobError::Refused(format!("{}: {error}", label(name)));
+    match error {
+        objects::WriteError::Request(error) => match error.into() {
+            WriteError::Unknown(_) => WriteError::Unknown(named),
+            WriteError::Refused(_) | WriteError::TooLarge(..) => WriteError::Refused(named),
+        },
+        _ => WriteError::Refused(named),
+    }
+}

@@ -1,0 +1,291 @@
+//! Exports and plans without a cluster: its objects are given as the API lists them.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use console_plan::object::{Content, Kind, Name, Stored};
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+use serde_json::{Value, json};
+use shared_cluster::service_impact::Visibility;
+
+use crate::comparison::compare;
+use crate::current::Current;
+use crate::declaration::Declaration;
+use crate::export::{Destination, Exported};
+use crate::manifest::Manifest;
+use crate::scope::{KINDS, Scope, label};
+use crate::{Error, difference, file_name};
+
+/// Pieces of names, each with a meaning to a file system, to git or to the escapes.
+const PIECES: [&str; 34] = [
+    "a", "A", "b", "/", "/", "/", "/", ".", "..", ".git", "%", "%_", "%41", "%long-", "~", " ", "\\", ":", "\n", "\0",
+    "é", "e\u{301}", "É", "ß", "ss", "\u{212a}", "k", "nul", "README", ".bak", "#", "\u{200c}", "键", ".json",
+];
+
+fn everything() -> Scope {
+    Scope::new(KINDS.into(), &["/".to_owned()])
+}
+
+fn folder(name: &str) -> Scope {
+    Scope::new(BTreeSet::new(), &[name.to_owned()])
+}
+
+fn add_key(current: &mut Current, key: &str, value: impl Into<Bytes>, flags: u64) {
+    current.state.insert(Name::key(key), Stored::new(Content::Value { bytes: value.into(), flags }, 1));
+}
+
+fn add(current: &mut Current, kind: Kind, objects: &Value) {
+    current.add(kind, objects.as_array().unwrap()).unwrap();
+}
+
+fn cluster() -> Current {
+    let mut current = Current { auth_methods: ["sso".to_owned()].into(), ..Current::default() };
+    add_key(&mut current, "app/url", "db:5432", 7);
+    add_key(&mut current, "app/db_password", "hunter2", 0);
+    add_key(&mut current, "other/x", "x", 0);
+    let policies = json!([
+        {"ID": "00000000-0000-0000-0000-000000000001", "Name": "global-management", "Rules": "acl = \"write\""},
+        {"ID": "1", "Name": "web", "Description": "shop", "Rules": "key \"a\" {\n  policy = \"read\"\n}", "Hash": "x"},
+    ]);
+    add(&mut current, Kind::Policy, &policies);
+    add(&mut current, Kind::Role, &json!([{"ID": "2", "Name": "ops", "Policies": [{"ID": "1", "Name": "web"}]}]));
+    let rule = |selector| json!({"AuthMethod": "sso", "BindType": "role", "BindName": "ops", "Selector": selector});
+    add(&mut current, Kind::BindingRule, &json!([rule("b"), rule("a"), rule("a")]));
+    let queries = json!([
+        {"Name": "db", "Token": "s3cret", "Service": {"Service": "db", "Tags": null, "NodeMeta": {"a": ""}}},
+        {"Name": "", "Template": {"Type": "name_prefix_match"}, "Service": {"Service": "${name.full}"}},
+        {"Name": "", "Session": "3", "Service": {"Service": "db"}},
+        {"Name": "mine", "Session": "3", "Service": {"Service": "db"}},
+    ]);
+    add(&mut current, Kind::PreparedQuery, &queries);
+    current
+}
+
+fn export(root: &Path, current: &Current, scope: Scope) -> Result<Exported, Error> {
+    let destination = Destination::open(root, Manifest::read(root)?.unwrap_or_default(), scope)?;
+    destination.write(current, &|name| current.may_hide(name))
+}
+
+/// The rows and diffs of the plan, or its error.
+fn plan(root: &Path, current: &Current, prunes: bool) -> String {
+    match Declaration::read(root, None).and_then(|declaration| compare(&declaration, current, prunes)) {
+        Ok(comparison) => {
+            let rows = comparison.plan.steps.iter().flat_map(|step| {
+                [format!("{} {}", step.action().sign(), label(&step.name))].into_iter().chain(difference::lines(step))
+            });
+            rows.collect::<Vec<_>>().join("\n")
+        }
+        Err(error) => error.to_string().replace('\\', "/"),
+    }
+}
+
+/// All files and folders, below `root`.
+fn entries(root: &Path) -> Vec<PathBuf> {
+    let children = fs::read_dir(root).into_iter().flatten().map(|entry| PathBuf::from(entry.unwrap().file_name()));
+    let with_descendants = |name: PathBuf| {
+        let below: Vec<PathBuf> = entries(&root.join(&name)).iter().map(|path| name.join(path)).collect();
+        [name].into_iter().chain(below)
+    };
+    children.flat_map(with_descendants).collect()
+}
+
+fn put(root: &Path, path: &str, content: impl AsRef<[u8]>) {
+    fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();
+    fs::write(root.join(path), content).unwrap();
+}
+
+/// Exports [`cluster`], writes a file, and returns the plan with `--prune`.
+fn plan_after_edit(path: &str, content: impl AsRef<[u8]>) -> String {
+    let root = shared_files::temporary_directory("export-").unwrap();
+    export(root.path(), &cluster(), everything()).unwrap();
+    put(root.path(), path, content);
+    plan(root.path(), &cluster(), true)
+}
+
+fn random_name(rng: &mut SmallRng) -> String {
+    let name: String = (0..rng.random_range(1..6)).map(|_| *PIECES.choose(rng).unwrap()).collect();
+    if rng.random_ratio(1, 12) { name.repeat(rng.random_range(20..900)) } else { name }
+}
+
+#[test]
+fn export_then_plan_is_empty_for_any_names_and_values() {
+    for seed in 0..20 {
+        let mut rng = SmallRng::seed_from_u64(seed);
+        let outer = shared_files::temporary_directory("export-").unwrap();
+        let root = outer.path().join("a/b/root");
+        let mut current = cluster();
+        // Later rounds export over the files of the earlier ones.
+        for _ in 0..3 {
+            current.state.retain(|name, _| name.kind != Kind::Key || rng.random());
+            for _ in 0..40 {
+                let value: Vec<u8> = (0..rng.random_range(0..9)).map(|_| rng.random()).collect();
+                let flags = *[0, 1, u64::MAX].choose(&mut rng).unwrap();
+                add_key(&mut current, &random_name(&mut rng), value, flags);
+            }
+            let name = format!("{}{}", random_name(&mut rng), current.state.len() + rng.random_range(0..1 << 30));
+            add(&mut current, Kind::PreparedQuery, &json!([{"Name": name, "Service": {"Service": "web"}}]));
+            export(&root, &current, everything()).unwrap();
+            assert_eq!(plan(&root, &current, true), "", "seed {seed}");
+        }
+        let again = export(&root, &current, everything()).unwrap();
+        assert!(again.written.is_empty() && again.removed.is_empty(), "seed {seed}: {again:?}");
+        let paths = entries(&root);
+        assert_eq!(entries(outer.path()).len(), paths.len() + 3, "seed {seed}: a file outside of the directory");
+        let folded: BTreeSet<String> = paths.iter().map(|path| file_name::fold(path.to_str().unwrap())).collect();
+        assert_eq!(folded.len(), paths.len(), "seed {seed}: names collide where the case does not count");
+    }
+}
+
+#[test]
+fn files_have_neither_ids_nor_tokens_nor_objects_that_the_cluster_owns() {
+    let root = shared_files::temporary_directory("export-").unwrap();
+    let exported = export(root.path(), &cluster(), everything()).unwrap();
+    let expected = "binding-rules/sso.json keys/app/db_password keys/app/url keys/other/x policies/web.hcl \
+                    policies/web.json queries/%2Ejson queries/db.json roles/ops.json";
+    assert_eq!(exported.written.join(" "), expected);
+    let read = |path| serde_json::from_slice::<Value>(&fs::read(root.path().join(path)).unwrap()).unwrap();
+    assert_eq!(read("roles/ops.json"), json!({"Policies": ["web"]}));
+    let query = json!({"Service": {"Service": "db", "NodeMeta": {"a": ""}}, "Token": "<hidden>"});
+    assert_eq!(read("queries/db.json"), query);
+}
+
+#[test]
+fn files_as_editors_save_them_change_nothing() {
+    for (path, content) in [
+        ("policies/web.hcl", "\u{feff}key \"a\" {\r\n  policy = \"read\"\r\n}\r\n"),
+        ("roles/ops.json", "\u{feff}{\"policies\": [\"WEB\", \"web\"], \"Description\": \"\"}\r\n"),
+        ("roles/ops.json", r#"{"ID": "9", "Name": "ops", "Policies": [{"ID": "8", "Name": "web"}], "ModifyIndex": 3}"#),
+        ("queries/db.json", r#"{"Service": {"NodeMeta": {"a": ""}, "Service": "db", "OnlyPassing": false}}"#),
+        ("README.md", "x"),
+        (".git/config", "x"),
+        ("keys/app/README.md", "x"),
+        ("keys/app/url~", "x"),
+        ("keys/app/.url.swp", "x"),
+        ("keys/.git/HEAD", "x"),
+        ("policies/web.hcl.orig", "x"),
+        ("roles/#ops.json#", "x"),
+    ] {
+        assert_eq!(plan_after_edit(path, content), "", "{path}");
+    }
+}
+
+#[test]
+fn edits_become_steps_with_their_lines() {
+    let rules = r#"[{"BindType": "role", "BindName": "ops", "Selector": "c"},
+                    {"BindType": "role", "BindName": "ops", "Selector": "a"}]"#;
+    for (path, content, expected) in [
+        (
+            "keys/app/url",
+            "db:5432\r\n",
+            "~ key app/url\nthe value gains CRLF line ends\nthe value gains a final newline",
+        ),
+        ("keys/app/db_password", "other", "~ key app/db_password\n(hidden: may be a secret)"),
+        ("keys/app/new", "a\npassword = \"x\"", "+ key app/new\n+ a\n+ (hidden: may be a secret)"),
+        ("keys/app/bom", "\u{feff}", "+ key app/bom\n+ \\u{feff}\nthe value gains a byte-order mark"),
+        ("roles/ops.json", "{}", "~ role ops\n- Policies[] = \"web\""),
+        (
+            "policies/web.hcl",
+            "key \"a\" {\n  policy = \"write\"\n}",
+            "~ policy web\n  key \"a\" {\n-   policy = \"read\"\n+   policy = \"write\"",
+        ),
+        (
+            "binding-rules/sso.json",
+            rules,
+            "~ binding rule sso (role:ops) #2\n- Selector = \"a\"\n+ Selector = \"c\"\n- binding rule sso (role:ops) #3\n\
+             - AuthMethod = \"sso\"\n- BindType = \"role\"\n- BindName = \"ops\"\n- Selector = \"b\"",
+        ),
+    ] {
+        assert_eq!(plan_after_edit(path, content), expected);
+    }
+}
+
+#[test]
+fn mistakes_are_refused_with_place_and_cause() {
+    for (path, content, expected) in [
+        ("roles/ops.json", r#"{"Polices": ["web"]}"#, "roles/ops.json: unknown field Polices"),
+        ("roles/ops.json", r#"{"Policies": "web"}"#, "Policies must be a list"),
+        ("roles/ops.json", r#"{"Policies": ["wbe"]}"#, "role ops: it links to the policy \"wbe\""),
+        ("roles/ops.json", "{\n,}", "roles/ops.json: invalid JSON: key must be a string at line 2"),
+        ("roles/ops.json", "[]", "the content must be an object"),
+        ("roles/ops.json", "{\0}\0", "it is UTF-16 text"),
+        ("roles/dev.json", r#"{"Name": "ops"}"#, "the name of the file says \"dev\""),
+        ("roles/%4Fps.json", "{}", "it names the same object as"),
+        ("roles/dev.yaml", "", "end with .json"),
+        ("policies/web copy.hcl", "", "policy web copy: invalid name"),
+        ("policies/web.hcl", "\nkeys \"a\" {}", "policy web: invalid rules: line 2"),
+        ("policies/new.json", "{}", "policies/new.hcl is missing"),
+        ("policies/global-management.hcl", "", "it is built in"),
+        ("binding-rules/ci.json", r#"[{"BindType": "role", "BindName": "ops"}]"#, "lacks the auth method \"ci\""),
+        ("queries/db.json", r#"{"Token": "s3cret"}"#, "a secret does not belong in a file"),
+        ("keys/100%", "", "write % as %25"),
+        ("keys/app/%75rl", "", "it names the same object as"),
+        ("quorate.json", r#"{"format": 2}"#, "needs a later console"),
+        ("quorate.json", r#"{"format": 1, "kinds": ["keys"]}"#, "needs a folder"),
+        ("quorate.json", r#"{"format": 1, "kinds": ["keys"], "folders": ["app"]}"#, "keys/other/x: it is outside"),
+        ("quorate.json", r#"{"format": 1, "kinds": ["keys"], "folders": ["/"], "flags": {"a": 1}}"#, "has no file"),
+    ] {
+        let text = plan_after_edit(path, content);
+        assert!(text.contains(expected) && !text.contains("s3cret"), "{path}: {text}");
+    }
+}
+
+#[test]
+fn only_a_prune_deletes_and_only_within_the_claim() {
+    let root = shared_files::temporary_directory("export-").unwrap();
+    let mut current = cluster();
+    export(root.path(), &current, folder("app")).unwrap();
+    add_key(&mut current, "app/extra", "", 0);
+    add_key(&mut current, "apple", "", 0);
+    assert_eq!(plan(root.path(), &current, false), "");
+    assert_eq!(plan(root.path(), &current, true), "- key app/extra");
+}
+
+#[test]
+fn second_export_removes_the_files_of_deleted_objects_and_nothing_else() {
+    let root = shared_files::temporary_directory("export-").unwrap();
+    let mut current = cluster();
+    put(root.path(), "roles/db/tasks.yml", "");
+    assert!(export(root.path(), &current, everything()).unwrap_err().to_string().contains("in the way"));
+    export(root.path(), &current, folder("/")).unwrap();
+    put(root.path(), "keys/app/README.md", "");
+    current.state.clear();
+    assert_eq!(export(root.path(), &current, folder("app")).unwrap().removed, ["keys/app/db_password", "keys/app/url"]);
+    for kept in ["roles/db/tasks.yml", "keys/app/README.md", "keys/other/x"] {
+        assert!(root.path().join(kept).exists(), "{kept}");
+    }
+}
+
+#[test]
+fn partial_export_keeps_hidden_files_and_stops_a_prune() {
+    let root = shared_files::temporary_directory("export-").unwrap();
+    export(root.path(), &cluster(), folder("other")).unwrap();
+    let mut narrow = Current { partial: [(Kind::Key, Visibility::Filtered)].into(), ..Current::default() };
+    add_key(&mut narrow, "app/url", "db:5432", 7);
+    assert!(export(root.path(), &narrow, folder("/")).unwrap().removed.is_empty());
+    assert!(plan(root.path(), &cluster(), true).starts_with("--prune would delete key app/db_password"));
+    export(root.path(), &cluster(), folder("/")).unwrap();
+    assert!(Manifest::read(root.path()).unwrap().unwrap().partial.is_empty());
+}
+
+#[cfg(unix)]
+#[test]
+fn symbolic_links_are_neither_read_nor_written_through() {
+    for link in ["keys", "keys/app", "keys/app/url", "quorate.json"] {
+        let outer = shared_files::temporary_directory("export-").unwrap();
+        let root = outer.path().join("root");
+        let outside = outer.path().join("outside");
+        export(&root, &cluster(), everything()).unwrap();
+        fs::rename(root.join(link), &outside).unwrap();
+        std::os::unix::fs::symlink(&outside, root.join(link)).unwrap();
+        let mut changed = cluster();
+        add_key(&mut changed, "app/new", "", 0);
+        let before = entries(outer.path()).len();
+        assert!(export(&root, &changed, everything()).unwrap_err().to_string().contains("symbolic link"), "{link}");
+        assert!(plan(&root, &changed, false).contains("symbolic link"), "{link}");
+        assert_eq!(entries(outer.path()).len(), before);
+    }
+}

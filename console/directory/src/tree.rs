@@ -1,0 +1,158 @@
+//! Reads and writes the files in the folders of a directory, by their logical paths. Follows no symbolic link.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use console_plan::object::Kind;
+use shared_files::{Access, IfExists};
+
+use crate::error::{AtPath, Error, FileError};
+use crate::file_name;
+use crate::scope::folder_name;
+
+/// Far above the largest value that an agent accepts.
+const FILE_BYTES_MAX: u64 = 64 << 20;
+const TREE_MIB_MAX: usize = 4_096;
+
+/// Contents by logical path.
+pub(crate) type Files = BTreeMap<String, Bytes>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Tree {
+    root: PathBuf,
+    pub(crate) files: Files,
+    /// The path below the root of each file, by its logical path.
+    paths: BTreeMap<String, String>,
+    folders: BTreeSet<String>,
+    /// The files and folders that are neither read nor changed, below the root.
+    pub(crate) foreign: BTreeSet<String>,
+}
+
+/// The work that makes a tree have the wanted files. The paths are below the root.
+#[derive(Debug, Default)]
+pub(crate) struct Update {
+    pub(crate) removed: Vec<String>,
+    pub(crate) written: Vec<(String, Bytes)>,
+    pub(crate) long_names: BTreeSet<String>,
+    /// The folders without a use, the deepest first.
+    emptied: Vec<String>,
+}
+
+impl Tree {
+    /// Reads the folders of these kinds. Git keeps no empty folder, so one that is missing is empty.
+    pub(crate) fn read(root: &Path, kinds: &BTreeSet<Kind>, long_names: &BTreeSet<String>) -> Result<Self, Error> {
+        let long_names: BTreeMap<String, &String> =
+            long_names.iter().map(|it| (file_name::long_name(it), it)).collect();
+        let mut tree = Self { root: root.to_owned(), ..Self::default() };
+        let mut pending: Vec<String> = kinds.iter().map(|kind| folder_name(*kind).to_owned()).collect();
+        let mut size = 0;
+        while let Some(relative) = pending.pop() {
+            let path = root.join(&relative);
+            if fs::symlink_metadata(&path).is_ok_and(|it| it.is_dir()) {
+                pending.extend(tree.list(relative).at(&path)?);
+            } else if let Some(bytes) = read_plain(&path).at(&path)? {
+                size += bytes.len();
+                if size >> 20 >= TREE_MIB_MAX {
+                    return Err(FileError::TooLarge(TREE_MIB_MAX).at(root));
+                }
+                let logical = logical_path(&relative, &long_names).at(&path)?;
+                if let Some(other) = tree.paths.insert(logical.clone(), relative) {
+                    return Err(FileError::Duplicate(root.join(other)).at(&path));
+                }
+                tree.files.insert(logical, bytes.into());
+            }
+        }
+        Ok(tree)
+    }
+
+    /// The path on disk of a file that was read.
+    pub(crate) fn path(&self, logical: &str) -> PathBuf {
+        self.root.join(self.paths.get(logical).map_or(logical, String::as_str))
+    }
+
+    /// Compares the tree with the wanted files, and changes nothing.
+    pub(crate) fn update_to(&self, wanted: &Files) -> Result<Update, Error> {
+        let encoded = file_name::encode_all(wanted.keys().map(String::as_str));
+        let in_use = encoded.values().chain(&self.foreign);
+        let folders_in_use: BTreeSet<&str> = in_use.flat_map(|path| parents(path)).collect();
+        let mut update = Update::default();
+        for ((logical, bytes), path) in wanted.iter().zip(encoded.values()) {
+            if folders_in_use.contains(path.as_str()) {
+                return Err(FileError::InTheWay.at(&self.root.join(path)));
+            }
+            if path.contains(file_name::LONG) {
+                update.long_names.insert(logical.clone());
+            }
+            let is_current = self.paths.get(logical) == Some(path) && self.files.get(logical) == Some(bytes);
+            if !is_current {
+                update.written.push((path.clone(), bytes.clone()));
+            }
+        }
+        let stale = self.paths.iter().filter(|(logical, path)| encoded.get(logical.as_str()) != Some(path));
+        update.removed = stale.map(|(_, path)| path.clone()).collect();
+        update.emptied =
+            self.folders.iter().rev().filter(|it| !folders_in_use.contains(it.as_str())).cloned().collect();
+        Ok(update)
+    }
+
+    /// Removes first: a file may take the name of a folder, or a name that differs only by case.
+    pub(crate) fn apply(&self, update: &Update) -> Result<(), Error> {
+        for path in update.removed.iter().map(|path| self.root.join(path)) {
+            fs::remove_file(&path).at(&path)?;
+        }
+        for path in update.emptied.iter().map(|path| self.root.join(path)) {
+            fs::remove_dir(&path).at(&path)?;
+        }
+        update.written.iter().try_for_each(|(path, bytes)| write_plain(&self.root.join(path), bytes))
+    }
+
+    /// Returns the entries of a folder that are not foreign.
+    fn list(&mut self, folder: String) -> Result<Vec<String>, FileError> {
+        let mut entries = Vec::new();
+        for entry in fs::read_dir(self.root.join(&folder))? {
+            let name = entry?.file_name().into_string().map_err(|_| FileError::InvalidName)?;
+            let path = format!("{folder}/{name}");
+            if file_name::is_foreign(&name) {
+                self.foreign.insert(path);
+            } else {
+                entries.push(path);
+            }
+        }
+        self.folders.insert(folder);
+        Ok(entries)
+    }
+}
+
+/// Returns `None` if there is no such file.
+pub(crate) fn read_plain(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
+    match fs::symlink_metadata(path) {
+        Ok(metadata) if metadata.is_file() => Ok(Some(shared_client::input::read_file(path, FILE_BYTES_MAX)?)),
+        Ok(_) => Err(FileError::NotPlain),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Values may be secrets, so only the owner may read a file.
+pub(crate) fn write_plain(path: &Path, bytes: &[u8]) -> Result<(), Error> {
+    if let Some(folder) = path.parent() {
+        shared_files::create_directories(folder, Access::Owner).at(folder)?;
+    }
+    shared_files::write(path, Access::Owner, IfExists::Replace, bytes).at(path)
+}
+
+fn logical_path(relative: &str, long_names: &BTreeMap<String, &String>) -> Result<String, FileError> {
+    match long_names.get(relative) {
+        Some(logical) => Ok((*logical).clone()),
+        None if !relative.contains('/') => Err(std::io::Error::from(ErrorKind::NotADirectory).into()),
+        None if relative.contains(file_name::LONG) => Err(FileError::UnlistedLongName),
+        None => file_name::decode(relative).ok_or(FileError::InvalidName),
+    }
+}
+
+fn parents(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').map(|(at, _)| &path[..at])
+}

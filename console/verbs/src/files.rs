@@ -1,0 +1,249 @@
+//! `console export`, `console plan` and `console apply`: a cluster's objects as a directory of files.
+
+use std::fmt::Write as _;
+use std::io::{self, IsTerminal, Write};
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::process::ExitCode;
+
+use color_eyre::eyre::{Result, bail, eyre};
+use console_client::headless::Target;
+use console_client::inquiry::token_access;
+use console_config::options::Options;
+use console_directory::declaration::Declaration;
+use console_directory::export::Exported;
+use console_directory::proposal::Proposal;
+use console_directory::scope::{Scope, folder_name, label, noun};
+use console_plan::journal::Journal;
+use console_plan::{Action, Step};
+use console_platform::executor::Executor;
+use serde_json::{Map, Value, json};
+use shared_client::Client;
+use shared_cluster::mark::Mark;
+use shared_cluster::wording::first_names;
+use shared_text::format::{clean, count, counted};
+
+use crate::output::print;
+
+pub(crate) fn export(target: &Target, options: &Options) -> Result<ExitCode> {
+    let root = path(options, "export")?;
+    let selection = Scope::of_flags(&options.kinds, &options.folders).map_err(one_line)?;
+    let executor = Executor::new()?;
+    let client = executor.block_on(connect(target))?;
+    let exported = executor.block_on(console_directory::export::export(&client, root, selection)).map_err(one_line)?;
+    print(&if options.json { format!("{:#}\n", export_json(&exported)) } else { export_text(&exported) });
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Exit codes: 0 if nothing would change, 2 if something would.
+pub(crate) fn plan(target: &Target, options: &Options) -> Result<ExitCode> {
+    let declaration = declaration(options, "plan")?;
+    let executor = Executor::new()?;
+    let client = executor.block_on(connect(target))?;
+    let proposal = executor.block_on(Proposal::make(&client, &declaration, options.prune)).map_err(one_line)?;
+    print_plan(&proposal, options);
+    Ok(ExitCode::from(if proposal.plan.is_empty() { 0 } else { 2 }))
+}
+
+/// Exit codes: 0 when the cluster has the content of the files, 2 if the plan was declined or is outdated.
+pub(crate) fn apply(target: &Target, options: &Options) -> Result<ExitCode> {
+    if options.json && !options.yes {
+        bail!("apply --json cannot ask; add --yes");
+    }
+    let declaration = declaration(options, "apply")?;
+    let executor = Executor::new()?;
+    let client = executor.block_on(connect(target))?;
+    let propose = || executor.block_on(Proposal::make(&client, &declaration, options.prune)).map_err(one_line);
+    let proposal = propose()?;
+    print_plan(&proposal, options);
+    if proposal.plan.is_empty() {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let store = proposal.store(&client).map_err(one_line)?;
+    if let Some(id) = options.plan.as_ref().filter(|id| **id != proposal.id()) {
+        return Ok(not_applied(&format!("the cluster or the files have changed since plan {}", clean(id))));
+    }
+    if !options.yes {
+        if !confirm(&proposal)? {
+            return Ok(not_applied("the plan was not confirmed"));
+        }
+        // Each write checks its own object. This finds a change before the first of them.
+        if propose()?.id() != proposal.id() {
+            return Ok(not_applied("somebody else has changed the cluster meanwhile; run apply again"));
+        }
+    }
+    let mut journal = Journal::new(proposal.plan.clone());
+    let outcome = executor.block_on(console_client::plan::apply(&store, &mut journal, &mut show_progress));
+    set_status_line("");
+    let progress = progress(&journal);
+    if let Err(error) = outcome {
+        bail!("{}\n{progress}; the next apply does only what is missing", clean(&error.to_string()));
+    }
+    let altered: Vec<String> = store.into_altered().iter().map(label).collect();
+    if !altered.is_empty() {
+        let names = first_names(altered.iter().map(String::as_str), 5);
+        bail!("{progress}, but the cluster has not kept all fields of {names}; console plan shows them");
+    }
+    if !options.json {
+        print(&format!("{} {progress}\n", Mark::Good.glyph()));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn path<'a>(options: &'a Options, verb: &str) -> Result<&'a Path> {
+    match options.arguments.as_slice() {
+        [path] if !path.is_empty() => Ok(Path::new(path)),
+        _ => bail!("{verb} needs one directory; see console {verb} --help"),
+    }
+}
+
+fn declaration(options: &Options, verb: &str) -> Result<Declaration> {
+    let selection = Scope::of_flags(&options.kinds, &options.folders).map_err(one_line)?;
+    Declaration::read(path(options, verb)?, selection).map_err(one_line)
+}
+
+/// The first agent that answers.
+async fn connect(target: &Target) -> Result<Client> {
+    let mut failures = Vec::new();
+    for agent in &target.agents {
+        let client = Client::new(agent)?;
+        match token_access::datacenters(&client).await {
+            Ok(_) => return Ok(client),
+            Err(error) => failures.push(clean(&error.to_string()).into_owned()),
+        }
+    }
+    bail!("{}", failures.join("\n"))
+}
+
+/// The text of such an error has its cause already, and may quote a name with a line break.
+fn one_line(error: impl std::error::Error) -> color_eyre::Report {
+    eyre!("{}", clean(&error.to_string()))
+}
+
+fn not_applied(reason: &str) -> ExitCode {
+    crate::output::remark(&format!("nothing was applied: {reason}"));
+    ExitCode::from(2)
+}
+
+fn confirm(proposal: &Proposal) -> Result<bool> {
+    if !io::stdin().is_terminal() {
+        bail!("apply needs --yes, or a terminal at which you confirm its plan");
+    }
+    let datacenter = clean(&proposal.datacenter);
+    let is_grave = proposal.is_grave();
+    let question = if is_grave {
+        format!("Type {datacenter} to apply this plan:")
+    } else {
+        format!("Apply to {datacenter}? [y/N]")
+    };
+    let _ = write!(io::stderr(), "{question} ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    let answer = answer.trim();
+    Ok(if is_grave { answer == datacenter } else { matches!(answer.to_lowercase().as_str(), "y" | "yes") })
+}
+
+fn progress(journal: &Journal) -> String {
+    let done = format!("applied {} of {}", count(journal.done() as u64), count(journal.total() as u64));
+    match journal.in_doubt().len() {
+        0 => done,
+        more => format!("{done}, and perhaps {more} more"),
+    }
+}
+
+fn show_progress(journal: &Journal) -> ControlFlow<()> {
+    set_status_line(&progress(journal));
+    ControlFlow::Continue(())
+}
+
+/// Overwrites the current line of a terminal. A log gets nothing.
+fn set_status_line(text: &str) {
+    if io::stderr().is_terminal() {
+        let _ = write!(io::stderr(), "\r{text:60}\r");
+    }
+}
+
+fn print_plan(proposal: &Proposal, options: &Options) {
+    print(&if options.json { format!("{:#}\n", plan_json(proposal)) } else { plan_text(proposal) });
+}
+
+fn plan_text(proposal: &Proposal) -> String {
+    let summary = proposal.plan.summary();
+    let mut text = String::new();
+    for step in &summary.rows {
+        let _ = writeln!(text, "{} {}", step.action().sign(), label(&step.name));
+        for line in Proposal::difference(step) {
+            let _ = writeln!(text, "    {line}");
+        }
+        text.push_str(&marked_lines("    ", &proposal.effects(step)));
+    }
+    if !text.is_empty() {
+        text.push('\n');
+    }
+    text.push_str(&marked_lines("", &proposal.notes));
+    let datacenter = clean(&proposal.datacenter);
+    if proposal.plan.is_empty() {
+        return format!("{text}{} nothing to change in {datacenter}\n", Mark::Good.glyph());
+    }
+    let [created, changed, deleted] = [summary.created, summary.changed, summary.deleted].map(|it| count(it as u64));
+    format!(
+        "{text}plan {} for {datacenter}: {created} to create, {changed} to change, {deleted} to delete\n",
+        proposal.id()
+    )
+}
+
+fn plan_json(proposal: &Proposal) -> Value {
+    let row = |step: &Step| {
+        let action = match step.action() {
+            Action::Create => "create",
+            Action::Change => "change",
+            Action::Delete => "delete",
+        };
+        json!({
+            "action": action,
+            "kind": noun(step.name.kind),
+            "name": step.name.text,
+            "diff": Proposal::difference(step),
+            "effects": marked_json(&proposal.effects(step)),
+        })
+    };
+    json!({
+        "id": proposal.id(),
+        "datacenter": proposal.datacenter,
+        "steps": proposal.plan.steps.iter().map(row).collect::<Vec<_>>(),
+        "notes": marked_json(&proposal.notes),
+    })
+}
+
+fn export_text(exported: &Exported) -> String {
+    let mut text = String::new();
+    for path in &exported.removed {
+        let _ = writeln!(text, "removed {}", clean(path));
+    }
+    text.push_str(&marked_lines("", &exported.notes));
+    let counts =
+        exported.counts.iter().map(|(kind, number)| format!("{} {}", folder_name(*kind), count(*number as u64)));
+    let counts = counts.collect::<Vec<_>>().join(", ");
+    format!("{text}{} exported {counts}; {} written\n", Mark::Good.glyph(), counted(exported.written.len(), "file"))
+}
+
+fn export_json(exported: &Exported) -> Value {
+    let counts = exported.counts.iter().map(|(kind, number)| (folder_name(*kind).to_owned(), json!(number)));
+    json!({
+        "counts": counts.collect::<Map<_, _>>(),
+        "written": exported.written,
+        "removed": exported.removed,
+        "notes": marked_json(&exported.notes),
+    })
+}
+
+fn marked_lines(indent: &str, lines: &[(Mark, String)]) -> String {
+    lines.iter().fold(String::new(), |mut all, (mark, text)| {
+        let _ = writeln!(all, "{indent}{} {}", mark.glyph(), clean(text));
+        all
+    })
+}
+
+fn marked_json(lines: &[(Mark, String)]) -> Vec<Value> {
+    lines.iter().map(|(mark, text)| json!({ "mark": mark, "text": text })).collect()
+}
