@@ -23,31 +23,29 @@ pub(crate) struct DevAgent {
 impl DevAgent {
     /// The agent has no token of its own. `hcl` is more configuration.
     pub(crate) fn start(hcl: &str) -> Self {
+        Self::start_as("one", hcl)
+    }
+
+    pub(crate) fn start_as(node: &str, hcl: &str) -> Self {
+        Self::start_program(PROGRAM, node, hcl)
+    }
+
+    pub(crate) fn start_program(program: &str, node: &str, hcl: &str) -> Self {
         static NEXT: AtomicU8 = AtomicU8::new(1);
         let ip = format!("127.78.{}.{}", std::process::id() % 250, NEXT.fetch_add(1, Ordering::Relaxed));
         let acl = format!(r#"acl {{ enabled = true default_policy = "deny" tokens {{ master = "{TOKEN}" }} }}"#);
-        let child = Command::new(PROGRAM)
+        let child = Command::new(program)
+            .env("CHECKPOINT_DISABLE", "1")
             .args([
-                "agent",
-                "-dev",
-                "-node=one",
-                "-bind",
-                &ip,
-                "-client",
-                &ip,
-                "-encrypt",
-                GOSSIP_KEY,
-                "-hcl",
-                &acl,
-                "-hcl",
-                hcl,
+                "agent", "-dev", "-node", node, "-bind", &ip, "-client", &ip, "-encrypt", GOSSIP_KEY, "-hcl", &acl,
+                "-hcl", hcl,
             ])
             .stdout(Stdio::null())
             .spawn()
             .expect("the agent starts");
         let agent = Self { child, address: format!("{ip}:8500"), directory: tempfile::tempdir().expect("a directory") };
         eventually("the token works", || {
-            agent.get("acl/token/self").is_some() && agent.get("catalog/node/one").is_some()
+            agent.get("acl/token/self").is_some() && agent.get(&format!("catalog/node/{node}")).is_some()
         });
         agent
     }

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use console_client::jobs::{self, forecast};
 use console_client::plan::job;
+use console_ui::change_request::{AddressProbe, ProbeResult};
 use console_ui::kind::ObjectKind;
 use console_ui::msg::{Effect, Msg};
 use console_ui::polled::Polled;
@@ -23,11 +24,11 @@ const NOW_MS: i64 = 60_000;
 const READ: &str = "operator = \"read\"\n";
 const WRITE: &str = "operator = \"write\"\n";
 
-struct Operator {
-    agent: DevAgent,
-    scenario: Scenario,
+pub(crate) struct Operator {
+    pub(crate) agent: DevAgent,
+    pub(crate) scenario: Scenario,
     /// The text with which the editor was opened last.
-    editor: String,
+    pub(crate) editor: String,
 }
 
 impl Operator {
@@ -37,18 +38,19 @@ impl Operator {
         Self { agent: DevAgent::start(""), scenario, editor: String::new() }
     }
 
-    fn put(&self, path: &str, body: &Value) -> Value {
+    pub(crate) fn put(&self, path: &str, body: &Value) -> Value {
         self.agent.put(path, &body.to_string())
     }
 
-    fn get(&self, path: &str) -> Value {
+    pub(crate) fn get(&self, path: &str) -> Value {
         self.agent.get(path).unwrap_or_default()
     }
 
-    /// Reads the lists of Access, and filters one of them.
-    fn open(&mut self, kind: &'static ObjectKind, filter: &str) {
+    /// Reads the lists of Access and that of this kind, and filters the latter.
+    pub(crate) fn open(&mut self, kind: &'static ObjectKind, filter: &str) {
         self.press("0");
-        for kind in [&SESSIONS, &TOKENS, &POLICIES, &ROLES] {
+        self.scenario.model.place.screen = kind.screen;
+        for kind in [&SESSIONS, &TOKENS, &POLICIES, &ROLES, kind] {
             let rows = self.get(kind.request.expect("a request").path.trim_start_matches("/v1/"));
             self.scenario.polled(NOW_MS, listed(kind, &rows));
         }
@@ -62,7 +64,7 @@ impl Operator {
         self.scenario.polled(NOW_MS, Polled::Keys { folder: String::new(), names: answer(json!(names)) });
     }
 
-    fn press(&mut self, keys: &str) {
+    pub(crate) fn press(&mut self, keys: &str) {
         for key in keys.split(' ') {
             let effects = self.scenario.press(key);
             self.scenario.due.extend(effects);
@@ -70,18 +72,18 @@ impl Operator {
         }
     }
 
-    fn fill(&mut self, text: &str, then: &str) {
+    pub(crate) fn fill(&mut self, text: &str, then: &str) {
         self.scenario.type_text(text);
         self.press(then);
     }
 
-    fn save_in_editor(&mut self, text: &str) {
+    pub(crate) fn save_in_editor(&mut self, text: &str) {
         self.scenario.send(Msg::Edited { at: t(NOW_MS), result: Ok(Some(text.to_owned())) });
         self.settle();
     }
 
     #[track_caller]
-    fn sees(&mut self, texts: &[&str]) {
+    pub(crate) fn sees(&mut self, texts: &[&str]) {
         assert_shows(&mut self.scenario, texts);
     }
 
@@ -108,6 +110,9 @@ impl Operator {
                 Effect::Apply { proposal, .. } => {
                     let event = runtime.block_on(job::run(&settings, &proposal, &mut |_| ControlFlow::Continue(())));
                     update(&mut self.scenario.model, Msg::Plan { at: t(NOW_MS), event });
+                }
+                Effect::Probe { probe: probe @ AddressProbe::Trust { .. }, .. } => {
+                    self.scenario.send(Msg::Probed { at: t(NOW_MS), probe, result: ProbeResult::Trusted });
                 }
                 Effect::Edit { text, .. } => self.editor = text,
                 _ => continue,

@@ -65,3 +65,4 @@ mod text_fields;
 mod tour;
 mod tutorial;
 mod user_commands;
+mod writable_kinds;

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use console_objects::{Fields, ObjectType};
 use serde::{Deserialize, Serialize};
-use shared_api::acl::Policy;
-use shared_cluster::dependents::AclObject;
 use shared_cluster::mark::Mark;
 
+use crate::kind::writable::Named;
 use crate::subjects::access::actions::write_token::TokenDraft;
 
 /// One step of a [task](crate::model::task). It may take many requests.
@@ -31,6 +31,12 @@ pub enum Job {
     Snapshot {
         file: String,
     },
+    /// Restores the file if it is still the snapshot with this ID and index.
+    RestoreSnapshot {
+        file: String,
+        id: String,
+        index: u64,
+    },
     Keyring(KeyringStep),
     Deregister(Vec<InstanceAt>),
     /// `from` is a key, or a folder with a `/` at its end.
@@ -38,13 +44,10 @@ pub enum Job {
         from: String,
         file: String,
     },
-    /// The ID and the label of each.
-    EndSessions(Vec<(String, String)>),
-    RemoveNodes(Vec<String>),
-    /// Creates a policy without an ID. Replaces another one if it still has its `modify_index`.
-    WritePolicy(Box<Policy>),
     #[serde(skip)]
-    CreateToken(Box<TokenDraft>),
+    WriteObject(Box<ObjectWrite>),
+    #[serde(skip)]
+    DeleteObjects(ObjectType, Vec<Named>),
     /// Changes description and grants if the token still has this index.
     #[serde(skip)]
     EditToken {
@@ -52,8 +55,6 @@ pub enum Job {
         index: u64,
         draft: Box<TokenDraft>,
     },
-    /// Each object with its label.
-    DeleteAccess(Vec<(AclObject, String)>),
     /// `service` may be empty.
     Datacenters {
         service: String,
@@ -63,6 +64,16 @@ pub enum Job {
         accessor: String,
         question: String,
     },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ObjectWrite {
+    pub object: ObjectType,
+    /// The ID and the index of the version to replace; `None` creates an object.
+    pub replaces: Option<(String, u64)>,
+    pub document: Fields,
+    /// The HTTP address of the agent that owns an instance.
+    pub agent: Option<String>,
 }
 
 /// The lines about a finished job. It has failed if one has [`Mark::Failed`].

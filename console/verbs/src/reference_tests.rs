@@ -93,6 +93,10 @@ fn place_of_set(keys: KeySet) -> &'static str {
         KeySet::Sessions => "a session",
         KeySet::Tokens => "a token",
         KeySet::Policies => "a policy",
+        KeySet::Objects => {
+            "an instance, catalog node, session, role, binding rule, auth method, query, intention or config entry"
+        }
+        KeySet::Backup => "a backup",
         KeySet::FolderHistory => "Keys, key history",
         KeySet::Versions => "key history",
         KeySet::Restore => "key history, a backup",

@@ -14,12 +14,13 @@ use crate::wording::first_names;
 /// The accessor of the token that requests without one get.
 pub const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
 
-/// A token by its accessor, or a policy or role by its ID.
+/// A token by its accessor, a policy or role by its ID, or an auth method by its name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AclObject {
     Token(String),
     Policy(String),
     Role(String),
+    AuthMethod(String),
 }
 
 /// The lists of one datacenter.
@@ -57,13 +58,16 @@ impl Dependents {
         let is_affected =
             |role: &&Role| has_changed_policy(role) || changed.contains(&AclObject::Role(role.id.clone()));
         let roles: Vec<&Role> = records.roles.iter().filter(is_affected).collect();
+        let is_changed_method = |name: &String| changed.contains(&AclObject::AuthMethod(name.clone()));
         let depends = |token: &&Token| {
             changed.contains(&AclObject::Token(token.accessor_id.clone()))
+                || is_changed_method(&token.auth_method)
                 || token.policies.iter().any(is_changed_policy)
                 || token.roles.iter().any(|link| roles.iter().any(|role| role.id == link.id))
         };
         let tokens: Vec<&Token> = records.tokens.iter().filter(depends).collect();
         let binds = |rule: &&BindingRule| match rule.bind_type.as_str() {
+            _ if is_changed_method(&rule.auth_method) => true,
             "role" => roles.iter().any(|role| can_bind(&rule.bind_name, &role.name)),
             "policy" => records.policies.iter().any(|it| is_changed_policy(it) && can_bind(&rule.bind_name, &it.name)),
             _ => false,

@@ -69,6 +69,12 @@ pub enum Task {
     RotateToken,
     EditToken,
     DeleteToken,
+    /// Creates an object of the kind in focus, from a text.
+    CreateObject,
+    EditObject,
+    DeleteObject,
+    /// Replaces the whole state of the datacenter.
+    RestoreSnapshot,
 }
 
 impl OperationKind {

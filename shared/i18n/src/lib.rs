@@ -20,6 +20,7 @@ pub const CHINESE_TOML: &str = concat!(
     include_str!("chinese/cluster.toml"),
     include_str!("chinese/connection.toml"),
     include_str!("chinese/events.toml"),
+    include_str!("chinese/objects.toml"),
     include_str!("chinese/screens.toml"),
     include_str!("chinese/web.toml"),
 );

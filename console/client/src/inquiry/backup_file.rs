@@ -9,7 +9,7 @@ use agent_state_file::{Record, StateError, StateReader};
 use color_eyre::eyre::{Result, WrapErr, eyre};
 use console_ui::subjects::keys::backup::contents::{Backup, Entry};
 use shared_api::acl::Link;
-use shared_snapshot::Error;
+use shared_snapshot::{Error, Metadata};
 use shared_text::format;
 
 /// The largest state that our servers restore. The keys are held in memory.
@@ -19,12 +19,22 @@ pub fn read(path: &Path) -> Result<Backup> {
     verify_and_read(path).wrap_err_with(|| format!("open the backup {}", path.display()))
 }
 
-fn verify_and_read(path: &Path) -> Result<Backup> {
+/// Verifies the file, while `read_state` reads its records.
+pub(crate) fn read_with<T>(
+    path: &Path,
+    read_state: impl FnOnce(&mut dyn Read) -> Result<T, StateError>,
+) -> Result<(Metadata, T)> {
     let file = BufReader::new(File::open(path)?);
-    let (metadata, backup) = shared_snapshot::read(file, STATE_BYTES_MAX, read_state).map_err(explain)?;
+    let (metadata, state) = shared_snapshot::read(file, STATE_BYTES_MAX, read_state).map_err(explain)?;
     // The checksum has vouched for the size, so this checks the version.
     metadata.check_restorable(metadata.size).map_err(explain)?;
+    Ok((metadata, state))
+}
+
+fn verify_and_read(path: &Path) -> Result<Backup> {
+    let (metadata, backup) = read_with(path, read_state)?;
     Ok(Backup {
+        path: path.to_string_lossy().into_owned(),
         file_name: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
         index: metadata.index,
         time: metadata.time(),

@@ -6,9 +6,8 @@ use console_ui::actions::forecast::{Change, Forecast};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use shared_client::{Client, Settings};
-use shared_cluster::dependents::AclObject;
 
-use super::{JobError, access};
+use super::{JobError, object, snapshot_restore};
 use crate::inquiry::{dependents, service_impact};
 use crate::plan::proposal;
 
@@ -21,10 +20,8 @@ async fn try_read(settings: &Settings, change: &Change) -> Result<Forecast, JobE
     Ok(match change {
         Change::Disrupt(disruptions) => Forecast::Services(service_impact::read(&client, disruptions).await),
         Change::Access(objects) => Forecast::Dependents(dependents::read(&client, objects).await),
-        Change::Policy(id) => Forecast::Policy {
-            current: Box::new(access::read_policy(&client, id).await?),
-            dependents: dependents::read(&client, &[AclObject::Policy(id.clone())]).await,
-        },
+        Change::Object(kind, id) => object::forecast(&client, *kind, id).await?,
+        Change::RestoreSnapshot(file) => Forecast::Snapshot(Box::new(snapshot_restore::preview(&client, file).await?)),
         Change::Keys(request) => {
             Forecast::Keys(proposal::make(&client, request).await.map(Arc::new).map_err(|error| error.to_string()))
         }

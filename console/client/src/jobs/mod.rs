@@ -1,10 +1,11 @@
 //! Runs the jobs of tasks. Each ends with lines for the operator.
 
-mod access;
 pub mod exec;
 pub mod forecast;
 mod keyring;
 mod keys;
+mod object;
+mod snapshot_restore;
 
 use std::fmt::Display;
 use std::fs::File;
@@ -42,6 +43,8 @@ pub enum JobError {
     File { path: String, cause: io::Error },
     #[error(transparent)]
     Inquiry(#[from] InquiryError),
+    #[error(transparent)]
+    Object(#[from] crate::objects::WriteError),
     #[error(transparent)]
     Snapshot(#[from] shared_snapshot::Error),
     #[error("{}", t!("cannot run the command: {cause}", cause = .0))]
@@ -103,28 +106,23 @@ async fn try_run(
             good(exec::run(&command, values, Duration::from_micros(limit_us), input).await?)
         }
         Job::Snapshot { file } => good(snapshot(&client, &file).await?),
+        Job::RestoreSnapshot { file, id, index } => snapshot_restore::run(&client, &file, &id, index).await?,
         Job::Keyring(step) => good(keyring::run(&client, step, new_key).await?),
         Job::Deregister(instances) => {
             let steps =
                 instances.iter().map(|it| (format!("{}/{}", it.node, it.id), deregister(settings, &client, it)));
             one_by_one(steps.collect()).await
         }
-        Job::RemoveNodes(nodes) => {
-            one_by_one(nodes.iter().map(|node| (node.clone(), remove_node(&client, node))).collect()).await
-        }
         Job::ExportKeys { from, file } => good(keys::export(&client, &from, &file).await?),
-        Job::EndSessions(sessions) => {
-            one_by_one(sessions.iter().map(|(id, label)| (label.clone(), end_session(&client, id))).collect()).await
-        }
-        Job::WritePolicy(policy) => good(access::write_policy(&client, &policy).await?),
-        Job::CreateToken(draft) => {
-            let (text, secret) = access::create_token(&client, &draft).await?;
-            *new_secret = Some(secret);
+        Job::WriteObject(write) => {
+            let (text, secret) = object::write(settings, &client, &write).await?;
+            *new_secret = secret;
             good(text)
         }
-        Job::EditToken { accessor, index, draft } => good(access::edit_token(&client, &accessor, index, &draft).await?),
-        Job::DeleteAccess(objects) => {
-            one_by_one(objects.iter().map(|(it, label)| (label.clone(), access::delete(&client, it))).collect()).await
+        Job::EditToken { accessor, index, draft } => good(object::edit_token(&client, &accessor, index, &draft).await?),
+        Job::DeleteObjects(kind, targets) => {
+            let steps = targets.iter().map(|it| (it.label.clone(), object::delete(&client, kind, &it.id)));
+            one_by_one(steps.collect()).await
         }
         Job::Datacenters { service } => {
             datacenters::lines(&datacenters::read(&client, &service, datacenters::REQUEST_LIMIT).await?)
@@ -144,16 +142,6 @@ async fn one_by_one<T: Display>(steps: Vec<(String, impl Future<Output = Result<
     }
     outcome.sort_by_key(|(mark, _)| *mark == Mark::Failed);
     outcome
-}
-
-async fn end_session(client: &Client, id: &str) -> Result<&'static str, JobError> {
-    client.put(&format!("/v1/session/destroy/{id}")).within(CHANGE_TIMEOUT).send().await?;
-    Ok(t!("the session has ended"))
-}
-
-async fn remove_node(client: &Client, node: &str) -> Result<&'static str, JobError> {
-    client.put("/v1/catalog/deregister").json_body(&json!({ "Node": node })).within(CHANGE_TIMEOUT).send().await?;
-    Ok(t!("removed from the catalog"))
 }
 
 /// Never overwrites a file.

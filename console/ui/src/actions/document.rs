@@ -15,7 +15,7 @@ pub(crate) struct Document {
     pub(crate) is_edited: bool,
 }
 
-/// Both texts, for the operator to merge. `owner` is `key` or `policy`.
+/// Both texts, for the operator to merge. `owner` is the type of the object, such as `key`.
 pub(crate) fn conflict(mine: &str, theirs: &str, owner: &str) -> String {
     let ended = |text: &str| if text.is_empty() { String::new() } else { format!("{}\n", text.trim_end_matches('\n')) };
     format!("{MINE}\n{}{MIDDLE}\n{}{THEIRS}{owner} now\n", ended(mine), ended(theirs))

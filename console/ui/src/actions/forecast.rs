@@ -4,13 +4,15 @@
 
 use std::sync::Arc;
 
-use shared_api::acl::Policy;
+use console_objects::ObjectType;
 use shared_cluster::dependents::{AclObject, Dependents};
 use shared_cluster::mark::Mark;
 use shared_cluster::service_impact::{Disruption, ServiceImpact};
 use shared_i18n::t;
 use shared_time::WallTime;
 
+use super::cluster::restore_snapshot::SnapshotPreview;
+use super::object::write::Version;
 use crate::model::Model;
 use crate::subjects::keys::plan::{PlanRequest, Proposal};
 
@@ -27,8 +29,10 @@ const GRACE_US: u64 = 15_000_000;
 pub enum Change {
     Disrupt(Vec<Disruption>),
     Access(Vec<AclObject>),
-    /// Replaces the policy with this ID.
-    Policy(String),
+    /// Replaces the object with this ID.
+    Object(ObjectType, String),
+    /// Restores the snapshot in this file.
+    RestoreSnapshot(String),
     Keys(PlanRequest),
 }
 
@@ -42,10 +46,12 @@ impl Change {
 pub enum Forecast {
     Services(ServiceImpact),
     Dependents(Dependents),
-    Policy {
-        current: Box<Policy>,
-        dependents: Dependents,
+    Object {
+        current: Box<Version>,
+        /// `None` for a type on which nothing depends.
+        dependents: Option<Dependents>,
     },
+    Snapshot(Box<SnapshotPreview>),
     /// The plan, or why there is none.
     Keys(Result<Arc<Proposal>, String>),
     /// The target itself could not be read, for this reason.
@@ -57,9 +63,10 @@ impl Forecast {
     pub(crate) fn is_severe(&self) -> bool {
         match self {
             Self::Services(impact) => impact.is_severe(),
-            Self::Dependents(dependents) | Self::Policy { dependents, .. } => dependents.is_severe(),
+            Self::Dependents(dependents) => dependents.is_severe(),
+            Self::Object { dependents, .. } => dependents.as_ref().is_some_and(Dependents::is_severe),
             Self::Keys(proposal) => proposal.as_ref().is_ok_and(|proposal| proposal.is_grave()),
-            Self::Failed(_) => true,
+            Self::Snapshot(_) | Self::Failed(_) => true,
         }
     }
 }
@@ -81,6 +88,8 @@ impl Reading {
         let period_us = match forecast {
             // A plan checks that the keys are as they were shown.
             Forecast::Keys(Ok(_)) => return None,
+            // The file can be large, and the restore verifies it again.
+            Forecast::Snapshot(_) => return None,
             Forecast::Services(impact) if impact.sessions > 0 => PERIOD_WITH_SESSIONS_US,
             _ => PERIOD_US,
         };
@@ -102,7 +111,9 @@ pub(crate) fn lines(model: &Model, change: &Change) -> Vec<(Mark, String)> {
     match model.forecast_of(change) {
         None => vec![(Mark::Unknown, t!("reading what this affects ...").to_owned())],
         Some(Forecast::Services(impact)) => impact.lines(NAMED_MAX),
-        Some(Forecast::Dependents(dependents) | Forecast::Policy { dependents, .. }) => dependents.lines(NAMED_MAX),
+        Some(Forecast::Dependents(dependents)) => dependents.lines(NAMED_MAX),
+        Some(Forecast::Object { dependents, .. }) => dependents.iter().flat_map(|it| it.lines(NAMED_MAX)).collect(),
+        Some(Forecast::Snapshot(preview)) => preview.lines(model),
         Some(Forecast::Keys(_)) => Vec::new(),
         Some(Forecast::Failed(why)) => vec![(Mark::Failed, why.clone())],
     }

@@ -9,6 +9,7 @@ mod confirmation;
 pub(crate) mod document;
 pub mod forecast;
 pub(crate) mod marks;
+pub mod object;
 pub(crate) mod own_agent;
 pub(crate) mod progress;
 mod refusal;
@@ -91,14 +92,14 @@ any_action! {
     ChangeKeys(keys::actions::change::ChangeKeys),
     ExportKeys(keys::actions::export::ExportKeys),
     Deregister(instances::actions::deregister::Deregister),
-    EndSession(access::actions::end_session::EndSession),
     ExplainToken(access::actions::explain_token::ExplainToken),
-    WritePolicy(access::actions::write_policy::WritePolicy),
     WriteToken(access::actions::write_token::WriteToken),
-    DeleteAccess(access::actions::delete::DeleteAccess),
+    WriteObject(object::write::WriteObject),
+    DeleteObjects(object::delete::DeleteObjects),
     Restart(cluster::restart::Restart),
     Migrate(cluster::migrate::Migrate),
     Snapshot(cluster::snapshot::Snapshot),
+    RestoreSnapshot(cluster::restore_snapshot::RestoreSnapshot),
     RotateKey(cluster::rotate_key::RotateKey),
     Datacenters(cluster::datacenters::Datacenters),
 }
@@ -130,17 +131,21 @@ pub(crate) fn definition(kind: OperationKind) -> Definition {
         OperationKind::Task(Task::RestoreBefore) => keys::actions::change::RESTORE_BEFORE,
         OperationKind::Task(Task::RestoreFolder) => keys::actions::change::RESTORE_FOLDER,
         OperationKind::Task(Task::Deregister) => instances::actions::deregister::DEFINITION,
-        OperationKind::Task(Task::EndSession) => access::actions::end_session::DEFINITION,
+        OperationKind::Task(Task::EndSession) => object::delete::SESSION,
         OperationKind::Task(Task::ExplainToken) => access::actions::explain_token::DEFINITION,
         OperationKind::Task(Task::RemoveNode) => members::actions::remove_node::DEFINITION,
-        OperationKind::Task(Task::CreatePolicy) => access::actions::write_policy::CREATE,
-        OperationKind::Task(Task::EditPolicy) => access::actions::write_policy::EDIT,
+        OperationKind::Task(Task::CreatePolicy) => object::write::CREATE_POLICY,
+        OperationKind::Task(Task::EditPolicy) => object::write::EDIT_POLICY,
         OperationKind::Task(Task::CreateToken) => access::actions::write_token::CREATE,
         OperationKind::Task(Task::CloneToken) => access::actions::write_token::CLONE,
         OperationKind::Task(Task::RotateToken) => access::actions::write_token::ROTATE,
         OperationKind::Task(Task::EditToken) => access::actions::write_token::EDIT,
-        OperationKind::Task(Task::DeletePolicy) => access::actions::delete::POLICY,
-        OperationKind::Task(Task::DeleteToken) => access::actions::delete::TOKEN,
+        OperationKind::Task(Task::DeletePolicy) => object::delete::POLICY,
+        OperationKind::Task(Task::DeleteToken) => object::delete::TOKEN,
+        OperationKind::Task(Task::CreateObject) => object::write::CREATE,
+        OperationKind::Task(Task::EditObject) => object::write::EDIT,
+        OperationKind::Task(Task::DeleteObject) => object::delete::ANY,
+        OperationKind::Task(Task::RestoreSnapshot) => cluster::restore_snapshot::DEFINITION,
         OperationKind::Task(Task::Restart) => cluster::restart::DEFINITION,
         OperationKind::Task(Task::Migrate) => cluster::migrate::DEFINITION,
         OperationKind::Task(Task::Snapshot) => cluster::snapshot::DEFINITION,

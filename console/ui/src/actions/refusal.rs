@@ -1,5 +1,6 @@
 //! The reasons why an action cannot begin.
 
+use console_objects::ObjectType;
 use shared_cluster::member::status_word;
 use shared_events::MemberStatus;
 use shared_i18n::t;
@@ -71,15 +72,23 @@ pub(crate) enum Refusal {
     NotKeys,
     #[error("{}", t!("no key was changed here"))]
     NothingToUndo,
-    #[error("{}", t!("no session is selected"))]
-    NoSession,
+    #[error("{}", t!("no {object} is selected", object = .0.word()))]
+    NoObject(ObjectType),
+    #[error("{}", t!("this list has nothing to write: open another one"))]
+    NotWritable,
+    #[error("{}", t!("a session cannot be changed: E creates another one"))]
+    SessionIsFixed,
+    #[error("{}", t!("a Quorate agent has no service mesh: this needs a Consul agent"))]
+    NoMesh,
+    #[error("{}", t!("{name} has an agent, which would undo this: change its configuration", name = .0))]
+    NodeOfAgent(String),
+    #[error("{}", t!("{name} has failed: only its running agent can register an instance", name = .0))]
+    OwnerFailed(String),
     #[error("{}", t!("no token is selected"))]
     NoToken,
     #[error("{}", t!("the servers do not delete the token in use: p changes to another one"))]
     OwnToken,
-    #[error("{}", t!("no policy is selected"))]
-    NoPolicy,
-    #[error("{}", t!("the policies are unknown: this needs ACLs, and a token with acl:write"))]
+    #[error("{}", t!("the list is unknown: this needs ACLs, and a token with acl:write"))]
     AclsUnknown,
     #[error("{}", t!("{name} is built in: the servers refuse this", name = .0))]
     BuiltIn(String),

@@ -10,6 +10,7 @@ use shared_text::format;
 use super::{Refusal, Title, marks};
 use crate::kind::ObjectKind;
 use crate::kind::object::ServiceInstance;
+use crate::kind::writable::Named;
 use crate::model::Model;
 use crate::subjects::catalog::all_instances::{ALL_INSTANCES, InstanceRow};
 use crate::subjects::instances::kind::INSTANCES;
@@ -47,6 +48,14 @@ pub(crate) fn instances(model: &Model, kind: &ObjectKind) -> Vec<(String, Servic
         return Vec::from_iter((kind.location)(model).and_then(|it| Some((it.node, it.instance?))));
     }
     marked.iter().map(|(node, id)| instance(node, id, &model.cluster.instances.service)).collect()
+}
+
+/// The same as the targets of a write.
+pub(crate) fn named_instances(model: &Model, kind: &ObjectKind) -> Vec<Named> {
+    let named = |(node, instance): (String, ServiceInstance)| {
+        Named::new(&console_objects::instance_id(&node, &instance.id), &format!("{node}/{}", instance.id))
+    };
+    instances(model, kind).into_iter().map(named).collect()
 }
 
 /// The chosen members, if all are of the LAN pool and the action applies to them.

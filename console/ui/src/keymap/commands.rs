@@ -321,7 +321,7 @@ fn of_binding(binding: &Binding) -> Vec<Command> {
 pub(super) fn takes(action: Action) -> Argument {
     match action {
         Action::OpenDialog(OperationKind::Join) => Argument::Address,
-        Action::OpenDialog(OperationKind::Task(Task::Import)) => Argument::Text("FILE"),
+        Action::OpenDialog(OperationKind::Task(Task::Import | Task::RestoreSnapshot)) => Argument::Text("FILE"),
         Action::OpenDialog(OperationKind::Task(_)) => Argument::None,
         Action::OpenDialog(_) | Action::Demo(_) => Argument::Node,
         Action::FilterOpen => Argument::Filter,

@@ -24,6 +24,10 @@ pub enum KeySet {
     Sessions,
     Tokens,
     Policies,
+    /// Creating, editing and deleting objects as documents. Every writable kind has them.
+    Objects,
+    /// Restoring the whole of the open backup.
+    Backup,
     /// Opening the history of a folder.
     FolderHistory,
     /// The rows of the history of keys.

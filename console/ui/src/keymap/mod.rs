@@ -130,7 +130,7 @@ pub fn action(model: &Model, key: KeyEvent) -> Option<Action> {
     };
     // The panes of one screen may give a key different meanings.
     let is_of_focus =
-        |binding: &&Binding| matches!(binding.valid, Valid::Change(_, keys) if model.focused().actions.contains(&keys));
+        |binding: &&Binding| matches!(binding.valid, Valid::Change(_, keys) if model.focused().has_keys(keys));
     TABLE.iter().filter(is_of_focus).chain(TABLE.iter()).find_map(action_of)
 }
 

@@ -210,6 +210,31 @@ pub(super) const OPERATIONS: &[Binding] = &[
         group: Group::Change,
         valid: Valid::Change(OperationKind::Task(Task::DeletePolicy), KeySet::Policies),
     },
+    // These three follow the keys that a kind has of its own, which take precedence.
+    Binding {
+        keys: "E",
+        presses: &[c('E', Action::OpenDialog(OperationKind::Task(Task::CreateObject)))],
+        help: "new object in $EDITOR",
+        footer: Some("new"),
+        group: Group::Change,
+        valid: Valid::Change(OperationKind::Task(Task::CreateObject), KeySet::Objects),
+    },
+    Binding {
+        keys: "e",
+        presses: &[c('e', Action::OpenDialog(OperationKind::Task(Task::EditObject)))],
+        help: "edit the object in $EDITOR",
+        footer: Some("edit"),
+        group: Group::Change,
+        valid: Valid::Change(OperationKind::Task(Task::EditObject), KeySet::Objects),
+    },
+    Binding {
+        keys: "X",
+        presses: &[c('X', Action::OpenDialog(OperationKind::Task(Task::DeleteObject)))],
+        help: "delete the object",
+        footer: Some("delete"),
+        group: Group::Change,
+        valid: Valid::Change(OperationKind::Task(Task::DeleteObject), KeySet::Objects),
+    },
     Binding {
         keys: "W",
         presses: &[c('W', Action::OpenDialog(OperationKind::Task(Task::ExplainToken)))],
@@ -282,6 +307,14 @@ pub(super) const OPERATIONS: &[Binding] = &[
         group: Group::Change,
         valid: Valid::Change(OperationKind::Task(Task::RestoreFolder), KeySet::Versions),
     },
+    Binding {
+        keys: "W",
+        presses: &[c('W', Action::OpenDialog(OperationKind::Task(Task::RestoreSnapshot)))],
+        help: "restore the whole backup",
+        footer: Some("restore all"),
+        group: Group::Change,
+        valid: Valid::Change(OperationKind::Task(Task::RestoreSnapshot), KeySet::Backup),
+    },
 ];
 
 /// Tasks that are too rare for a key.
@@ -291,6 +324,7 @@ pub(super) fn without_keys(model: &Model) -> impl Iterator<Item = Command> {
         (Task::Migrate, t!("replace the servers of Consul by those of Quorate, or go back")),
         (Task::Snapshot, t!("save a snapshot and verify it")),
         (Task::Import, t!("write the keys of a file of `kv export`")),
+        (Task::RestoreSnapshot, t!("replace the whole state by that of a snapshot")),
         (Task::RotateKey, t!("rotate the gossip key, step by step")),
         (Task::Datacenters, t!("show all datacenters, and find a service in them")),
     ];

@@ -1,5 +1,6 @@
 //! An object as the agent returns it, without its secrets.
 
+use console_objects::secrets;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use shared_i18n::t;
@@ -7,8 +8,6 @@ use shared_i18n::t;
 use crate::model::{Model, export};
 
 const LINES_MAX: usize = 2_000;
-/// The fields of Consul's records that hold credentials.
-const SECRET_FIELDS: [&str; 6] = ["SecretID", "Token", "ServiceAccountJWT", "OIDCClientSecret", "PrivateKey", "Header"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JsonRequest {
@@ -54,9 +53,9 @@ impl JsonRequest {
             Value::Array(items) => items.iter_mut().for_each(|item| self.redact(item)),
             Value::Object(fields) => {
                 for (name, value) in fields {
-                    let is_secret = SECRET_FIELDS.contains(&name.as_str()) || self.hidden.as_ref() == Some(name);
+                    let is_secret = secrets::is_secret(name) || self.hidden.as_ref() == Some(name);
                     let is_empty = value.is_null() || *value == "";
-                    if is_secret && !is_empty { *value = "<hidden>".into() } else { self.redact(value) }
+                    if is_secret && !is_empty { *value = secrets::HIDDEN.into() } else { self.redact(value) }
                 }
             }
             _ => {}

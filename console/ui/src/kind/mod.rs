@@ -11,6 +11,7 @@ pub mod object;
 pub(crate) mod pane;
 pub mod resource;
 pub mod verb;
+pub mod writable;
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -25,6 +26,7 @@ use resource::ListRequest;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use verb::ListVerb;
+use writable::Writable;
 
 use crate::connection::Listing;
 use crate::keymap::KeySet;
@@ -75,6 +77,8 @@ pub struct ObjectKind {
 
     /// The keys that act on its rows.
     pub(crate) actions: &'static [KeySet],
+    /// Its objects are created, edited and deleted as documents.
+    pub writable: Option<Writable>,
     /// The node or service instance of the row, to which actions on those refer.
     pub(crate) location: fn(&Model) -> Option<Location>,
     /// Lists each node or server once.
@@ -121,6 +125,7 @@ impl ObjectKind {
             detail_request: None,
             json: |_| None,
             actions: &[],
+            writable: None,
             location: |_| None,
             lists_nodes: false,
             open: Open::Detail,

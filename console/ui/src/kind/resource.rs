@@ -17,6 +17,7 @@ use super::detail::Detail;
 use super::json::JsonRequest;
 use super::lists::{self, Rows};
 use super::pane::PaneSpec;
+use super::writable::Named;
 use crate::lookup::Lookup;
 use crate::model::Model;
 use crate::model::table_state::TableState;
@@ -46,6 +47,11 @@ pub(crate) trait Resource: Debug + Serialize + DeserializeOwned + Send + Sync + 
 
     fn json(&self) -> JsonRequest {
         JsonRequest::new(Self::PATH).with("ID", self.id())
+    }
+
+    /// Names it in a dialog that changes it.
+    fn named(&self) -> Named {
+        Named::new(self.id(), &self.detail().title)
     }
 
     fn mark(&self, _: &Model) -> Option<Mark> {

@@ -130,6 +130,8 @@ pub struct Form {
     awaits_forecast: bool,
     /// The editor opens as soon as the document is known.
     pub(crate) is_editor_due: bool,
+    /// Its probe has not been sent yet.
+    pub(crate) is_probe_due: bool,
     /// The last key tried to close it, which would have lost an edited text.
     pub(crate) was_warned: bool,
     /// Letters were typed, or its remark waits for some, and neither tab nor enter has ended them.
@@ -150,6 +152,7 @@ impl Form {
             awaits_forecast: awaits_forecast(model, action.get()),
             withheld: Vec::new(),
             is_editor_due: false,
+            is_probe_due: !action.get().has_target(),
             was_warned: false,
             is_typing: action.get().fields().contains(&Field::Remark),
             typed_at: WallTime::default(),
@@ -335,8 +338,13 @@ impl Form {
 
     /// Re-evaluates what blocks the operation and required confirmation. A changed question must be read again.
     pub fn refresh(&mut self, model: &Model) {
+        let probe = self.probe();
         if self.action.get_mut().refresh(model) {
             self.unread_since = model.now;
+        }
+        if self.probe() != probe {
+            self.withheld.clear();
+            self.is_probe_due = true;
         }
         self.blocked_reason = self.action.get().blocked_reason(model);
         self.count = self.action.get().stakes(model).count;

@@ -24,7 +24,7 @@ pub struct ScreenRow {
 
 impl ScreenRow {
     pub fn has(&self, keys: KeySet) -> bool {
-        self.keys.contains(&keys) || ObjectKind::on(self.screen).any(|kind| kind.actions.contains(&keys))
+        self.keys.contains(&keys) || ObjectKind::on(self.screen).any(|kind| kind.has_keys(keys))
     }
 }
 

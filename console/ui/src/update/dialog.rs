@@ -40,8 +40,7 @@ pub(super) fn open(model: &mut Model, kind: OperationKind) -> Vec<Effect> {
         }
         Ok(Opening::Dialog(action)) => {
             show(model, *action);
-            let unverified = model.form().filter(|form| !form.action.get().has_target());
-            probe_effect(model, unverified.and_then(Form::probe))
+            due_probe(model)
         }
         Ok(Opening::Editor(draft)) => editor::open(model, draft),
         Err(refusal) => reject(model, refusal.to_string()),
@@ -75,6 +74,11 @@ pub(super) fn set(model: &mut Model, dialog: Option<Dialog>) {
 pub(crate) fn reject(model: &mut Model, text: String) -> Vec<Effect> {
     model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Warning, text });
     Vec::new()
+}
+
+fn due_probe(model: &mut Model) -> Vec<Effect> {
+    let is_due = model.form_mut().is_some_and(|form| std::mem::take(&mut form.is_probe_due));
+    if is_due { probe_effect(model, model.form().and_then(Form::probe)) } else { Vec::new() }
 }
 
 fn probe_effect(model: &Model, probe: Option<AddressProbe>) -> Vec<Effect> {
@@ -388,6 +392,7 @@ pub(super) fn refresh(model: &mut Model) {
 pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
     let mut effects = sequence::advance(model);
     effects.extend(forecast::request(model));
+    effects.extend(due_probe(model));
     effects.extend(model.cluster.private.keys.due_exit.take());
     if model.form().is_some_and(|form| form.is_editor_due) {
         effects.extend(open_editor(model));

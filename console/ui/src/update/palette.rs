@@ -6,6 +6,7 @@ use shared_events::Pool;
 use shared_i18n::t;
 
 use super::{dialog, navigation, update};
+use crate::actions::cluster::restore_snapshot::RestoreSnapshot;
 use crate::actions::target;
 use crate::keymap::commands::{self, Command, Run, STATUSES};
 use crate::keymap::{self, TABLE, Valid};
@@ -101,7 +102,7 @@ pub(super) fn run(model: &mut Model) -> Vec<Effect> {
 fn focus_kind_with(model: &mut Model, action: Action) {
     let has_action = |kind: &&ObjectKind| {
         TABLE.iter().any(|binding| match binding.valid {
-            Valid::Change(operation, keys) => action == Action::OpenDialog(operation) && kind.actions.contains(&keys),
+            Valid::Change(operation, keys) => action == Action::OpenDialog(operation) && kind.has_keys(keys),
             _ => false,
         })
     };
@@ -148,6 +149,13 @@ fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effec
             if model.form().is_some() {
                 effects.extend(dialog::paste(model, argument));
                 effects.extend(dialog::key(model, DialogKey::NextField));
+            }
+            effects
+        }
+        Action::OpenDialog(kind @ OperationKind::Task(Task::RestoreSnapshot)) => {
+            let effects = update(model, Msg::Action(action));
+            if model.form().is_some_and(|form| form.kind() == kind) {
+                dialog::show(model, RestoreSnapshot::of(argument).into());
             }
             effects
         }

@@ -3,5 +3,6 @@
 pub mod datacenters;
 pub mod migrate;
 pub mod restart;
+pub mod restore_snapshot;
 pub mod rotate_key;
 pub mod snapshot;

@@ -1,5 +1,6 @@
 //! Auth methods, and their binding rules.
 
+use console_objects::ObjectType;
 use shared_api::login::{AuthMethod, BindingRule};
 use shared_go::duration;
 use shared_i18n::t;
@@ -10,6 +11,7 @@ use crate::kind::column::Column;
 use crate::kind::detail::{Detail, DetailRequest, Field};
 use crate::kind::json::JsonRequest;
 use crate::kind::resource::Resource;
+use crate::kind::writable::Writable;
 
 pub static AUTH_METHODS: ObjectKind = ObjectKind {
     detail_request: Some(DetailRequest {
@@ -19,11 +21,12 @@ pub static AUTH_METHODS: ObjectKind = ObjectKind {
         decode: binding_rules,
     }),
     command: |_| Some(("acl auth-method list", String::new())),
+    writable: Some(Writable::of::<AuthMethod>(ObjectType::AuthMethod)),
     ..super::definition::<AuthMethod>("auth-methods", || t!("auth methods"))
 };
 
 impl Resource for AuthMethod {
-    const PATH: &'static str = "/v1/acl/auth-methods";
+    const PATH: &'static str = ObjectType::AuthMethod.list_path();
     const PERMISSION: &'static str = "acl:read";
     const NEEDS_ACLS: bool = true;
     const COLUMNS: &'static [Column<Self>] = &[

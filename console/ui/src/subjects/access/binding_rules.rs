@@ -1,5 +1,6 @@
 //! Binding rules, which decide what a login grants.
 
+use console_objects::ObjectType;
 use shared_api::login::BindingRule;
 use shared_i18n::t;
 
@@ -9,16 +10,18 @@ use crate::kind::column::Column;
 use crate::kind::detail::{Detail, Field};
 use crate::kind::resource::Resource;
 use crate::kind::verb::ListVerb;
+use crate::kind::writable::Writable;
 use crate::msg::Screen;
 
 pub static BINDING_RULES: ObjectKind = ObjectKind {
     command: |_| Some(("acl binding-rule list", String::new())),
+    writable: Some(Writable::of::<BindingRule>(ObjectType::BindingRule)),
     verb: Some(ListVerb::new("binding-rules", "list the binding rules of all auth methods")),
     ..ObjectKind::of_resource::<BindingRule>("binding-rules", Screen::List(&BINDING_RULES), || t!("binding rules"))
 };
 
 impl Resource for BindingRule {
-    const PATH: &'static str = "/v1/acl/binding-rules";
+    const PATH: &'static str = ObjectType::BindingRule.list_path();
     const PERMISSION: &'static str = "acl:read";
     const NEEDS_ACLS: bool = true;
     const COLUMNS: &'static [Column<Self>] = &[

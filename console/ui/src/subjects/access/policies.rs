@@ -1,5 +1,6 @@
 //! Policies, and their rules.
 
+use console_objects::ObjectType;
 use shared_api::acl::{Policy, PolicyStub};
 use shared_i18n::t;
 
@@ -10,6 +11,7 @@ use crate::kind::detail::{Detail, DetailRequest, FIELDS_MAX, Field};
 use crate::kind::json::JsonRequest;
 use crate::kind::resource::Resource;
 use crate::kind::verb::ListVerb;
+use crate::kind::writable::Writable;
 
 pub static POLICIES: ObjectKind = ObjectKind {
     detail_request: Some(DetailRequest {
@@ -20,12 +22,13 @@ pub static POLICIES: ObjectKind = ObjectKind {
     }),
     actions: &[KeySet::Policies],
     command: |_| Some(("acl policy list", String::new())),
+    writable: Some(Writable::of::<PolicyStub>(ObjectType::Policy)),
     verb: Some(ListVerb::new("policies", "list the policies")),
     ..super::definition::<PolicyStub>("policies", || t!("policies"))
 };
 
 impl Resource for PolicyStub {
-    const PATH: &'static str = "/v1/acl/policies";
+    const PATH: &'static str = ObjectType::Policy.list_path();
     const PERMISSION: &'static str = "acl:read";
     const NEEDS_ACLS: bool = true;
     const COLUMNS: &'static [Column<Self>] = &[

@@ -1,5 +1,6 @@
 //! Roles, and what they grant.
 
+use console_objects::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
 
@@ -9,9 +10,11 @@ use crate::kind::column::Column;
 use crate::kind::detail::{Detail, Field};
 use crate::kind::resource::Resource;
 use crate::kind::verb::ListVerb;
+use crate::kind::writable::Writable;
 
 pub static ROLES: ObjectKind = ObjectKind {
     command: |_| Some(("acl role list", String::new())),
+    writable: Some(Writable::of::<RoleRow>(ObjectType::Role)),
     verb: Some(ListVerb::new("roles", "list the roles")),
     ..super::definition::<RoleRow>("roles", || t!("roles"))
 };
@@ -28,7 +31,7 @@ pub(super) struct RoleRow {
 }
 
 impl Resource for RoleRow {
-    const PATH: &'static str = "/v1/acl/roles";
+    const PATH: &'static str = ObjectType::Role.list_path();
     const PERMISSION: &'static str = "acl:read";
     const NEEDS_ACLS: bool = true;
     const COLUMNS: &'static [Column<Self>] = &[

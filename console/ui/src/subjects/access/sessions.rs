@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use console_objects::ObjectType;
 use shared_api::session::Session;
+use shared_cluster::locks;
 use shared_i18n::t;
 
 use crate::keymap::KeySet;
@@ -12,6 +14,8 @@ use crate::kind::detail::{Detail, DetailRequest, Field};
 use crate::kind::object::Location;
 use crate::kind::resource::{self, Resource};
 use crate::kind::verb::ListVerb;
+use crate::kind::writable::{Named, Writable, short_id};
+use crate::model::rollout::is_plain;
 use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::keys::kind::key_ref;
 use crate::subjects::members::kind::node_ref;
@@ -35,6 +39,7 @@ pub static SESSIONS: ObjectKind = ObjectKind {
     },
     actions: &[KeySet::Sessions],
     location: |model| Location::of_node(&resource::selected::<Session>(model)?.node),
+    writable: Some(Writable::of::<Session>(ObjectType::Session)),
     verb: Some(ListVerb {
         remark: |model| {
             let may_be_hidden =
@@ -47,7 +52,7 @@ pub static SESSIONS: ObjectKind = ObjectKind {
 };
 
 impl Resource for Session {
-    const PATH: &'static str = "/v1/session/list";
+    const PATH: &'static str = ObjectType::Session.list_path();
     const PERMISSION: &'static str = "session:read";
     const NEEDS_ACLS: bool = false;
     const COLUMNS: &'static [Column<Self>] = &[
@@ -88,6 +93,11 @@ impl Resource for Session {
         let checks = self.node_checks.iter().flatten().chain(&self.checks).chain(of_services);
         fields.extend(checks.map(|id| Field::new(t!("checks"), id).linked(CHECKS.object((&self.node, id)))));
         Detail::new(&self.name, fields)
+    }
+
+    fn named(&self) -> Named {
+        let word = if is_plain(&self.name) { &self.name } else { short_id(&self.id) };
+        Named { label: locks::holder(short_id(&self.id), &self.name, &self.node), ..Named::new(&self.id, word) }
     }
 
     fn copied(&self) -> Vec<String> {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use console_objects::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
 use shared_time::WallTime;
@@ -15,16 +16,19 @@ use crate::kind::detail::{Detail, Field};
 use crate::kind::json::JsonRequest;
 use crate::kind::resource::{ListResponse, Resource};
 use crate::kind::verb::ListVerb;
+use crate::kind::writable::{Named, Writable, short_id};
+use crate::model::Model;
 
 pub static TOKENS: ObjectKind = ObjectKind {
     actions: &[KeySet::Tokens],
     command: |_| Some(("acl token list", String::new())),
+    writable: Some(Writable::of::<TokenRow>(ObjectType::Token)),
     verb: Some(ListVerb::new("tokens", "list the tokens, without their secrets")),
     ..super::definition::<TokenRow>("tokens", || t!("tokens"))
 };
 
 impl Resource for TokenRow {
-    const PATH: &'static str = "/v1/acl/tokens";
+    const PATH: &'static str = ObjectType::Token.list_path();
     const PERMISSION: &'static str = "acl:read";
     const NEEDS_ACLS: bool = true;
     const COLUMNS: &'static [Column<Self>] = &[
@@ -91,9 +95,18 @@ impl Resource for TokenRow {
         JsonRequest::new(format!("/v1/acl/token/{}", self.accessor))
     }
 
+    fn named(&self) -> Named {
+        let short = short_id(&self.accessor);
+        Named { label: format!("{short} {}", self.description), ..Named::new(&self.accessor, short) }
+    }
+
     fn copied(&self) -> Vec<String> {
         vec![self.accessor.clone(), self.description.clone()]
     }
+}
+
+pub(crate) fn is_in_use(model: &Model, accessor: &str) -> bool {
+    model.cluster.resources.rows::<TokenRow>().iter().any(|token| token.is_in_use && token.accessor == accessor)
 }
 
 /// Marks the token with which the console has read the list.

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::io::Read;
 
+use console_objects::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_i18n::t;
 
+use crate::actions::target;
 use crate::keymap::KeySet;
 use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, Field};
@@ -16,6 +18,7 @@ use crate::kind::json::JsonRequest;
 use crate::kind::object::{Location, ObjectRef};
 use crate::kind::resource::{self, Resource};
 use crate::kind::verb::ListVerb;
+use crate::kind::writable::Writable;
 use crate::kind::{ObjectKind, Open};
 use crate::model::Model;
 use crate::msg::Screen;
@@ -31,6 +34,10 @@ pub static ALL_INSTANCES: ObjectKind = ObjectKind {
     open: Open::With(|model| match resource::selected::<InstanceRow>(model).map(InstanceRow::object) {
         Some(instance) => navigation::follow(model, &instance),
         None => Vec::new(),
+    }),
+    writable: Some(Writable {
+        object: ObjectType::Instance,
+        chosen: |model| target::named_instances(model, &ALL_INSTANCES),
     }),
     verb: Some(ListVerb::new("instances", "list the instances of all services")),
     ..ObjectKind::of_resource::<InstanceRow>("all-instances", Screen::List(&ALL_INSTANCES), || t!("all instances"))
@@ -74,7 +81,7 @@ impl InstanceRow {
 }
 
 impl Resource for InstanceRow {
-    const PATH: &'static str = "/v1/internal/ui/nodes";
+    const PATH: &'static str = ObjectType::Instance.list_path();
     const PERMISSION: &'static str = "service:read";
     const NEEDS_ACLS: bool = false;
     const COLUMNS: &'static [Column<Self>] = &[

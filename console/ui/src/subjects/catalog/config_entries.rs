@@ -1,7 +1,8 @@
-//! The config entries of a Consul cluster, read-only.
+//! The config entries of a Consul cluster.
 
 use std::io::Read;
 
+use console_objects::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
 
@@ -11,11 +12,13 @@ use crate::kind::detail::{Detail, Field};
 use crate::kind::json::JsonRequest;
 use crate::kind::resource::{self, Resource};
 use crate::kind::verb::ListVerb;
+use crate::kind::writable::Writable;
 use crate::msg::Screen;
 use crate::subjects::services::kind::SERVICES;
 
 pub static CONFIG_ENTRIES: ObjectKind = ObjectKind {
     verb: Some(ListVerb::new("config-entries", "list the config entries of a Consul cluster")),
+    writable: Some(Writable::of::<ConfigEntry>(ObjectType::ConfigEntry)),
     ..ObjectKind::of_resource::<ConfigEntry>("config-entries", Screen::List(&CONFIG_ENTRIES), || t!("config entries"))
 };
 
@@ -31,7 +34,7 @@ struct ConfigEntry {
 }
 
 impl Resource for ConfigEntry {
-    const PATH: &'static str = "/v1/config/service-defaults";
+    const PATH: &'static str = ObjectType::ConfigEntry.list_path();
     const MORE_PATHS: &'static [&'static str] = &[
         "/v1/config/api-gateway",
         "/v1/config/exported-services",
@@ -63,7 +66,7 @@ impl Resource for ConfigEntry {
     }
 
     fn title_and_hint() -> (&'static str, &'static str) {
-        (t!("Config entries"), t!("read-only  I JSON"))
+        (t!("Config entries"), t!("enter detail"))
     }
 
     fn id(&self) -> &str {

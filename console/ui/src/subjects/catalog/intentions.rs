@@ -1,7 +1,8 @@
-//! The intentions of a Consul cluster, read-only.
+//! The intentions of a Consul cluster.
 
 use std::io::Read;
 
+use console_objects::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
 
@@ -11,11 +12,13 @@ use crate::kind::detail::{Detail, Field};
 use crate::kind::json::JsonRequest;
 use crate::kind::resource::{self, Resource};
 use crate::kind::verb::ListVerb;
+use crate::kind::writable::Writable;
 use crate::msg::Screen;
 use crate::subjects::services::kind::SERVICES;
 
 pub static INTENTIONS: ObjectKind = ObjectKind {
     verb: Some(ListVerb::new("intentions", "list the intentions of a Consul cluster")),
+    writable: Some(Writable::of::<Intention>(ObjectType::Intention)),
     ..ObjectKind::of_resource::<Intention>("intentions", Screen::List(&INTENTIONS), || t!("intentions"))
 };
 
@@ -45,7 +48,7 @@ impl Intention {
 }
 
 impl Resource for Intention {
-    const PATH: &'static str = "/v1/connect/intentions";
+    const PATH: &'static str = ObjectType::Intention.list_path();
     const PERMISSION: &'static str = "intention:read";
     const NEEDS_ACLS: bool = false;
     const COLUMNS: &'static [Column<Self>] = &[
@@ -68,7 +71,7 @@ impl Resource for Intention {
     }
 
     fn title_and_hint() -> (&'static str, &'static str) {
-        (t!("Intentions"), t!("read-only  I JSON"))
+        (t!("Intentions"), t!("enter detail"))
     }
 
     fn id(&self) -> &str {

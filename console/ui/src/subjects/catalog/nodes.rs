@@ -1,5 +1,6 @@
 //! The nodes of the catalog. Unlike the members, they include external nodes, and ghosts whose agent is gone.
 
+use console_objects::ObjectType;
 use shared_api::catalog::Node;
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
@@ -14,6 +15,7 @@ use crate::kind::json::JsonRequest;
 use crate::kind::object::Location;
 use crate::kind::resource::{self, Resource};
 use crate::kind::verb::ListVerb;
+use crate::kind::writable::Writable;
 use crate::model::Model;
 use crate::msg::Screen;
 use crate::subjects::instances::kind::metadata;
@@ -25,12 +27,13 @@ pub static CATALOG_NODES: ObjectKind = ObjectKind {
     lists_nodes: true,
     location: |model| Location::of_node(&resource::selected::<Node>(model)?.node),
     command: |_| Some(("catalog nodes", " -detailed".to_owned())),
+    writable: Some(Writable::of::<Node>(ObjectType::Node)),
     verb: Some(ListVerb::new("catalog-nodes", "list the nodes of the catalog, also those without an agent")),
     ..ObjectKind::of_resource::<Node>("catalog-nodes", Screen::List(&CATALOG_NODES), || t!("nodes and ghosts"))
 };
 
 impl Resource for Node {
-    const PATH: &'static str = "/v1/catalog/nodes";
+    const PATH: &'static str = ObjectType::Node.list_path();
     const PERMISSION: &'static str = "node:read";
     const NEEDS_ACLS: bool = false;
     const COLUMNS: &'static [Column<Self>] = &[

@@ -1,5 +1,6 @@
 //! Prepared queries, without their tokens.
 
+use console_objects::ObjectType;
 use serde::{Deserialize, Serialize};
 use shared_i18n::t;
 
@@ -8,11 +9,13 @@ use crate::kind::column::{Column, Value};
 use crate::kind::detail::{Detail, Field};
 use crate::kind::resource::Resource;
 use crate::kind::verb::ListVerb;
+use crate::kind::writable::Writable;
 use crate::msg::Screen;
 use crate::subjects::services::kind::SERVICES;
 
 pub static QUERIES: ObjectKind = ObjectKind {
     verb: Some(ListVerb::new("queries", "list the prepared queries")),
+    writable: Some(Writable::of::<QueryRow>(ObjectType::Query)),
     ..ObjectKind::of_resource::<QueryRow>("queries", Screen::List(&QUERIES), || t!("prepared queries"))
 };
 
@@ -62,7 +65,7 @@ impl Failover {
 }
 
 impl Resource for QueryRow {
-    const PATH: &'static str = "/v1/query";
+    const PATH: &'static str = ObjectType::Query.list_path();
     const PERMISSION: &'static str = "query:read";
     const NEEDS_ACLS: bool = false;
     const COLUMNS: &'static [Column<Self>] = &[

@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use console_objects::ObjectType;
 use shared_cluster::change_request::quoted;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
@@ -13,6 +14,7 @@ use shared_i18n::t;
 use super::detail;
 use super::state::Instance;
 use crate::actions::own_agent::node_agent_address;
+use crate::actions::target;
 use crate::connection::{AgentKind, Destination, Listing};
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
@@ -21,6 +23,7 @@ use crate::kind::json::JsonRequest;
 use crate::kind::lists::{self, Rows};
 use crate::kind::object::{Location, ObjectRef, Scope};
 use crate::kind::pane::PaneSpec;
+use crate::kind::writable::Writable;
 use crate::lookup::Lookup;
 use crate::model::list::SelectionMode;
 use crate::model::panes::Layout;
@@ -86,6 +89,10 @@ pub static INSTANCES: ObjectKind = ObjectKind {
     command: |model| {
         Some(("catalog services", format!(" -node={}", quoted(&model.cluster.instances.selected()?.node))))
     },
+    writable: Some(Writable {
+        object: ObjectType::Instance,
+        chosen: |model| target::named_instances(model, &INSTANCES),
+    }),
     pane: PaneSpec {
         draw: services::view::instances_alone,
         height: |model| match model.layout() {

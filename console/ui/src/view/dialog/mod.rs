@@ -248,6 +248,7 @@ impl<'a> DialogView<'a> {
             // Only a lost quorum matters more.
             sections.insert(usize::from(form.confirmation.loses_quorum()), self.forecast(&change));
         }
+        sections.retain(|section| !section.is_empty());
         lines.extend(sections.join(&Line::new()));
         lines.push(Vec::new());
         lines.extend(action.command(self.model()).iter().flat_map(|command| self.labelled(t!("command"), command)));

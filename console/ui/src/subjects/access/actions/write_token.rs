@@ -2,6 +2,7 @@
 //!
 //! A clone is a new token whose form is filled in, so that the operator sees and can change what it grants.
 
+use console_objects::{Fields, ObjectType};
 use serde::Serialize;
 use shared_api::acl::PolicyStub;
 use shared_cluster::dependents::AclObject;
@@ -10,12 +11,14 @@ use shared_cluster::operation::{OperationKind, Task};
 use shared_go::duration;
 use shared_i18n::t;
 
-use super::delete::DeleteAccess;
-use super::{check_acls_known, check_not_built_in, short_id, split_words};
+use super::{check_acls_known, split_words};
 use crate::actions::forecast::Change;
+use crate::actions::object::check_not_built_in;
+use crate::actions::object::delete::DeleteObjects;
 use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes};
-use crate::job::Job;
-use crate::kind::resource;
+use crate::job::{Job, ObjectWrite};
+use crate::kind::resource::{self, Resource};
+use crate::kind::writable::short_id;
 use crate::model::Model;
 use crate::model::dialog::Field;
 use crate::subjects::access::grants::{Grants, UnknownGrant};
@@ -61,6 +64,12 @@ pub struct TokenDraft {
     lifetime: String,
 }
 
+impl TokenDraft {
+    pub fn fields(&self) -> Fields {
+        serde_json::to_value(self).and_then(serde_json::from_value).unwrap_or_default()
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 enum DraftError {
     #[error(transparent)]
@@ -93,7 +102,7 @@ fn open_copy(model: &Model, task: Task) -> Result<Opening, Refusal> {
         return Err(Refusal::LoginToken);
     }
     if task == Task::RotateToken {
-        check_not_built_in(&token.accessor, &token.description)?;
+        check_not_built_in(&token.named())?;
     }
     open(model, task, token)
 }
@@ -190,13 +199,16 @@ impl DialogAction for WriteToken {
     fn plan(&self, model: &Model) -> Option<Plan> {
         let draft = Box::new(self.draft(model).ok()?);
         let job = if self.creates() {
-            Job::CreateToken(draft)
+            let write =
+                ObjectWrite { object: ObjectType::Token, replaces: None, document: draft.fields(), agent: None };
+            Job::WriteObject(Box::new(write))
         } else {
             Job::EditToken { accessor: self.original.accessor.clone(), index: self.original.modify_index, draft }
         };
         // The servers do not delete the token in use.
         if self.task == Task::RotateToken && !self.original.is_in_use {
-            return Some(Plan::RunAndOffer(job, Box::new(DeleteAccess::of_tokens(&[&self.original]).into())));
+            let deletion = DeleteObjects { object: ObjectType::Token, targets: vec![self.original.named()] };
+            return Some(Plan::RunAndOffer(job, Box::new(deletion.into())));
         }
         Some(Plan::Run(job))
     }

@@ -11,6 +11,7 @@ use shared_time::WallTime;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Backup {
+    pub path: String,
     pub file_name: String,
     pub index: u64,
     pub time: Option<WallTime>,

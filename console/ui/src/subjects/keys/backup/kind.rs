@@ -20,7 +20,7 @@ use crate::update::navigation;
 pub static BACKUP: ObjectKind = ObjectKind {
     is_confidential: true,
     list: Some(&BackupRows),
-    actions: &[KeySet::Restore],
+    actions: &[KeySet::Restore, KeySet::Backup],
     open: Open::With(|model| {
         match model.cluster.private.keys.browser.selected().map(|row| row.keys.clone()) {
             Some(folder) if folder.is_prefix => model.cluster.private.keys.browser.open(folder.name),

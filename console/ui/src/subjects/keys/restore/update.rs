@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use shared_cluster::operation::Task;
 use shared_i18n::t;
 use shared_time::WallTime;
 
@@ -74,7 +75,9 @@ pub(crate) fn effects(model: &mut Model) -> Option<Effect> {
 
 fn wanted(model: &Model) -> Option<Query> {
     let keys = &model.cluster.private.keys;
-    let is_applying = keys.application.is_some();
+    let task = model.cluster.private.task.as_ref();
+    let is_restoring = task.is_some_and(|run| run.task == Task::RestoreSnapshot && !run.has_ended());
+    let is_applying = keys.application.is_some() || is_restoring;
     match model.place.screen {
         _ if is_applying || !model.cluster.is_live() => None,
         Screen::KeyHistory => Some(Query::History { keys: keys.history.keys.clone(), view: keys.history.view }),

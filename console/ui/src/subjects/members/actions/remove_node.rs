@@ -1,5 +1,6 @@
 //! Removes ghost nodes: those of the catalog without a living member.
 
+use console_objects::ObjectType;
 use shared_cluster::diagnosis::names;
 use shared_cluster::mark::Mark;
 use shared_cluster::operation::{OperationKind, Task};
@@ -10,6 +11,7 @@ use super::prune;
 use crate::actions::forecast::Change;
 use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, target};
 use crate::job::Job;
+use crate::kind::writable::Named;
 use crate::model::Model;
 use crate::view::dialog::{DialogView, Line};
 
@@ -39,7 +41,8 @@ fn open(model: &Model) -> Result<Opening, Refusal> {
     Ok(RemoveNode { subject: names(nodes.iter().map(String::as_str)), nodes }.into())
 }
 
-fn check_ghost(model: &Model, node: &str) -> Result<(), Refusal> {
+/// Fails if an agent owns the node, or may do so.
+pub(crate) fn check_ghost(model: &Model, node: &str) -> Result<(), Refusal> {
     if !model.cluster.members.known || !model.cluster.is_live() {
         return Err(Refusal::MembersUnknown);
     }
@@ -84,6 +87,7 @@ impl DialogAction for RemoveNode {
     }
 
     fn plan(&self, _model: &Model) -> Option<Plan> {
-        Some(Plan::Run(Job::RemoveNodes(self.nodes.clone())))
+        let nodes = self.nodes.iter().map(|node| Named::new(node, node)).collect();
+        Some(Plan::Run(Job::DeleteObjects(ObjectType::Node, nodes)))
     }
 }

@@ -1,0 +1,200 @@
+//! Replaces the whole state of the datacenter by that of a snapshot.
+
+use shared_cluster::change_request::quoted;
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{OperationKind, Task};
+use shared_i18n::t;
+use shared_text::format;
+use shared_time::WallTime;
+
+use crate::actions::forecast::{Change, Forecast};
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes};
+use crate::job::Job;
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::text_field::TextField;
+use crate::text_width;
+use crate::view::dialog::{DialogView, Line};
+
+const FILE: Field = Field::Text("file");
+
+pub(crate) const DEFINITION: Definition = Definition {
+    usage: |program, file| Some(format!("{program} snapshot restore {}", quoted(file.unwrap_or("FILE")))),
+    logs_steps: true,
+    marks: Marks::Ignored,
+    ..Definition::new(|| t!("Restore a snapshot"), open)
+};
+
+/// A verified snapshot, beside the datacenter that it would replace.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SnapshotPreview {
+    pub index: u64,
+    /// With the index, it tells the file from one that has replaced it.
+    pub id: String,
+    pub time: Option<WallTime>,
+    /// Empty if no node names it.
+    pub datacenter: String,
+    pub counts: Vec<Count>,
+    pub token: TokenFate,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Count {
+    pub objects: &'static str,
+    pub saved: u64,
+    /// `None` if it cannot be read.
+    pub present: Option<u64>,
+}
+
+/// The effect of a restore on the token in use.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum TokenFate {
+    /// The cluster has no ACLs.
+    #[default]
+    Unused,
+    /// The snapshot has it, with these policies and roles.
+    Kept(Vec<String>),
+    Lost,
+    /// It could not be read, for this reason.
+    Unknown(String),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct RestoreSnapshot {
+    file: TextField,
+}
+
+fn open(model: &Model) -> Result<Opening, Refusal> {
+    let backup = model.cluster.private.keys.browser.backup.as_ref();
+    Ok(RestoreSnapshot::of(backup.map_or("", |backup| &backup.path)).into())
+}
+
+impl RestoreSnapshot {
+    pub(crate) fn of(file: &str) -> Self {
+        Self { file: TextField::long(file) }
+    }
+
+    fn preview<'m>(&self, model: &'m Model) -> Option<&'m SnapshotPreview> {
+        match model.forecast_of(&self.change(model)?)? {
+            Forecast::Snapshot(preview) => Some(preview),
+            _ => None,
+        }
+    }
+}
+
+impl DialogAction for RestoreSnapshot {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Task(Task::RestoreSnapshot)
+    }
+
+    fn button(&self) -> &'static str {
+        t!("Restore")
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        vec![FILE]
+    }
+
+    fn first_focus(&self) -> Field {
+        if self.file.value().is_empty() { FILE } else { Field::Cancel }
+    }
+
+    fn text_field(&mut self, _field: Field) -> Option<&mut TextField> {
+        Some(&mut self.file)
+    }
+
+    fn blocked_reason(&self, model: &Model) -> Option<String> {
+        if model.cluster.datacenter.is_none() {
+            return Some(t!("the datacenter is unknown: wait for the agent").to_owned());
+        }
+        self.preview(model).is_none().then(|| t!("give the file of a snapshot; it is verified first").to_owned())
+    }
+
+    fn change(&self, _model: &Model) -> Option<Change> {
+        let file = self.file.value();
+        (!file.is_empty()).then(|| Change::RestoreSnapshot(file.to_owned()))
+    }
+
+    fn stakes(&self, model: &Model) -> Stakes {
+        Stakes::named(model.cluster.datacenter.clone().unwrap_or_default()).grave_if(true)
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let mut lines = vec![view.field(t!("File"), &self.file, FILE)];
+        match self.preview(view.model()) {
+            Some(preview) => lines.extend(table(view, &preview.counts)),
+            None => lines.extend(view.blocked_reason().iter().flat_map(|hint| view.marked(Mark::Quiet, hint))),
+        }
+        lines
+    }
+
+    fn command(&self, model: &Model) -> Option<String> {
+        self.preview(model)?;
+        let file = self.file.value();
+        let file = if file.starts_with('-') { format!("./{file}") } else { file.to_owned() };
+        model.cluster.shell().command("snapshot restore", &quoted(&file))
+    }
+
+    fn plan(&self, model: &Model) -> Option<Plan> {
+        let SnapshotPreview { index, id, .. } = self.preview(model)?;
+        Some(Plan::Run(Job::RestoreSnapshot { file: self.file.value().to_owned(), id: id.clone(), index: *index }))
+    }
+}
+
+impl SnapshotPreview {
+    pub(crate) fn lines(&self, model: &Model) -> Vec<(Mark, String)> {
+        let time = self.time.map_or("?".to_owned(), |at| format::when(at, model.now, model.setup.utc_offset_s));
+        let text = t!(
+            "Replaces everything by the state of {time}, index {index}. There is no undo.",
+            time,
+            index = self.index
+        );
+        let mut lines = vec![(Mark::Warning, text)];
+        if !self.datacenter.is_empty() && model.cluster.datacenter.as_ref() != Some(&self.datacenter) {
+            let other = format::clean(&self.datacenter);
+            lines.push((Mark::Failed, t!("The snapshot is of another datacenter: {other}.", other)));
+        }
+        lines.extend(self.token.line());
+        lines.push((Mark::Warning, t!("Locks return to their holders of that time.").to_owned()));
+        lines
+    }
+}
+
+impl TokenFate {
+    fn line(&self) -> Option<(Mark, String)> {
+        Some(match self {
+            Self::Unused => return None,
+            Self::Kept(grants) => {
+                let grants = if grants.is_empty() { t!("none").to_owned() } else { grants.join(", ") };
+                (
+                    Mark::Good,
+                    t!("The snapshot has your token, with the grants: {grants}.", grants = format::clean(&grants)),
+                )
+            }
+            Self::Lost => {
+                let text = t!(
+                    "The snapshot lacks your token. It stops working, unless the servers' configuration or the primary datacenter has it: have an older one ready."
+                );
+                (Mark::Failed, text.to_owned())
+            }
+            Self::Unknown(why) => (Mark::Unknown, t!("The effect on your token is unknown: {why}", why)),
+        })
+    }
+}
+
+/// `keys  1,204 → 980`, in as many columns as fit.
+fn table(view: &DialogView<'_>, counts: &[Count]) -> Vec<Line> {
+    let change = |count: &Count| {
+        let present = count.present.map_or("?".to_owned(), format::count);
+        format!("{present} -> {}", format::count(count.saved))
+    };
+    let label_width = counts.iter().map(|count| text_width::of(count.objects)).max().unwrap_or(0) + 2;
+    let change_width = counts.iter().map(|count| change(count).len()).max().unwrap_or(0) + 4;
+    let cell = |count: &Count| {
+        let padding = " ".repeat(label_width - text_width::of(count.objects));
+        [view.faint(format!("{}{padding}", count.objects)), view.text(format!("{:change_width$}", change(count)))]
+    };
+    let cells_per_line = (view.columns / (label_width + change_width)).max(1);
+    let rows = counts.chunks(cells_per_line).map(|row| row.iter().flat_map(cell).collect());
+    view.marked(Mark::Good, t!("verified; now -> after the restore:")).into_iter().chain(rows).collect()
+}

@@ -1,0 +1,396 @@
+//! Creates or changes an object: its text goes through the editor, and the dialog shows the diff.
+//!
+//! Stored secrets never get here. The client hides them when it reads the object, and puts them back when it writes.
+
+use console_objects::{Fields, ObjectType, secrets, template, text, text_of};
+use shared_cluster::mark::Mark;
+use shared_cluster::operation::{OperationKind, Task};
+use shared_i18n::t;
+
+use super::policy::{self, Input};
+use super::{check_not_built_in, has_own_action, kind_in_focus, typed_title, writable};
+use crate::actions::document::{self, Document};
+use crate::actions::forecast::{Change, Forecast};
+use crate::actions::own_agent::node_agent_address;
+use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title};
+use crate::change_request::{AddressProbe, ProbeResult};
+use crate::connection::AgentKind;
+use crate::job::{Job, ObjectWrite};
+use crate::kind::ObjectKind;
+use crate::kind::writable::{Named, Writable};
+use crate::model::Model;
+use crate::model::dialog::Field;
+use crate::subjects::access::policies::POLICIES;
+use crate::subjects::members::actions::remove_node::check_ghost;
+use crate::text_field::TextField;
+use crate::view::dialog::{DialogView, Line};
+
+pub(crate) const CREATE: Definition = Definition {
+    marks: Marks::Ignored,
+    offered_if: Some(|model| !has_own_action(model, "E") && check_kind(model, kind_in_focus(model)).is_ok()),
+    ..Definition::new(|| t!("Create"), |model| open_new(model, kind_in_focus(model)))
+};
+pub(crate) const EDIT: Definition = Definition {
+    offered_if: Some(|model| !has_own_action(model, "e") && (EDIT.open)(model).is_ok()),
+    ..Definition::new(|| t!("Edit"), |model| open_selected(model, kind_in_focus(model)))
+};
+pub(crate) const CREATE_POLICY: Definition = Definition {
+    marks: Marks::Ignored,
+    offered_if: Some(|model| model.focused() == &POLICIES && check_kind(model, &POLICIES).is_ok()),
+    usage: |program, _| Some(format!("{program} acl policy create -name=NAME -rules=@FILE")),
+    ..Definition::new(|| t!("New policy"), |model| open_new(model, &POLICIES))
+};
+pub(crate) const EDIT_POLICY: Definition = Definition {
+    usage: |program, _| Some(format!("{program} acl policy update -id=ID -rules=@FILE")),
+    ..Definition::new(|| t!("Edit the policy"), |model| open_selected(model, &POLICIES))
+};
+
+/// The editable fields of an object with their secrets hidden, and its `ModifyIndex`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Version {
+    pub fields: Fields,
+    pub index: u64,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct WriteObject {
+    object: ObjectType,
+    /// `None` for a new object.
+    target: Option<Named>,
+    /// The version that is edited, once it is read; the template for a new object.
+    base: Option<Version>,
+    /// A later version that conflicts with the text, until the operator has merged them.
+    theirs: Option<Version>,
+    /// The base has followed a change by somebody else.
+    is_rebased: bool,
+    text: String,
+    /// The fields of the text, or the objection to it.
+    parsed: Result<Fields, String>,
+    /// One for each [`Input`] of the type.
+    inputs: Vec<TextField>,
+    /// The HTTP address of the agent that owns an instance.
+    agent: Option<String>,
+    /// That agent may get the token.
+    is_trusted: bool,
+}
+
+/// Fails if the cluster in use cannot write objects of this kind.
+fn check_kind(model: &Model, kind: &ObjectKind) -> Result<Writable, Refusal> {
+    let writable = writable(kind)?;
+    let agent = model.cluster.agent().ok_or(Refusal::NoCluster)?;
+    let needs_acls = kind.request.is_some_and(|request| request.needs_acls);
+    match writable.object {
+        ObjectType::ConfigEntry | ObjectType::Intention if agent.kind == Some(AgentKind::Quorate) => {
+            Err(Refusal::NoMesh)
+        }
+        ObjectType::Node | ObjectType::Instance if agent.is_remote() => Err(Refusal::OtherDatacenter),
+        _ if needs_acls && !model.cluster.resources.is_known(kind) => Err(Refusal::AclsUnknown),
+        _ => Ok(writable),
+    }
+}
+
+fn open_new(model: &Model, kind: &ObjectKind) -> Result<Opening, Refusal> {
+    let object = check_kind(model, kind)?.object;
+    let node = model.selected_node().unwrap_or_else(|| model.cluster.agent_node().to_owned());
+    let mut action = WriteObject::new(object, None);
+    action.follow_version(&Version { fields: template::of(object, &node), index: 0 });
+    Ok(Opening::Document(Box::new(action.into())))
+}
+
+fn open_selected(model: &Model, kind: &ObjectKind) -> Result<Opening, Refusal> {
+    let Writable { object, chosen } = check_kind(model, kind)?;
+    let target = chosen(model).pop().ok_or(Refusal::NoObject(object))?;
+    match object {
+        ObjectType::Session => return Err(Refusal::SessionIsFixed),
+        ObjectType::Policy => check_not_built_in(&target)?,
+        ObjectType::Node => drop(owner(model, object, &target.id)?),
+        ObjectType::Instance => match console_objects::node_and_id(&target.id) {
+            (_, "consul") => return Err(Refusal::ServiceOfServers),
+            (node, _) => drop(owner(model, object, &node)?),
+        },
+        _ => {}
+    }
+    Ok(Opening::Document(Box::new(WriteObject::new(object, Some(target)).into())))
+}
+
+/// The address of the agent that must receive the write of an object on this node, if not any agent will do.
+///
+/// Anti-entropy undoes a write to the catalog if the node has an agent.
+fn owner(model: &Model, object: ObjectType, node: &str) -> Result<Option<String>, Refusal> {
+    if !matches!(object, ObjectType::Node | ObjectType::Instance) {
+        return Ok(None);
+    }
+    match check_ghost(model, node) {
+        Ok(()) => Ok(None),
+        Err(Refusal::AgentLives(node) | Refusal::FailedMember(node)) if object == ObjectType::Node => {
+            Err(Refusal::NodeOfAgent(node))
+        }
+        Err(Refusal::AgentLives(_)) => Ok(Some(node_agent_address(model, node).0)),
+        Err(Refusal::FailedMember(node)) => Err(Refusal::OwnerFailed(node)),
+        Err(refusal) => Err(refusal),
+    }
+}
+
+impl DialogAction for WriteObject {
+    fn kind(&self) -> OperationKind {
+        OperationKind::Task(match (self.object, &self.target) {
+            (ObjectType::Policy, None) => Task::CreatePolicy,
+            (ObjectType::Policy, Some(_)) => Task::EditPolicy,
+            (_, None) => Task::CreateObject,
+            (_, Some(_)) => Task::EditObject,
+        })
+    }
+
+    fn subject(&self) -> &str {
+        self.target.as_ref().map_or("", |target| &target.label)
+    }
+
+    fn title(&self, _model: &Model) -> Title {
+        if self.object == ObjectType::Policy {
+            return Title { target: self.subject().to_owned(), rest: String::new() };
+        }
+        typed_title(self.object, self.subject())
+    }
+
+    fn button(&self) -> &'static str {
+        t!("Write")
+    }
+
+    fn fields(&self) -> Vec<Field> {
+        Input::all(self.object).iter().map(|input| Field::Text(input.field)).chain([Field::Edit]).collect()
+    }
+
+    fn first_focus(&self) -> Field {
+        let lacks_name = self.inputs.first().is_some_and(|name| name.value().is_empty());
+        if lacks_name && self.parsed.is_ok() { self.fields()[0] } else { Field::Edit }
+    }
+
+    fn text_field(&mut self, field: Field) -> Option<&mut TextField> {
+        let at = Input::all(self.object).iter().position(|input| Field::Text(input.field) == field)?;
+        self.inputs.get_mut(at)
+    }
+
+    fn document(&self, _model: &Model) -> Option<Document> {
+        let original = self.render(self.base.as_ref()?);
+        let text = match &self.theirs {
+            Some(theirs) => document::conflict(&self.text, &self.render(theirs), self.object.word()),
+            None => self.text.clone(),
+        };
+        Some(Document { name: text::file_name(self.object), text, is_edited: self.text != original })
+    }
+
+    fn set_document(&mut self, _model: &mut Model, text: String) {
+        if let Some(theirs) = self.theirs.take() {
+            self.rebase(theirs);
+        }
+        self.set_text(text);
+    }
+
+    fn probe(&self) -> Option<AddressProbe> {
+        Some(AddressProbe::Trust { addresses: vec![self.agent.clone()?] })
+    }
+
+    fn set_probe_result(&mut self, result: Option<ProbeResult>) {
+        self.is_trusted = result == Some(ProbeResult::Trusted);
+    }
+
+    fn has_target(&self) -> bool {
+        self.base.is_some() && (self.is_trusted || self.agent.is_none())
+    }
+
+    fn refresh(&mut self, model: &Model) -> bool {
+        let was_changed = match self.change(model).and_then(|change| model.forecast_of(&change)) {
+            Some(Forecast::Object { current, .. }) => self.follow_version(current),
+            _ => false,
+        };
+        let agent = self.node().and_then(|node| owner(model, self.object, node).ok().flatten());
+        let has_other_owner = agent != self.agent;
+        if has_other_owner {
+            self.agent = agent;
+            self.is_trusted = false;
+        }
+        was_changed || has_other_owner
+    }
+
+    fn blocked_reason(&self, model: &Model) -> Option<String> {
+        if self.theirs.is_some() {
+            return Some(t!("somebody else changed it meanwhile: edit again to see both texts").to_owned());
+        }
+        let draft = match self.draft() {
+            Ok(draft) => draft,
+            Err(objection) => return Some(objection),
+        };
+        self.identity_objection(model, &draft)
+            .or_else(|| Some(owner(model, self.object, self.node()?).err()?.to_string()))
+            .or_else(|| (self.after() == self.before()).then(|| t!("nothing is changed yet").to_owned()))
+    }
+
+    fn change(&self, _model: &Model) -> Option<Change> {
+        Some(Change::Object(self.object, self.target.as_ref()?.id.clone()))
+    }
+
+    fn stakes(&self, _model: &Model) -> Stakes {
+        Stakes::named(self.target.as_ref().map_or("", |target| &target.word))
+    }
+
+    fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
+        let Some(before) = self.before() else { return Vec::new() };
+        let inputs = Input::all(self.object).iter().zip(&self.inputs);
+        let mut lines: Vec<Line> =
+            inputs.map(|(input, text)| view.field((input.label)(), text, Field::Text(input.field))).collect();
+        if !lines.is_empty() {
+            lines.push(Vec::new());
+        }
+        let (mark, note) = self.note();
+        lines.extend(view.note_unless_blocked(mark, &note));
+        if self.is_rebased && self.theirs.is_none() {
+            let text = t!("Somebody else changed it meanwhile. The diff is against their version.");
+            lines.extend(view.marked(Mark::Warning, text));
+        }
+        if let Some(after) = self.after() {
+            lines.extend(view.difference(if self.target.is_some() { &before } else { "" }, &after));
+        }
+        lines
+    }
+
+    fn plan(&self, _model: &Model) -> Option<Plan> {
+        let index = self.base.as_ref()?.index;
+        Some(Plan::Run(Job::WriteObject(Box::new(ObjectWrite {
+            object: self.object,
+            replaces: self.target.as_ref().map(|target| (target.id.clone(), index)),
+            document: self.draft().ok()?,
+            agent: self.agent.clone(),
+        }))))
+    }
+}
+
+impl WriteObject {
+    fn new(object: ObjectType, target: Option<Named>) -> Self {
+        Self {
+            object,
+            target,
+            base: None,
+            theirs: None,
+            is_rebased: false,
+            text: String::new(),
+            parsed: Err(String::new()),
+            inputs: Input::all(object).iter().map(|_| TextField::long("")).collect(),
+            agent: None,
+            is_trusted: false,
+        }
+    }
+
+    fn render(&self, version: &Version) -> String {
+        text::render(self.object, &version.fields)
+    }
+
+    fn set_text(&mut self, text: String) {
+        self.parsed = match document::unresolved(&text) {
+            Some(objection) => Err(objection),
+            None => text::parse(self.object, &text).map_err(|error| error.to_string()),
+        };
+        self.text = text;
+    }
+
+    /// Continues from the current version, unless that conflicts with the text. Returns whether somebody else has
+    /// changed the object since the last call.
+    fn follow_version(&mut self, current: &Version) -> bool {
+        let Some(base) = &self.base else {
+            self.set_text(self.render(current));
+            self.rebase(current.clone());
+            return false;
+        };
+        if self.theirs.as_ref().unwrap_or(base) == current {
+            return false;
+        }
+        self.theirs = match text::merge(self.object, &self.render(base), &self.text, &self.render(current)) {
+            Some(merged) => {
+                self.set_text(merged);
+                self.rebase(current.clone());
+                None
+            }
+            None => Some(current.clone()),
+        };
+        self.is_rebased = true;
+        true
+    }
+
+    /// The inputs that the operator has not changed take the values of the later version.
+    fn rebase(&mut self, later: Version) {
+        for (input, typed) in Input::all(self.object).iter().zip(&mut self.inputs) {
+            let old = self.base.as_ref().map(|base| input.text(&base.fields)).unwrap_or_default();
+            let new = input.text(&later.fields);
+            if typed.text() == old && old != new {
+                *typed = TextField::long(new);
+            }
+        }
+        self.base = Some(later);
+    }
+
+    /// The document to write, or the objection to the text.
+    fn draft(&self) -> Result<Fields, String> {
+        let mut draft = self.parsed.clone()?;
+        let inputs = Input::all(self.object).iter().zip(&self.inputs);
+        draft.extend(inputs.map(|(input, typed)| (input.field.to_owned(), input.value(typed.text()))));
+        Ok(draft)
+    }
+
+    fn node(&self) -> Option<&str> {
+        self.parsed.as_ref().ok().map(|fields| text_of(fields, "Node"))
+    }
+
+    fn identity_objection(&self, model: &Model, draft: &Fields) -> Option<String> {
+        let old = self.target.as_ref().map(|target| target.id.as_str());
+        if self.object == ObjectType::Policy {
+            return policy::name_objection(model, old.unwrap_or_default(), text_of(draft, "Name"));
+        }
+        let (old, new) = (old?, self.object.id_in(draft)?);
+        (old != new).then(|| t!("{old} cannot become {new}: E creates another one", old, new))
+    }
+
+    fn note(&self) -> (Mark, String) {
+        let node = self.node().unwrap_or_default();
+        match (self.object, &self.agent) {
+            (ObjectType::Policy, _) => (Mark::Good, t!("the rules are valid").to_owned()),
+            (ObjectType::Instance, Some(address)) => {
+                let text = t!(
+                    "At the agent of {node}, {address}, which keeps your token to sync it. Existing checks stay. If a file defines it, the next reload undoes this.",
+                    node,
+                    address
+                );
+                (Mark::Warning, text)
+            }
+            (ObjectType::Instance, None) => {
+                (Mark::Good, t!("In the catalog, since no agent lives on {node}. Nothing runs its checks.", node))
+            }
+            _ => (Mark::Good, t!("The JSON is valid. The servers check its fields.").to_owned()),
+        }
+    }
+
+    /// The old side of the diff.
+    fn before(&self) -> Option<String> {
+        let base = self.base.as_ref()?;
+        let inputs = Input::all(self.object).iter().map(|input| input.text(&base.fields));
+        Some(self.with_inputs(&self.render(base), inputs))
+    }
+
+    /// The new side of the diff. Invalid JSON has none, since its secrets cannot be found.
+    fn after(&self) -> Option<String> {
+        let text = match self.parsed.clone() {
+            Ok(mut fields) => {
+                secrets::hide_new(&mut fields);
+                text::render(self.object, &fields)
+            }
+            Err(_) if self.object == ObjectType::Policy => self.text.clone(),
+            Err(_) => return None,
+        };
+        Some(self.with_inputs(&text, self.inputs.iter().map(|typed| typed.text().to_owned())))
+    }
+
+    /// The text comes first, and so keeps its line numbers.
+    fn with_inputs(&self, text: &str, values: impl Iterator<Item = String>) -> String {
+        let inputs = Input::all(self.object).iter().zip(values).filter(|(_, value)| !value.is_empty());
+        let inputs = inputs.map(|(input, value)| format!("({} {value})", input.field.to_lowercase()));
+        std::iter::once(text.trim_end().to_owned()).chain(inputs).collect::<Vec<_>>().join("\n")
+    }
+}
