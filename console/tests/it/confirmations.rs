@@ -12,7 +12,7 @@ use console_ui::subjects::access::tokens::{self, TOKENS};
 use serde_json::json;
 use shared_cluster::change_request::ChangeRequest;
 use shared_cluster::mark::Mark;
-use shared_cluster::operation::{Confirmation, OperationKind, Target};
+use shared_cluster::operation::{Confirmation, OperationKind, Target, Task};
 
 use crate::fixture::{self, Scenario, listed, t};
 use crate::key_values::{answered, edited, store};
@@ -279,6 +279,8 @@ fn reference_rows() -> BTreeSet<String> {
     let row = |kind: OperationKind, key: &str| {
         let client = Target { name: "", is_server: false, impact: None, has_leader: true };
         let small = match Confirmation::required(kind, client) {
+            // The forecast of a token names at least the token itself.
+            _ if matches!(kind, OperationKind::Task(Task::EditToken | Task::DeleteToken)) => "-",
             Confirmation::Enter => "`y` or `enter`",
             Confirmation::Yes => "`y`",
             Confirmation::Words(_) => "-",
