@@ -172,7 +172,7 @@ fn lock_after_the_preview_stops_the_restore_and_refuses_the_next() {
 #[test]
 fn transaction_that_no_read_can_settle_is_reported_and_not_repeated() {
     let empty = FakeAgent::new(|_| status(404, ""));
-    let failing = FakeAgent::new(|_| status(500, ""));
+    let failing = FakeAgent::new(|request| status(if request.path() == "/v1/txn" { 500 } else { 403 }, ""));
     let text = run(&failing.address, preview(&empty.address, &numbered_keys(3)));
     assert!(text.contains("applied: 0 of 3, and maybe 3 more"), "{text}");
     assert_eq!(failing.request_count("/v1/txn"), 1);

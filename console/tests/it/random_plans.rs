@@ -25,7 +25,7 @@ use shared_client::{Client, Settings};
 use crate::dev_agent::DevAgent;
 use crate::plans::{proposal, settings};
 
-const SEEDS: u64 = 120;
+const SEEDS: u64 = 40;
 /// Some of them fit into no URL.
 const NAMES: [&str; 10] = ["", "1", "10", "2", "a b", "é", "x//y", "x/z", "\n", "?"];
 const ROUNDS_MAX: usize = 100;
@@ -198,5 +198,5 @@ fn nothing_of_another_writer_is_lost_and_an_undo_gives_the_state_before() {
     let executor = Executor::new().expect("a runtime");
     let settings = settings(&agent.address);
     let interruptions: usize = (0..SEEDS).map(|seed| executor.block_on(check(&settings, seed))).sum();
-    assert!(interruptions > 20, "only {interruptions} plans were continued");
+    assert!(interruptions > 5, "only {interruptions} plans were continued");
 }

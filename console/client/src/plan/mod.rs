@@ -22,8 +22,10 @@ use crate::jobs::JobError;
 
 /// The agent's refusal names its own limits. The bytes are those that Raft recommends for an entry.
 const TRANSACTION_MAX: Size = Size { operations: 1_024, bytes: 512 << 10 };
-/// Attempts at a transaction without a response, and at the read that settles it.
+/// Attempts at a transaction without a response.
 const ATTEMPTS_MAX: u32 = 4;
+/// Attempts at the read that settles it. Their pauses outlast an election with Consul's default timing.
+const READS_MAX: u32 = 12;
 /// The pause before the next attempt grows by this.
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -128,10 +130,12 @@ pub fn apply<'a>(
 
 /// A response is often lost to an election, during which reads fail too.
 async fn read_patiently(store: &dyn Store, steps: &[Step]) -> Option<State> {
-    for attempt in 0..ATTEMPTS_MAX {
+    for attempt in 0..READS_MAX {
         tokio::time::sleep(PAUSE * attempt).await;
-        if let Ok(current) = store.read(steps).await {
-            return Some(current);
+        match store.read(steps).await {
+            Ok(current) => return Some(current),
+            Err(JobError::Request(Error::Status { code: 401 | 403, .. })) => break,
+            Err(_) => {}
         }
     }
     None

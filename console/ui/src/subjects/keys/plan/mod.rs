@@ -109,7 +109,8 @@ pub struct HistoryRestore {
 
 impl Proposal {
     pub fn new(journal: Journal, notes: Vec<(Mark, String)>) -> Self {
-        let summary = journal.plan().summary();
+        let mut summary = journal.plan().summary();
+        summary.rows.sort_by_key(|step| &step.name);
         let listed = |action, most| summary.rows.iter().filter(move |step| step.action() == action).take(most);
         let lost = listed(Action::Delete, LOST_ROWS_MAX).chain(listed(Action::Change, LOST_ROWS_MAX));
         Self {
