@@ -68,7 +68,13 @@ fn hidden(value: &Value) -> Value {
 fn replace(fields: &mut Fields, placeholder: &str) {
     for (name, value) in fields {
         let has_content = !value.is_null() && *value != "" && *value != HIDDEN;
-        if is_secret(name) && has_content { *value = placeholder.into() } else { replace_within(value, placeholder) }
+        // The headers of a check are an object. A list of that name has the conditions of a route or an intention.
+        let is_condition = name == "Header" && value.is_array();
+        if is_secret(name) && has_content && !is_condition {
+            *value = placeholder.into()
+        } else {
+            replace_within(value, placeholder)
+        }
     }
 }
 
@@ -86,6 +92,14 @@ mod tests {
 
     use super::*;
     use crate::fields;
+
+    #[test]
+    fn headers_are_hidden_unless_they_are_conditions() {
+        let conditions = json!({"Header": [{"Name": "x-debug", "Exact": "1"}]});
+        let mut document = fields(json!({"Match": conditions, "Checks": [{"header": {"Authorization": ["x"]}}]}));
+        hide(&mut document);
+        assert_eq!(document, fields(json!({"Match": conditions, "Checks": [{"header": HIDDEN}]})));
+    }
 
     #[test]
     fn placeholder_gets_the_stored_secret_of_its_own_place_or_fails() {

@@ -281,6 +281,7 @@ fn reference_rows() -> BTreeSet<String> {
         let small = match Confirmation::required(kind, client) {
             // The forecast of a token names at least the token itself.
             _ if matches!(kind, OperationKind::Task(Task::EditToken | Task::DeleteToken)) => "-",
+            _ if kind == OperationKind::Task(Task::RestoreSnapshot) => "-",
             Confirmation::Enter => "`y` or `enter`",
             Confirmation::Yes => "`y`",
             Confirmation::Words(_) => "-",

@@ -1,6 +1,7 @@
 //! `E`, `e` and `X` on every writable kind, and the restore of a whole snapshot: a model against a real agent.
 
 use console_objects::ObjectType;
+use console_ui::actions::Confirmation;
 use console_ui::connection::AgentKind;
 use console_ui::kind::ObjectKind;
 use console_ui::subjects::access::auth_methods::AUTH_METHODS;
@@ -49,7 +50,7 @@ impl Operator {
     #[track_caller]
     fn confirm(&mut self, outcome: &str) {
         match self.scenario.model.form().map(|form| form.confirmation.clone()) {
-            Some(console_ui::actions::Confirmation::Words(words)) => self.fill(&words, "enter"),
+            Some(Confirmation::Words(words)) => self.fill(&words, "enter"),
             _ => self.press("y"),
         }
         self.sees(&[outcome]);
@@ -100,10 +101,14 @@ fn create_edit_and_delete_each_kind(mut operator: Operator, has_mesh: bool) {
             continue;
         }
         let path = request.path.trim_start_matches("/v1/");
+        // The keys of tokens open their form, and the palette their text.
+        let open_editor = |operator: &mut Operator, key, command| match writable.object {
+            ObjectType::Token => operator.run(command),
+            _ => operator.press(key),
+        };
         for (new, edit) in cases(writable.object) {
             operator.open(kind, "created");
-            // The keys of tokens open their form, and the palette their text.
-            operator.run("create-object");
+            open_editor(&mut operator, "E", "create-object");
             match new.as_str() {
                 Some(rules) => {
                     operator.save_in_editor(rules);
@@ -117,7 +122,7 @@ fn create_edit_and_delete_each_kind(mut operator: Operator, has_mesh: bool) {
 
             if let Some(edit) = edit {
                 operator.open(kind, "created");
-                operator.run("edit-object");
+                open_editor(&mut operator, "e", "edit-object");
                 match edit.as_str() {
                     Some(rules) => operator.save_in_editor(rules),
                     None => operator.save_fields(&edit),
@@ -125,7 +130,7 @@ fn create_edit_and_delete_each_kind(mut operator: Operator, has_mesh: bool) {
                 operator.sees(&["+ ", "edited"]);
                 operator.confirm("is written");
                 operator.open(kind, "created");
-                operator.run("edit-object");
+                open_editor(&mut operator, "e", "edit-object");
                 assert!(operator.editor.contains("edited"), "{kind:?}: {}", operator.editor);
                 operator.press("esc");
             }

@@ -13,11 +13,12 @@ use std::io::{self, BufReader, Write};
 use std::process::Stdio;
 use std::time::Duration;
 
+use console_objects::ObjectType;
 use console_ui::job::{InstanceAt, Job, NewSecret, Outcome};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 pub use keyring::NewKey;
-use serde_json::{Value, json};
+use serde_json::Value;
 use shared_client::{Client, Request, Settings};
 use shared_cluster::mark::Mark;
 use shared_files::{Access, IfExists};
@@ -191,6 +192,6 @@ async fn deregister(settings: &Settings, here: &Client, instance: &InstanceAt) -
             return Ok(t!("deregistered at its agent; if a file defines it, it returns with the next reload"));
         }
     }
-    here.put("/v1/catalog/deregister").json_body(&json!({ "Node": node, "ServiceID": id })).send().await?;
+    crate::objects::delete(here, ObjectType::Instance, &console_objects::instance_id(node, id), None).await?;
     Ok(t!("deregistered in the catalog"))
 }

@@ -196,5 +196,8 @@ fn table(view: &DialogView<'_>, counts: &[Count]) -> Vec<Line> {
     };
     let cells_per_line = (view.columns / (label_width + change_width)).max(1);
     let rows = counts.chunks(cells_per_line).map(|row| row.iter().flat_map(cell).collect());
-    view.marked(Mark::Good, t!("verified; now -> after the restore:")).into_iter().chain(rows).collect()
+    view.marked(Mark::Good, t!("verified; visible to your token now -> in the snapshot:"))
+        .into_iter()
+        .chain(rows)
+        .collect()
 }
