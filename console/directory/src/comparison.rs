@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use console_plan::object::{Content, Kind, Name};
 use console_plan::{Action, Plan, Step, Wanted};
 use serde_json::Value;
+use shared_go::duration;
 
 use crate::current::{Current, document_of};
 use crate::declaration::Declaration;
@@ -36,6 +37,7 @@ pub(crate) fn compare(declaration: &Declaration, current: &Current, prunes: bool
         if let Some(name) = extra.iter().find(|name| declaration.partial.contains(&name.kind)) {
             return Err(Error::PartialExport(name.clone()));
         }
+        extra.iter().try_for_each(|name| declaration.refuse_unread_file(name))?;
         wanted.extend(extra.drain(..).map(|name| (name, None)));
     }
     resolve_links(current, &mut wanted)?;
@@ -116,6 +118,8 @@ fn validate(step: &Step, current: &Current) -> Result<(), ObjectError> {
     let old = step.before.as_ref().map_or(&Value::Null, |stored| document_of(&stored.content));
     let is_new = step.action() == Action::Create;
     let method = text(new, "AuthMethod");
+    let ttl = text(&new["DNS"], "TTL");
+    let is_valid_ttl = ttl.is_empty() || (!ttl.starts_with('-') && duration::parse_signed(ttl).is_ok());
     match step.name.kind {
         Kind::Policy if is_new && !shared_acl::is_policy_name(&step.name.text) => Err(ObjectError::InvalidName),
         Kind::Policy if old["Rules"] != new["Rules"] => {
@@ -128,6 +132,7 @@ fn validate(step: &Step, current: &Current) -> Result<(), ObjectError> {
             Err(ObjectError::MissingAuthMethod(method.to_owned()))
         }
         Kind::PreparedQuery if new["Service"]["Service"].is_null() => Err(ObjectError::MissingField("Service.Service")),
+        Kind::PreparedQuery if !is_valid_ttl => Err(ObjectError::InvalidTtl(ttl.to_owned())),
         Kind::PreparedQuery if current.query_tokens.get(&step.name) == Some(&false) => {
             Err(ObjectError::HiddenQueryToken)
         }

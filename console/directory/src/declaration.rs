@@ -1,16 +1,19 @@
 //! Reads the objects that a directory, or the file of `kv export`, wants a cluster to have.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use console_objects::secrets::HIDDEN;
+use console_plan::Step;
 use console_plan::object::{Content, Kind, Name};
 use serde_json::{Value, json};
 use shared_cluster::wording::first_names;
 
+use crate::current::document_of;
 use crate::document::{self, Source};
 use crate::error::{AtPath, Error, FileError};
-use crate::layout::{self, JSON, RULES};
+use crate::file_name;
+use crate::layout::{self, GIT_ATTRIBUTES, JSON, RULES};
 use crate::manifest::{MANIFEST, Manifest};
 use crate::scope::{KINDS, Scope, folder_name};
 use crate::tree::Tree;
@@ -28,6 +31,12 @@ pub struct Declaration {
     pub(crate) partial: BTreeSet<Kind>,
     /// Lines about files that were not read.
     pub(crate) notes: Vec<String>,
+    /// The directory, or the file of `kv export`.
+    root: PathBuf,
+    /// The files of a directory, each with its key, object or auth method.
+    files: Vec<(Name, PathBuf)>,
+    /// The files and folders that were not read because of their names, below the root.
+    foreign: BTreeSet<String>,
 }
 
 impl Declaration {
@@ -38,6 +47,36 @@ impl Declaration {
         } else {
             Self::of_export_file(path, selection)
         }
+    }
+
+    /// The files with the content that a step writes. A deletion has none.
+    pub fn files_of(&self, step: &Step) -> Vec<&Path> {
+        let Some(content) = &step.after else { return Vec::new() };
+        if self.files.is_empty() {
+            return vec![self.root.as_path()];
+        }
+        let Name { kind, text } = &step.name;
+        let is_owner = |owner: &Name| match kind {
+            Kind::Key => owner.text == *text,
+            Kind::BindingRule => owner.text == document::text(document_of(content), "AuthMethod"),
+            Kind::Policy | Kind::Role | Kind::PreparedQuery => owner.text.to_lowercase() == text.to_lowercase(),
+        };
+        let files = self.files.iter().filter(|(owner, _)| owner.kind == *kind && is_owner(owner));
+        files.map(|(_, path)| path.as_path()).collect()
+    }
+
+    /// Fails if a file that was not read would stand for this object, if only its name were escaped.
+    pub(crate) fn refuse_unread_file(&self, name: &Name) -> Result<(), Error> {
+        for path in &self.foreign {
+            let logical = file_name::decode(path).unwrap_or_else(|| path.clone());
+            let Ok(owner) = layout::owner(&logical) else { continue };
+            let is_below = owner.kind == name.kind && name.text.starts_with(&format!("{}/", owner.text));
+            if owner == *name || is_below {
+                let escaped = file_name::encode_all([logical.as_str()].into_iter()).into_values().collect();
+                return Err(FileError::UnreadButPruned { name: name.clone(), escaped }.at(&self.root.join(path)));
+            }
+        }
+        Ok(())
     }
 
     fn of_export_file(path: &Path, selection: Option<Scope>) -> Result<Self, Error> {
@@ -51,7 +90,7 @@ impl Declaration {
         let objects = selected.into_iter().filter_map(|(name, content)| Some((name, content?))).collect();
         let note = (!others.is_empty()).then(|| format!("keys of the file outside of --folder: {}", others.len()));
         let scope = Scope::new(BTreeSet::new(), &scope.folders);
-        Ok(Self { scope, objects, notes: note.into_iter().collect(), ..Self::default() })
+        Ok(Self { scope, objects, notes: note.into_iter().collect(), root: path.to_owned(), ..Self::default() })
     }
 
     fn of_directory(root: &Path, selection: Option<Scope>) -> Result<Self, Error> {
@@ -60,8 +99,10 @@ impl Declaration {
         let scope = selection.map_or_else(|| claim.clone(), |selection| selection.or_folders(&claim.folders));
         claim.require(&scope)?;
         let tree = Tree::read(root, &scope.kinds, long_names)?;
-        let notes = unread(root, claim, &tree);
-        let mut declaration = Self { scope, partial: partial.clone(), notes, ..Self::default() };
+        let foreign = tree.foreign.iter().filter(|path| *path != GIT_ATTRIBUTES).cloned().collect();
+        let notes = unread(root, claim, &foreign);
+        let mut declaration =
+            Self { scope, partial: partial.clone(), notes, root: root.to_owned(), foreign, ..Self::default() };
         for logical in tree.files.keys() {
             declaration.add(logical, &tree, &manifest).at(&tree.path(logical))?;
         }
@@ -76,6 +117,7 @@ impl Declaration {
     fn add(&mut self, logical: &str, tree: &Tree, manifest: &Manifest) -> Result<(), FileError> {
         let name = layout::owner(logical)?;
         let bytes = &tree.files[logical];
+        self.files.push((name.clone(), tree.path(logical)));
         let content = match name.kind {
             Kind::Key if name.text.is_empty() => return Err(FileError::InvalidName),
             Kind::Key if !manifest.claim.has(&name) => return Err(FileError::OutsideOfClaim),
@@ -140,13 +182,13 @@ impl Declaration {
 }
 
 /// Names the files that somebody may take for objects.
-fn unread(root: &Path, claim: &Scope, tree: &Tree) -> Vec<String> {
+fn unread(root: &Path, claim: &Scope, foreign: &BTreeSet<String>) -> Vec<String> {
     let unclaimed = KINDS.into_iter().filter(|kind| !claim.kinds.contains(kind)).map(folder_name);
     let unclaimed = unclaimed.filter(|folder| root.join(folder).is_dir());
     let mut notes: Vec<String> =
         unclaimed.map(|folder| format!("not read, since {MANIFEST} does not claim the kind: {folder}/")).collect();
-    if !tree.foreign.is_empty() {
-        let names = first_names(tree.foreign.iter().map(String::as_str), 5);
+    if !foreign.is_empty() {
+        let names = first_names(foreign.iter().map(String::as_str), 5);
         notes.push(format!("not read, as hidden files, backups or READMEs: {names}"));
     }
     notes

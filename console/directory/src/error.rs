@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use console_client::inquiry::InquiryError;
 use console_client::jobs::JobError;
 use console_plan::object::{Kind, Name};
+use shared_client::Error::Status;
 
 use crate::document::InvalidField;
 use crate::manifest::MANIFEST;
@@ -27,6 +28,8 @@ pub enum Error {
     Read { kind: Kind, cause: Box<JobError> },
     #[error("read the {}: {cause}; use another token, or select less with --kind or --folder", folder_name(*.kind))]
     Denied { kind: Kind, cause: Box<JobError> },
+    #[error("read the {}: {cause}; the cluster does not know the token, so use another one", folder_name(*.kind))]
+    UnknownToken { kind: Kind, cause: Box<JobError> },
     #[error("read the {}: {cause}", folder_name(*.kind))]
     Response { kind: Kind, cause: InvalidField },
     #[error("ACLs are disabled in this cluster, so it has no {}; choose others with --kind", folder_name(*.0))]
@@ -89,6 +92,11 @@ pub enum FileError {
     RulesInJson,
     #[error("{field} is {found}, but the name of the file says {expected:?}; remove the field")]
     OtherName { field: &'static str, found: String, expected: String },
+    #[error(
+        "this name is not read, so --prune would delete {}; rename it to {escaped}, or remove it",
+        label(.name)
+    )]
+    UnreadButPruned { name: Name, escaped: String },
     #[error("it must be a list of binding rules")]
     NotAList,
     #[error("a secret does not belong in a file; remove \"Token\", and the query keeps the token that it has")]
@@ -115,15 +123,22 @@ pub enum ObjectError {
     MissingAuthMethod(String),
     #[error("{0} is missing")]
     MissingField(&'static str),
+    #[error("DNS.TTL must be a duration with a unit, such as \"5s\", and not negative; it is {0:?}")]
+    InvalidTtl(String),
     #[error("a change would lose its token, which only a token with acl:write can read; use such a token")]
     HiddenQueryToken,
 }
 
 impl Error {
     pub(crate) fn of_read(kind: Kind, cause: JobError) -> Self {
-        let is_denial = matches!(&cause, JobError::Request(error) if error.status() == Some(403));
         let cause = Box::new(cause);
-        if is_denial { Self::Denied { kind, cause } } else { Self::Read { kind, cause } }
+        match &*cause {
+            JobError::Request(Status { code: 403, body }) if body.contains("ACL not found") => {
+                Self::UnknownToken { kind, cause }
+            }
+            JobError::Request(Status { code: 403, .. }) => Self::Denied { kind, cause },
+            _ => Self::Read { kind, cause },
+        }
     }
 }
 

@@ -12,15 +12,15 @@ use shared_cluster::mark::Mark;
 use shared_cluster::wording::first_names;
 use shared_values::secret::Hidden;
 
-use crate::current::{self, Current};
-use crate::error::{Error, FileError};
-use crate::layout;
+use crate::current::Current;
+use crate::error::{AtPath, Error, FileError};
+use crate::layout::{self, GIT_ATTRIBUTES};
 use crate::manifest::{MANIFEST, Manifest};
-use crate::scope::{KINDS, Scope, folder_name, is_acl};
+use crate::scope::{KINDS, Scope, folder_name, is_acl, label};
 use crate::tree::{self, Tree};
 
-/// Keeps git on Windows from converting the line ends of values.
-const GIT_ATTRIBUTES: &[u8] = b"/keys/** -text\n";
+/// Keeps git from converting the line ends of values. It overrides the attributes of the folders above.
+const NO_CONVERSION: &str = "* -text";
 
 #[derive(Debug, Default)]
 pub struct Exported {
@@ -59,9 +59,7 @@ pub fn export<'a>(
         };
         let destination = Destination::open(root, manifest.unwrap_or_default(), scope)?;
         let current = Current::read(client, &destination.scope).await?;
-        let missing = destination.names().filter(|name| current.may_hide(name)).collect();
-        let readable = current::may_read(client, missing).await;
-        destination.write(&current, &|name| current.may_hide(name) && readable.get(name) != Some(&true))
+        destination.write(&current)
     }
     .boxed()
 }
@@ -69,14 +67,17 @@ pub fn export<'a>(
 impl Destination {
     pub(crate) fn open(root: &Path, manifest: Manifest, scope: Scope) -> Result<Self, Error> {
         let scope = scope.or_folders(&manifest.claim.folders);
-        let tree = Tree::read(root, &manifest.claim.union(&scope).kinds, &manifest.long_names)?;
-        let is_newly_claimed = |name: Name| scope.has(&name) && !manifest.claim.has(&name);
-        let is_in_the_way = |logical: &&String| match layout::owner(logical) {
-            Ok(name) => is_newly_claimed(name),
-            Err(_) => !manifest.claim.kinds.iter().any(|kind| logical.starts_with(folder_name(*kind))),
-        };
-        if let Some(logical) = tree.files.keys().find(is_in_the_way) {
-            return Err(FileError::InTheWay.at(&tree.path(logical)));
+        let claim = &manifest.claim;
+        let tree = Tree::read(root, &claim.union(&scope).kinds, &manifest.long_names)?;
+        for logical in tree.files.keys() {
+            let is_of_claimed_kind = claim.kinds.iter().any(|kind| logical.starts_with(folder_name(*kind)));
+            let refusal = match layout::owner(logical) {
+                Ok(name) if claim.has(&name) => continue,
+                Err(_) if is_of_claimed_kind => continue,
+                Ok(name) if is_of_claimed_kind && !scope.has(&name) => FileError::OutsideOfClaim,
+                _ => FileError::InTheWay,
+            };
+            return Err(refusal.at(&tree.path(logical)));
         }
         Ok(Self { root: root.to_owned(), manifest, scope, tree })
     }
@@ -86,13 +87,15 @@ impl Destination {
         self.tree.files.keys().filter_map(|logical| layout::owner(logical).ok()).filter(|name| self.scope.has(name))
     }
 
-    /// `is_hidden` tells the objects that may exist although `current` lacks them. Their files stay.
-    pub(crate) fn write(&self, current: &Current, is_hidden: &dyn Fn(&Name) -> bool) -> Result<Exported, Error> {
-        let is_replaced = |name: &Name| self.scope.has(name) && !is_hidden(name);
+    /// Only a complete list proves that an object is gone, so the others remove no file.
+    pub(crate) fn write(&self, current: &Current) -> Result<Exported, Error> {
+        let claim = self.manifest.claim.union(&self.scope);
+        let is_replaced = |name: &Name| self.scope.has(name) && !current.may_hide(name);
         let mut files = self.tree.files.clone();
         files.retain(|logical, _| !layout::owner(logical).is_ok_and(|name| is_replaced(&name)));
         files.extend(layout::files(current, &self.scope));
-        let update = self.tree.update_to(&files)?;
+        let update = self.tree.update_to(&files, &claim)?;
+        let attributes = self.new_attributes()?;
 
         let mut flags = self.manifest.flags.clone();
         flags.retain(|key, _| !is_replaced(&Name::key(key)));
@@ -103,7 +106,6 @@ impl Destination {
                 flags.insert(name.text.clone(), bits);
             }
         }
-        let claim = self.manifest.claim.union(&self.scope);
         let partial = self.partial_kinds(current, &claim);
         let manifest = Manifest { claim, partial, flags, long_names: update.long_names.clone() };
 
@@ -113,14 +115,30 @@ impl Destination {
         unfinished.long_names.extend(self.manifest.long_names.iter().cloned());
         unfinished.write(&self.root)?;
         self.tree.apply(&update)?;
-        let attributes = self.root.join(".gitattributes");
-        if self.scope.kinds.contains(&Kind::Key) && attributes.symlink_metadata().is_err() {
-            tree::write_plain(&attributes, GIT_ATTRIBUTES)?;
+        if let Some(attributes) = attributes {
+            tree::write_plain(&self.root.join(GIT_ATTRIBUTES), &attributes)?;
         }
         manifest.write(&self.root)?;
 
         let written = update.written.into_iter().map(|(path, _)| path).collect();
         Ok(Exported { counts, written, removed: update.removed, notes: self.notes(current) })
+    }
+
+    /// The content of [`GIT_ATTRIBUTES`], if it has to change. The lines that it has stay.
+    fn new_attributes(&self) -> Result<Option<Vec<u8>>, Error> {
+        if !self.scope.kinds.contains(&Kind::Key) {
+            return Ok(None);
+        }
+        let path = self.root.join(GIT_ATTRIBUTES);
+        let mut bytes = tree::read_plain(&path).at(&path)?.unwrap_or_default();
+        if String::from_utf8_lossy(&bytes).lines().any(|line| line == NO_CONVERSION) {
+            return Ok(None);
+        }
+        if !bytes.is_empty() && !bytes.ends_with(b"\n") {
+            bytes.push(b'\n');
+        }
+        bytes.extend(format!("{NO_CONVERSION}\n").bytes());
+        Ok(Some(bytes))
     }
 
     fn partial_kinds(&self, current: &Current, claim: &Scope) -> BTreeSet<Kind> {
@@ -138,6 +156,11 @@ impl Destination {
                 Mark::Warning,
                 format!("{hidden}; {MANIFEST} marks the export as partial, which stops --prune"),
             ));
+        }
+        let kept: Vec<String> = self.names().filter(|name| current.may_hide(name)).map(|name| label(&name)).collect();
+        if !kept.is_empty() {
+            let names = first_names(kept.iter().map(String::as_str), 3);
+            notes.push((Mark::Warning, format!("hidden or deleted, so their files stay as they are: {names}")));
         }
         let secrets = current.managed(&self.scope).filter(|(name, stored)| match &stored.content {
             Content::Value { bytes, .. } => !bytes.is_empty() && Hidden::of(&name.text, bytes) != Hidden::Nothing,

@@ -22,6 +22,8 @@ use crate::tree::Files;
 
 pub(crate) const RULES: &str = ".hcl";
 pub(crate) const JSON: &str = ".json";
+/// The only hidden file that an export writes.
+pub(crate) const GIT_ATTRIBUTES: &str = "keys/.gitattributes";
 
 /// The kind of a file, and the name of its key, object or auth method.
 pub(crate) fn owner(logical: &str) -> Result<Name, FileError> {

@@ -1,6 +1,7 @@
 //! The plan that makes a cluster equal to a declaration, with everything that its reader must know.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 use std::sync::Arc;
 
 use console_client::inquiry::dependents;
@@ -22,7 +23,7 @@ use crate::comparison::{Comparison, compare};
 use crate::current::{self, Current, document_of};
 use crate::declaration::Declaration;
 use crate::error::{Error, ObjectError};
-use crate::scope::{is_acl, label};
+use crate::scope::{is_acl, label, noun};
 use crate::store::Objects;
 use crate::{difference, document, file_name};
 
@@ -108,9 +109,16 @@ impl Proposal {
             return vec![(Mark::Warning, "a session holds this key".to_owned())];
         }
         let Some(dependents) = self.dependents.get(&step.name) else { return Vec::new() };
+        let mut dependents = dependents.clone();
+        let losses =
+            if step.action() == Action::Delete { take_losses(&mut dependents, step.name.kind) } else { Vec::new() };
+        let has_losses = !losses.is_empty();
         // The caveats would repeat for each policy.
         let is_caveat = |mark: Mark| mark == Mark::Unknown && dependents.unreadable.is_none();
-        let lines = dependents.lines(NAMED_MAX).into_iter().filter(|(mark, _)| !is_caveat(*mark));
+        let is_disproved = |mark: Mark| mark == Mark::Good && has_losses;
+        let others =
+            dependents.lines(NAMED_MAX).into_iter().filter(|(mark, _)| !is_caveat(*mark) && !is_disproved(*mark));
+        let lines = losses.into_iter().chain(others);
         let unseen = dependents.has_unseen_local_tokens && dependents.unreadable.is_none();
         lines
             .chain(unseen.then(|| (Mark::Unknown, "local tokens of other datacenters are not listed".to_owned())))
@@ -125,6 +133,16 @@ impl Proposal {
         }
         Ok(Objects::new(client, self.queries_with_token.clone()))
     }
+}
+
+/// Moves the tokens and roles of a deleted policy or role into lines that say what happens to them.
+fn take_losses(dependents: &mut Dependents, kind: Kind) -> Vec<(Mark, String)> {
+    let lists = [("tokens", take(&mut dependents.tokens)), ("roles", take(&mut dependents.roles))];
+    let line = |(holders, labels): (&str, Vec<String>)| {
+        let names = first_names(labels.iter().map(String::as_str), NAMED_MAX);
+        (Mark::Failed, format!("{holders} that lose this {} ({}): {names}", noun(kind), labels.len()))
+    };
+    lists.into_iter().filter(|(_, labels)| !labels.is_empty()).map(line).collect()
 }
 
 /// Fails if the token may not read a declared object, which would pass for a missing one.

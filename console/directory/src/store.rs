@@ -1,6 +1,7 @@
 //! Lets the applier of plans write policies, roles, binding rules and prepared queries, beside keys.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use console_client::jobs::JobError;
@@ -10,6 +11,7 @@ use console_client::plan::{Store, WriteError};
 use console_objects::ObjectType;
 use console_objects::secrets::HIDDEN;
 use console_plan::Step;
+use console_plan::journal::Journal;
 use console_plan::object::{Kind, Name, State, Stored};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -26,6 +28,8 @@ pub struct Objects<'a> {
     /// The queries whose stored token a write must keep.
     queries_with_token: BTreeSet<Name>,
     altered: Mutex<Vec<Name>>,
+    /// The number of steps in the last write.
+    last_count: AtomicUsize,
 }
 
 impl Store for Objects<'_> {
@@ -40,6 +44,7 @@ impl Store for Objects<'_> {
     }
 
     fn write<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, WriteError>> {
+        self.last_count.store(steps.len(), Ordering::Relaxed);
         async move {
             let Some((object, step)) = single_object(steps) else { return Keys(self.client).write(steps).await };
             let response = self.send(object, step).await.map_err(|error| explain(error, &step.name))?;
@@ -56,7 +61,19 @@ impl Store for Objects<'_> {
 
 impl<'a> Objects<'a> {
     pub(crate) fn new(client: &'a Client, queries_with_token: BTreeSet<Name>) -> Self {
-        Self { client, queries_with_token, altered: Mutex::default() }
+        Self { client, queries_with_token, altered: Mutex::default(), last_count: AtomicUsize::default() }
+    }
+
+    /// After a failure, the steps that the cluster has refused although nobody has changed their objects.
+    ///
+    /// `None` after a conflict or an outage, which a retry may get past.
+    pub async fn refused_steps<'j>(&self, journal: &'j Journal) -> Option<&'j [Step]> {
+        if !journal.in_doubt().is_empty() {
+            return None;
+        }
+        let steps = journal.rest().get(..self.last_count.load(Ordering::Relaxed))?;
+        let current = self.read(steps).await.ok()?;
+        steps.iter().all(|step| step.is_expected(&current)).then_some(steps)
     }
 
     /// The objects that the cluster has stored otherwise than they were sent, such as without a field of a later version.

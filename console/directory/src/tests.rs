@@ -67,7 +67,7 @@ fn cluster() -> Current {
 
 fn export(root: &Path, current: &Current, scope: Scope) -> Result<Exported, Error> {
     let destination = Destination::open(root, Manifest::read(root)?.unwrap_or_default(), scope)?;
-    destination.write(current, &|name| current.may_hide(name))
+    destination.write(current)
 }
 
 /// The rows and diffs of the plan, or its error.
@@ -221,6 +221,8 @@ fn mistakes_are_refused_with_place_and_cause() {
         ("policies/global-management.hcl", "", "it is built in"),
         ("binding-rules/ci.json", r#"[{"BindType": "role", "BindName": "ops"}]"#, "lacks the auth method \"ci\""),
         ("queries/db.json", r#"{"Token": "s3cret"}"#, "a secret does not belong in a file"),
+        ("queries/db.json", r#"{"Service": {"Service": "db"}, "DNS": {"TTL": "5"}}"#, "query db: DNS.TTL must be"),
+        ("queries/db.json", r#"{"Service": {"Service": "db"}, "DNS": {"TTL": "-5s"}}"#, "query db: DNS.TTL must be"),
         ("keys/100%", "", "write % as %25"),
         ("keys/app/%75rl", "", "it names the same object as"),
         ("quorate.json", r#"{"format": 2}"#, "needs a later console"),
@@ -269,6 +271,50 @@ fn partial_export_keeps_hidden_files_and_stops_a_prune() {
     assert!(plan(root.path(), &cluster(), true).starts_with("--prune would delete key app/db_password"));
     export(root.path(), &cluster(), folder("/")).unwrap();
     assert!(Manifest::read(root.path()).unwrap().unwrap().partial.is_empty());
+}
+
+#[test]
+fn export_changes_nothing_outside_its_claim() {
+    let root = shared_files::temporary_directory("export-").unwrap();
+    let root = root.path();
+    export(root, &cluster(), folder("app")).unwrap();
+    put(root, "keys/mine/a%61", "");
+    assert!(export(root, &cluster(), folder("app")).unwrap_err().to_string().contains("outside the folders"));
+    fs::remove_file(root.join("keys/mine/a%61")).unwrap();
+    fs::create_dir_all(root.join("keys/todo/later")).unwrap();
+    fs::create_dir_all(root.join("keys/app/empty")).unwrap();
+    export(root, &Current::default(), folder("app")).unwrap();
+    assert_eq!(["mine", "todo/later", "app"].map(|it| root.join("keys").join(it).exists()), [true, true, false]);
+}
+
+#[test]
+fn values_are_protected_from_git_beside_the_attributes_of_the_user() {
+    let root = shared_files::temporary_directory("export-").unwrap();
+    let root = root.path();
+    let read = |path| fs::read_to_string(root.join(path)).unwrap();
+    put(root, ".gitattributes", "* text=auto\n");
+    export(root, &cluster(), everything()).unwrap();
+    assert_eq!([read(".gitattributes"), read("keys/.gitattributes")], ["* text=auto\n", "* -text\n"]);
+    assert!(Declaration::read(root, None).unwrap().notes.is_empty());
+    put(root, "keys/.gitattributes", "* filter=crypt");
+    for _ in 0..2 {
+        export(root, &cluster(), everything()).unwrap();
+        assert_eq!(read("keys/.gitattributes"), "* filter=crypt\n* -text\n");
+    }
+}
+
+#[test]
+fn a_prune_spares_the_key_of_a_file_that_is_not_read() {
+    for (key, escaped) in [("app/.env", "app/%2Eenv"), ("app/.ssh/id", "app/%2Essh"), ("app/a.bak", "app/a%2Ebak")] {
+        let root = shared_files::temporary_directory("export-").unwrap();
+        let mut current = cluster();
+        export(root.path(), &current, folder("app")).unwrap();
+        add_key(&mut current, key, "", 0);
+        put(root.path(), &format!("keys/{key}"), "");
+        assert_eq!(plan(root.path(), &current, false), "");
+        let text = plan(root.path(), &current, true);
+        assert!(text.contains(&format!("would delete key {key}; rename it to keys/{escaped},")), "{text}");
+    }
 }
 
 #[cfg(unix)]

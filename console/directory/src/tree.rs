@@ -11,7 +11,7 @@ use shared_files::{Access, IfExists};
 
 use crate::error::{AtPath, Error, FileError};
 use crate::file_name;
-use crate::scope::folder_name;
+use crate::scope::{Scope, folder_name};
 
 /// Far above the largest value that an agent accepts.
 const FILE_BYTES_MAX: u64 = 64 << 20;
@@ -37,7 +37,7 @@ pub(crate) struct Update {
     pub(crate) removed: Vec<String>,
     pub(crate) written: Vec<(String, Bytes)>,
     pub(crate) long_names: BTreeSet<String>,
-    /// The folders without a use, the deepest first.
+    /// The folders without a use that are claimed or lose their last file, the deepest first.
     emptied: Vec<String>,
 }
 
@@ -74,10 +74,13 @@ impl Tree {
     }
 
     /// Compares the tree with the wanted files, and changes nothing.
-    pub(crate) fn update_to(&self, wanted: &Files) -> Result<Update, Error> {
+    pub(crate) fn update_to(&self, wanted: &Files, claim: &Scope) -> Result<Update, Error> {
         let encoded = file_name::encode_all(wanted.keys().map(String::as_str));
-        let in_use = encoded.values().chain(&self.foreign);
-        let folders_in_use: BTreeSet<&str> = in_use.flat_map(|path| parents(path)).collect();
+        let with_files: BTreeSet<&str> = self.paths.values().flat_map(|path| parents(path)).collect();
+        let folders = self.folders.iter().map(String::as_str);
+        let of_others = folders.filter(|folder| !with_files.contains(folder) && !is_claimed(folder, claim));
+        let in_use = encoded.values().chain(&self.foreign).map(String::as_str).chain(of_others.clone());
+        let folders_in_use: BTreeSet<&str> = in_use.flat_map(parents).chain(of_others).collect();
         let mut update = Update::default();
         for ((logical, bytes), path) in wanted.iter().zip(encoded.values()) {
             if folders_in_use.contains(path.as_str()) {
@@ -151,6 +154,12 @@ fn logical_path(relative: &str, long_names: &BTreeMap<String, &String>) -> Resul
         None if relative.contains(file_name::LONG) => Err(FileError::UnlistedLongName),
         None => file_name::decode(relative).ok_or(FileError::InvalidName),
     }
+}
+
+/// Only the kind of keys can be claimed in part.
+fn is_claimed(folder: &str, claim: &Scope) -> bool {
+    let logical = file_name::decode(&format!("{folder}/")).unwrap_or_default();
+    logical.split_once('/').is_some_and(|(kind, prefix)| kind != folder_name(Kind::Key) || claim.has_key(prefix))
 }
 
 fn parents(path: &str) -> impl Iterator<Item = &str> {

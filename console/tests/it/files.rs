@@ -139,6 +139,7 @@ fn a_policy_is_compared_just_before_its_write_or_deletion() {
         let outcome =
             runtime.block_on(console_client::plan::apply(&store, &mut journal, &mut |_| ControlFlow::Continue(())));
         assert!(outcome.expect_err("a conflict").to_string().contains("policy web: not written: somebody else"));
+        assert_eq!(runtime.block_on(store.refused_steps(&journal)), None);
         assert_eq!(agent.get(&path).expect("the policy")["Description"], description);
     };
     write(&root, "policies/web.hcl", "acl = \"read\"");
@@ -175,8 +176,27 @@ fn a_token_that_reads_a_part_misleads_neither_export_nor_prune() {
     check(&agent, &root, &format!("plan {narrow}"), 1, &["key other/url: the token may not read it"]);
     check(&agent, &root, &format!("plan --prune --folder=app {narrow}"), 0, &[]);
     agent.request("txn", Some(r#"[{"KV": {"Verb": "delete", "Key": "app/url"}}]"#));
-    let output = check(&agent, &root, &format!("export {narrow}"), 0, &["removed keys/app/url"]);
+    check(&agent, &root, &format!("export {narrow}"), 0, &["stay as they are: key app/url, key other/url"]);
+    assert!(root.join("keys/app/url").exists());
+    let output = check(&agent, &root, &format!("export --folder=app {narrow}"), 0, &["removed keys/app/url"]);
     assert!(root.join("keys/other/url").exists(), "{output}");
+    assert!(!check(&agent, &root, "plan --token=unknown", 1, &["ACL not found"]).contains("--kind"));
+}
+
+#[test]
+fn a_renamed_policy_names_its_losers_and_a_refused_value_its_file() {
+    let agent = DevAgent::start("");
+    let root = root(&agent);
+    token(&agent, "web", "");
+    put(&agent, "acl/role", &json!({"Name": "ops", "Policies": [{"Name": "web"}]}));
+    check(&agent, &root, "export", 0, &[]);
+    write(&root, "keys/big", &"x".repeat(600_000));
+    let advice = format!("correct {},", root.join("keys/big").display());
+    assert!(!check(&agent, &root, "apply --yes", 1, &["413", &advice]).contains("what is missing"));
+
+    fs::rename(root.join("policies/web.hcl"), root.join("policies/shop.hcl")).expect("renamed");
+    let losses = ["tokens that lose this policy (1): web job", "roles that lose this policy (1): ops"];
+    assert!(!check(&agent, &root, "plan --prune --kind=policies", 2, &losses).contains("depends on it"));
 }
 
 #[test]

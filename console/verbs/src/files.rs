@@ -77,7 +77,8 @@ pub(crate) fn apply(target: &Target, options: &Options) -> Result<ExitCode> {
     set_status_line("");
     let progress = progress(&journal);
     if let Err(error) = outcome {
-        bail!("{}\n{progress}; the next apply does only what is missing", clean(&error.to_string()));
+        let advice = advice(executor.block_on(store.refused_steps(&journal)), &declaration);
+        bail!("{}\n{progress}; {}", clean(&error.to_string()), clean(&advice));
     }
     let altered: Vec<String> = store.into_altered().iter().map(label).collect();
     if !altered.is_empty() {
@@ -88,6 +89,20 @@ pub(crate) fn apply(target: &Target, options: &Options) -> Result<ExitCode> {
         print(&format!("{} {progress}\n", Mark::Good.glyph()));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The next step after a failed apply.
+fn advice(refused: Option<&[Step]>, declaration: &Declaration) -> String {
+    let files = match refused {
+        None => return "the next apply does only what is missing".to_owned(),
+        Some([step]) => declaration.files_of(step),
+        Some(_) => Vec::new(),
+    };
+    if files.is_empty() {
+        return "remove the cause of the refusal, then apply again".to_owned();
+    }
+    let files: Vec<_> = files.iter().map(|path| path.to_string_lossy()).collect();
+    format!("correct {}, or what else the refusal names, then apply again", files.join(" or "))
 }
 
 fn path<'a>(options: &'a Options, verb: &str) -> Result<&'a Path> {
