@@ -7,7 +7,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use agent_config::JoinTarget;
+use agent_config::{Config, JoinTarget};
 use agent_gossip::Gossip;
 use agent_runtime::tasks::Tasks;
 use tokio::sync::{oneshot, watch};
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::build::Running;
 use super::control::Refused;
 use super::error::StartError;
-use super::provisional::{has_something_to_lose, management_secret};
+use super::provisional::OwnRecords;
 use super::start_context::StartContext;
 
 /// Time for a server to start over and join.
@@ -82,18 +82,16 @@ impl ClusterMerge {
 }
 
 /// Whether this server would lose nothing. Anti-entropy restores its own services.
-pub(super) fn may_start_over(start: &StartContext, running: &Running) -> bool {
+pub(super) async fn may_start_over(config: &Config, running: &Running) -> bool {
     let Some(raft) = &running.raft else { return false };
-    let is_ready = if start.config.dev {
-        // Its clients would not follow it to another `-dev` cluster before their next join.
-        raft.store().node_dump().len() <= 1
-    } else {
-        // Just after a start, the store lacks the records of the log.
-        let state = raft.state();
-        let state = state.borrow();
-        start.config.looks_for_cluster() && state.applied >= state.last_log
-    };
-    is_ready && !has_something_to_lose(raft, &running.lan, &management_secret(&start.config))
+    // Just after a start, the store lacks the records of the log.
+    let mut state = raft.state();
+    let applied = state.wait_for(|state| state.applied >= state.last_log);
+    let is_current = timeout(MERGE_TIME_MAX, applied).await.is_ok_and(|applied| applied.is_ok());
+    let is_alone = raft.store().node_dump().len() <= 1;
+    // The clients of a `-dev` server would not follow it before their next join.
+    let may_yield = if config.dev { is_alone } else { config.looks_for_cluster() };
+    is_current && may_yield && !OwnRecords::of(config).is_there_more(raft)
 }
 
 async fn until_peer_joins(lan: &Gossip, address: String) -> bool {

@@ -284,16 +284,16 @@ async fn try_serve(mut start: StartContext, seed: Option<Seed>, arguments: &[Str
                 start.logs.print_line(agent_http::metrics_text(&running.api.context).await.trim_end());
                 continue;
             }
-            Next::MergeClusters(merge) if cluster_merge::may_start_over(&start, &running) => {
+            Next::MergeClusters(merge) => {
+                if !cluster_merge::may_start_over(&start.config, &running).await {
+                    merge.ask_peer(&running);
+                    continue;
+                }
                 running = merge.start_over(&mut start, running, &tasks).await?;
                 config = start.config.clone();
                 if was_reloaded && let Err(error) = reload(&mut config, &start, arguments, &mut running).await {
                     error.log();
                 }
-                continue;
-            }
-            Next::MergeClusters(merge) => {
-                merge.ask_peer(&running);
                 continue;
             }
             Next::Reload(answer) => {

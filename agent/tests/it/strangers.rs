@@ -117,13 +117,15 @@ fn a_wiped_server_with_bootstrap_gives_up_its_cluster_only_while_that_is_empty()
         write(&client, "before", 3);
         let id = cluster_id(&client_dir);
         other.stop(Signal::KILL);
-        let (wiped, _wiped_dir) = start(&format!("-node=a -server -bootstrap {retry_join}"));
+        let (mut wiped, wiped_dir) = start(&format!("-node=a -server -bootstrap {retry_join}"));
         wait_for_id(&wiped);
         if is_used {
             write(&wiped, "new", 1);
-            let is_marked = || wiped.get("/v1/agent/members").body.contains(PROVISIONAL_TAG);
-            eventually("the end of the mark", is_marked, |is_marked| !is_marked);
+            eventually("the end of the mark", || wiped_dir.path().join("data/provisional").exists(), |exists| !exists);
+            assert!(!wiped.get("/v1/agent/members").body.contains(PROVISIONAL_TAG));
         }
+        wiped.stop(Signal::KILL);
+        wiped.start_again();
         // A leader with `bootstrap` adds no other server that has it.
         let data = format!("-data-dir={}", other_dir.path().join("data").display());
         let _other = Agent::launch_at(other.address.clone(), None, other_dir.path(), &["-node=b", "-server", &data]);

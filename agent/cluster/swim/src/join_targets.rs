@@ -84,8 +84,10 @@ impl Swim {
             Exchange::OwnPreflight { to, .. } => to,
             _ => stranger.address,
         };
-        let is_durable = matches!(stranger.cluster, Cluster::Id(_)) && !stranger.is_dev && !self.is_own(stranger);
-        if self.is_provisional() && is_durable && self.join_targets.servers.contains_key(&peer) {
+        let has_other_id = matches!(stranger.cluster, Cluster::Id(_)) && !self.is_own(stranger);
+        // Two provisional clusters would yield to each other without end.
+        let is_established = has_other_id && !stranger.is_dev && !stranger.is_provisional;
+        if self.is_provisional() && is_established && self.join_targets.servers.contains_key(&peer) {
             out.notices.push(Notice::MergeRequested { peer });
         }
     }
