@@ -306,6 +306,8 @@ fn values_stay_hidden_in_pane_history_editor_and_dialog() {
             search.leaks.insert(format!("the editor's file and directory: modes {modes:?}"));
         }
         console.press("\x1b");
+        console.wait_for_text("esc again discards it");
+        console.press("\x1b");
         console.wait_until_gone("Write   ");
 
         console.press("v");
