@@ -18,6 +18,7 @@ pub fn parse_identity(response: &Value) -> Option<Identity> {
         server: config.get("Server").and_then(Value::as_bool).unwrap_or(false),
         version: text(config, "Version"),
         address: response.get("Member").map(|member| text(member, "Addr")).unwrap_or_default(),
+        has_quorate_gateway: false,
     })
 }
 

@@ -9,7 +9,7 @@ use shared_api::address;
 use shared_client::Client;
 
 use crate::agent_session::REQUEST_TIMEOUT;
-use crate::route;
+use crate::route::{self, Sample};
 
 /// Nodes that are remembered of a balancer.
 const NODES_MAX: usize = 64;
@@ -59,11 +59,13 @@ impl Vantage {
     }
 
     async fn of_datacenter(client: &Client, datacenter: &str) -> Self {
-        let node = match route::sample(&client.gateway(), REQUEST_TIMEOUT).await {
-            Ok(gateway) => format!("{}.{}", gateway.identity.node, gateway.identity.datacenter),
-            Err(_) => name(client),
-        };
-        let intermediary = Identity { node, datacenter: datacenter.to_owned(), ..Identity::default() };
+        let mut intermediary =
+            Identity { node: name(client), datacenter: datacenter.to_owned(), ..Identity::default() };
+        let gateway = client.gateway();
+        if let Ok(Sample { identity, .. }) = route::sample(&gateway, REQUEST_TIMEOUT).await {
+            intermediary.node = format!("{}.{}", identity.node, identity.datacenter);
+            intermediary.has_quorate_gateway = route::takes_node_names(&gateway, &identity.node).await == Ok(true);
+        }
         Self { client: client.clone(), route: Route::Proxy, intermediary: Some(intermediary) }
     }
 }

@@ -44,6 +44,7 @@ mod operations;
 mod palette;
 mod partitions;
 mod plans;
+mod printed_commands;
 mod pseudo_terminal;
 mod pty;
 mod raft_operations;

@@ -31,6 +31,9 @@ pub struct Identity {
     pub version: String,
     /// Advertised address without a port.
     pub address: String,
+    /// The agent that forwards to this datacenter is Quorate's. Such a connection is polled like one to HashiCorp's.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_quorate_gateway: bool,
 }
 
 /// The way from an address to the agent that answers there.

@@ -117,7 +117,9 @@ impl Cluster {
 
     /// The program that has Consul's commands on the host of the agent in use.
     pub fn program(&self) -> &'static str {
-        if self.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp) { "consul" } else { "agent" }
+        let is_polled = self.agent().and_then(|agent| agent.kind) == Some(AgentKind::HashiCorp);
+        let has_quorate_gateway = self.identity().is_some_and(|identity| identity.has_quorate_gateway);
+        if is_polled && !has_quorate_gateway { "consul" } else { "agent" }
     }
 
     /// Makes the commands for the agent and the datacenter in use.

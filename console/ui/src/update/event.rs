@@ -237,7 +237,15 @@ fn agent_event(model: &mut Model, agent: AgentId, at: WallTime, time: WallTime, 
             model.cluster.raft.agent_restarted();
             log_entries::console(model, at, Mark::Warning, t!("{node}'s agent was restarted", node));
         }
-        let identity = Identity { node: node.to_owned(), node_id, datacenter, server, version: api, address };
+        let identity = Identity {
+            node: node.to_owned(),
+            node_id,
+            datacenter,
+            server,
+            version: api,
+            address,
+            has_quorate_gateway: false,
+        };
         if let Some(agent) = model.cluster.agent_mut(agent) {
             agent.version = Some(version);
             agent.started = Some(started);

@@ -136,7 +136,20 @@ impl<'a> DialogView<'a> {
 
     /// `label text`, wrapped with a hanging indent.
     pub(crate) fn labelled(&self, label: &str, text: &str) -> Vec<Line> {
-        let parts = text_width::wrap(text, self.columns.saturating_sub(9));
+        self.hanging(label, text_width::wrap(text, self.columns.saturating_sub(9)))
+    }
+
+    /// A line that is copied alone must not run: `kv delete -recurse` without its prefix deletes all keys.
+    fn command(&self, text: &str) -> Vec<Line> {
+        const CONTINUATION: &str = " \\";
+        let columns = self.columns.saturating_sub(9);
+        let fits = text_width::of(text) <= columns;
+        let mut parts = text_width::wrap(text, if fits { columns } else { columns.saturating_sub(CONTINUATION.len()) });
+        parts.iter_mut().rev().skip(1).for_each(|part| part.push_str(CONTINUATION));
+        self.hanging(t!("command"), parts)
+    }
+
+    fn hanging(&self, label: &str, parts: Vec<String>) -> Vec<Line> {
         let line = |(at, part): (usize, String)| {
             vec![self.faint(padded(if at == 0 { label } else { "" }, 9)), self.text(part)]
         };
@@ -251,7 +264,7 @@ impl<'a> DialogView<'a> {
         sections.retain(|section| !section.is_empty());
         lines.extend(sections.join(&Line::new()));
         lines.push(Vec::new());
-        lines.extend(action.command(self.model()).iter().flat_map(|command| self.labelled(t!("command"), command)));
+        lines.extend(action.command(self.model()).iter().flat_map(|command| self.command(command)));
         lines
     }
 
