@@ -37,6 +37,9 @@ impl Summary<'_> {
     /// Whether it is confirmed by a typed name. No undo restores a lock, or the links of tokens to a deleted object.
     pub fn is_grave(&self) -> bool {
         let deletes_document = self.rows.iter().any(|step| step.after.is_none() && step.name.kind != Kind::Key);
-        self.changed + self.deleted > SMALL_LOSS_MAX || !self.locked.is_empty() || deletes_document
+        let lost = self.changed + self.deleted;
+        // The lock of a single key cannot be overlooked.
+        let has_lock_among_others = !self.locked.is_empty() && lost > 1;
+        lost > SMALL_LOSS_MAX || has_lock_among_others || deletes_document
     }
 }

@@ -289,7 +289,7 @@ fn a_row_that_a_filter_hides_loses_its_mark() {
         scenario.screen(120, 36);
         scenario.press(&format!("{keys} m"));
         let list = kind.list.expect("a list");
-        filter(&mut scenario, "!no-such-row");
+        filter(&mut scenario, "!%");
         assert_eq!(list.marked_ids(&scenario.model).len(), 1, "{kind:?} still shows the row");
         scenario.press("esc");
         filter(&mut scenario, "no-such-row");

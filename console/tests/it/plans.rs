@@ -157,6 +157,7 @@ fn small_plan_takes_one_key_and_a_grave_one_its_name_and_both_take_the_count() {
     for (count, keys, is_sent) in [
         (3, "y", true),
         (3, "3 enter", true),
+        (3, "4 enter 3 enter", true),
         (3, "4 enter", false),
         (11, "y enter", false),
         (11, "a p p enter", true),

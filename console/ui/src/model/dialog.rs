@@ -265,6 +265,12 @@ impl Form {
             && !self.has_typed_count()
     }
 
+    /// Whether digits were typed for a small plan, which has no field for them, and are not its count.
+    pub(crate) fn has_mistyped_count(&self) -> bool {
+        let has_digits = self.count.is_some() && !self.typed_confirmation.value().is_empty();
+        has_digits && !self.needs_words() && !self.has_typed_count()
+    }
+
     /// Whether `e` opens the editor, and is no letter of a text.
     pub(crate) fn is_edited_by_letter(&self) -> bool {
         self.has_field(Field::Edit) && !self.focus.is_text() && !self.needs_words()

@@ -267,6 +267,10 @@ fn confirm(model: &mut Model) -> Vec<Effect> {
         Field::Cancel | Field::Edit if form.is_mistyped() => {
             reject(model, t!("the typed text differs: correct it, or C-u erases it").to_owned())
         }
+        Field::Cancel if form.has_mistyped_count() => {
+            with_form(model, |form, _| form.typed_confirmation.edit(Edit::Clear));
+            reject(model, t!("that is not the number of the keys: y confirms").to_owned())
+        }
         Field::Cancel if awaits_unlocking => reject(model, t!("the action is still locked: esc cancels").to_owned()),
         Field::Cancel => {
             let text = t!("cancelled: nothing was changed").to_owned();

@@ -176,7 +176,8 @@ impl DialogAction for WriteObject {
             Some(theirs) => document::conflict(&self.text, &self.render(theirs), self.object.word()),
             None => self.text.clone(),
         };
-        Some(Document { name: text::file_name(self.object), text, is_edited: self.text != original })
+        let is_edited = self.text != original || self.after() != self.before();
+        Some(Document { name: text::file_name(self.object), text, is_edited })
     }
 
     fn set_document(&mut self, _model: &mut Model, text: String) {
