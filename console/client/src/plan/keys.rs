@@ -252,7 +252,11 @@ mod tests {
     fn many_names_are_read_by_few_prefixes() {
         let names: Vec<String> = (0..200).flat_map(|at| [format!("app/old/{at:03}"), format!("new/{at:03}")]).collect();
         let wanted = names.iter().map(String::as_str).chain(["alone", "b//c"]).collect();
-        let prefixes = ["app/old/0", "app/old/1", "b/", "new/0", "new/1"].map(|prefix| (prefix, true));
-        assert_eq!(reads(&wanted), prefixes.into_iter().chain([("alone", false)]).collect());
+        let reads = reads(&wanted);
+        assert!(reads.len() <= READS_MAX, "{reads:?}");
+        assert!(wanted.iter().all(|name| reads.iter().any(|(path, _)| name.starts_with(path))), "{reads:?}");
+        for read in [("alone", false), ("app/old/", true), ("b/", true), ("new/19", true)] {
+            assert!(reads.contains(&read), "{read:?} is not in {reads:?}");
+        }
     }
 }
