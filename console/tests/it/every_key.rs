@@ -4,7 +4,6 @@ use console_ui::keymap::TABLE;
 use console_ui::model::screens::SCREENS;
 use console_ui::msg::Action;
 use crossterm::event::{KeyCode, KeyModifiers};
-use shared_cluster::operation::OperationKind;
 
 use crate::pseudo_terminal::{Console, console};
 
@@ -36,7 +35,8 @@ pub(crate) fn press_every_key(console: &Console) {
         for (code, modifiers, action) in TABLE.iter().flat_map(|binding| binding.presses) {
             // These end or leave the screen, or change the demo; they have tests of their own.
             let leaves = matches!(action, Action::Quit | Action::Close | Action::Suspend | Action::Token);
-            let opens_editor = screen.key == '8' && matches!(action, Action::OpenDialog(OperationKind::WriteKey));
+            let opens_editor =
+                matches!((screen.key, code), ('4' | '0', KeyCode::Char('e' | 'E')) | ('8', KeyCode::Char('e')));
             if leaves || opens_editor || matches!(action, Action::Demo(_)) {
                 continue;
             }

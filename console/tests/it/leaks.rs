@@ -60,6 +60,8 @@ const EDITOR: &str = r#"edit() {
 }; edit"#;
 /// The time for which a screen is watched after a key, for a response that arrives later.
 const WATCH: Duration = Duration::from_millis(40);
+/// After this time without the palette, a dialog is closed first.
+const DIALOG_TIME: Duration = Duration::from_secs(1);
 
 struct Search {
     agent: DevAgent,
@@ -231,9 +233,20 @@ fn arguments(verb: &Verb, backup: &str) -> Option<Vec<String>> {
 
 /// Runs a line of the palette.
 fn go(console: &Console, line: &str) {
-    console.press(":");
-    console.wait_for_text("tab complete");
-    console.press(line);
+    // The editor swallows the escape that was meant for its dialog, and an edited text takes two.
+    eventually("the palette", || {
+        console.press(":");
+        let is_open = console.shows_within("tab complete", DIALOG_TIME);
+        if !is_open && console.contents().contains("[ Cancel  esc ]") {
+            console.press("\x1b\x1b");
+            if console.shows_within("esc again discards it", DIALOG_TIME) {
+                console.press("\x1b\x1b");
+            }
+        }
+        is_open
+    });
+    // A slow palette has received a second colon.
+    console.press(&format!("\x15{line}"));
     console.wait_for_text(&format!("▸ {}", line.split(' ').next().unwrap_or_default()));
     console.wait_for_text(&format!("{line}▏"));
     console.press("\r");

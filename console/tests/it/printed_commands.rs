@@ -56,7 +56,7 @@ fn attach(agent: &DevAgent, directory: &Path) -> Console {
 }
 
 fn switch(console: &Console) {
-    perform(console, &[("@ams1", "ams1"), ("\r", "?dc=ams1")]);
+    perform(console, &[("@ams1", "▸ datacenter ams1"), ("\r", "?dc=ams1")]);
 }
 
 fn perform(console: &Console, steps: &[(&str, &str)]) {
