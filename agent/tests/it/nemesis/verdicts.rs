@@ -21,9 +21,6 @@ use crate::support::{reserve_cores, within};
 
 /// Each fault lasts longer than a verdict may be late, so that a wrong one cannot pass for a late one.
 const FAULT_TIME: Duration = LATE_MAX.saturating_add(Duration::from_secs(4));
-/// The control is wrong only once its server has lost the leader, which takes seconds if a busy machine has widened the
-/// Raft timeouts. The first fault shows that.
-const FIRST_FAULT_TIME: Duration = FAULT_TIME.saturating_add(Duration::from_secs(8));
 const WRITE_PAUSE: Duration = Duration::from_millis(80);
 const WRITE_WITHIN: Duration = Duration::from_secs(1);
 /// Time without a fault, in which the writers see the state that the consoles see.
@@ -199,7 +196,7 @@ impl Run<'_> {
         begin(cluster, minority, majority);
         let codes = std::thread::scope(|scope| {
             scope.spawn(|| {
-                std::thread::sleep(if *name == FAULTS[0].0 { FIRST_FAULT_TIME } else { FAULT_TIME });
+                std::thread::sleep(FAULT_TIME);
                 cluster.lan.heal();
                 cluster.agents.iter().for_each(|agent| agent.signal(Signal::CONT));
                 cluster.agents.iter().for_each(Agent::start);
