@@ -10,6 +10,8 @@ OUTAGES = "; ".join(
 )
 # Longer than the pause between a client's attempts to reach a failed server.
 WIPED_FIRST = "kill s1 s2 s3; wipe s1; start s1; wait 45"
+# `await` writes at s1, and a server that holds a write keeps its cluster. So s1 gets time to meet the others first.
+OTHERS_RETURN = "start s2 s3; wait 5; await"
 # The former servers run beside their successors, which are then all stopped.
 FORMERS_RETURN = (
     f"{THREE} fixed-ids; save s1; silence s1 s2 s3; restore s4 s5 s6; join s4 c1; await; connect s1 s2 s3; wait 15; "
@@ -28,9 +30,9 @@ CASES = {
     ),
     "client-to-other-cluster": "form s1 c1; save s1; stop c1; restore s2; await servers; retry-max c1; start c1; await",
     "wiped-bootstrap-server": f"{THREE} bootstrap; stop s1; wipe s1; start s1; await",
-    "wiped-bootstrap-server-first": f"{THREE} bootstrap; {WIPED_FIRST}; start s2 s3; await",
+    "wiped-bootstrap-server-first": f"{THREE} bootstrap; {WIPED_FIRST}; {OTHERS_RETURN}",
     "wiped-bootstrap-server-power-cut": (
-        f"{THREE} bootstrap; kill c1; {WIPED_FIRST}; start c1; stop s1; start s1; wait 10; start s2 s3; await"
+        f"{THREE} bootstrap; kill c1; {WIPED_FIRST}; start c1; stop s1; start s1; wait 10; {OTHERS_RETURN}"
     ),
     "dev-as-in-the-image": "dev-image x1; dev-image x2 x1; await merged",
     "dev-joined-later": "dev x1; dev x2; wait 5; join-once x2 x1; await merged",
