@@ -64,8 +64,9 @@ pub fn merge(object: ObjectType, base: &str, mine: &str, theirs: &str) -> Option
     if mine == base {
         return Some(theirs.to_owned());
     }
-    let [base, mine, theirs] = [base, mine, theirs].map(|text| parse(object, text).ok());
-    let (base, mine, theirs) = (base?, mine?, theirs?);
+    let base = parse(object, base).ok()?;
+    let mine = parse(object, mine).ok()?;
+    let theirs = parse(object, theirs).ok()?;
     let mut merged = Fields::new();
     for name in theirs.keys().chain(mine.keys()) {
         let value = match [&base, &mine, &theirs].map(|side| side.get(name)) {

@@ -83,7 +83,7 @@ pub fn under<'a>(client: &'a Client, prefix: &'a str) -> BoxFuture<'a, Result<Fo
     .boxed()
 }
 
-/// Those of the keys that exist.
+/// Reads the keys with these names. The result omits a key that does not exist.
 pub fn named<'a>(client: &'a Client, names: &'a [&'a str]) -> BoxFuture<'a, Result<State, JobError>> {
     async move {
         let wanted: BTreeSet<&str> = names.iter().copied().collect();

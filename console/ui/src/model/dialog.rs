@@ -134,7 +134,7 @@ pub struct Form {
     pub(crate) is_probe_due: bool,
     /// The last key tried to close it, which would have lost an edited text.
     pub(crate) was_warned: bool,
-    /// Letters were typed, or its remark waits for some, and neither tab nor enter has ended them.
+    /// The operator is typing, or the remark awaits text. Tab or enter clears this.
     is_typing: bool,
     /// Time of the last letter, or of the enter that ended a text.
     typed_at: WallTime,

@@ -345,7 +345,8 @@ impl WriteObject {
         if self.object == ObjectType::Policy {
             return policy::name_objection(model, old.unwrap_or_default(), text_of(draft, "Name"));
         }
-        let (old, new) = (old?, self.object.id_in(draft)?);
+        let old = old?;
+        let new = self.object.id_in(draft)?;
         (old != new).then(|| t!("{old} cannot become {new}: E creates another one", old, new))
     }
 
