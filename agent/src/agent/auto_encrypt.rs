@@ -11,11 +11,13 @@ use agent_backend::acl::token_offers::TokenOffer;
 use agent_backend::{Backend, ReadOptions};
 use agent_gossip::Gossip;
 use agent_rpc::msgpack::{DecodeError, StructWriter, decode};
+use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{atomic_file, clock};
 use agent_tls::ca::{self, Subject};
 use agent_tls::{Certificates, LoadError};
 use shared_api::ca::SignedResponse;
+use shared_api::conditions::Kind;
 use shared_events::consul_server::ConsulServer;
 use shared_time::{WallTime, backoff};
 use tokio::time::{sleep, timeout};
@@ -34,6 +36,7 @@ const ROTATION_SPREAD: Duration = Duration::from_secs(30);
 const FAILURES_MAX: u32 = 3;
 /// Servers that are tried with an offered token, while none answers.
 const OFFER_ATTEMPTS_MAX: usize = 3;
+const CONDITION_SUBJECT: &str = "auto_encrypt";
 
 pub(super) fn start(start: &StartContext, pool: &agent_rpc::Pool, lan: &Gossip, backend: &Backend, tasks: &Tasks) {
     let config = &start.config;
@@ -91,6 +94,11 @@ async fn trust_roots(backend: &Backend, certificates: &Certificates) {
             }
         }
     }
+}
+
+/// Consul's RPC has errors only as texts.
+fn is_denial(error: &str) -> bool {
+    ["Permission denied", "ACL not found"].iter().any(|text| error.contains(text))
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -157,7 +165,15 @@ impl Client {
         loop {
             let address = self.servers().await[0];
             match self.request(address, &self.backend.with_agent_token().secret()).await {
-                Ok(signed) => return signed,
+                Ok(signed) => {
+                    conditions::clear(Kind::AgentToken, CONDITION_SUBJECT);
+                    return signed;
+                }
+                Err(Failure::Refused(error)) if is_denial(&error) => {
+                    let evidence = || format!("the servers refuse to sign its certificate: {error}");
+                    conditions::set(Kind::AgentToken, CONDITION_SUBJECT, evidence);
+                    error!(name: EXPLAINED, target: "agent.auto_config", addr = %address, %error, "AutoEncrypt.Sign RPC failed");
+                }
                 Err(error) => {
                     error!(target: "agent.auto_config", addr = %address, %error, "AutoEncrypt.Sign RPC failed")
                 }

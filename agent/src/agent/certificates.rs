@@ -1,12 +1,14 @@
-//! Reports when the agent's certificates end: as a metric, as an event, and as a warning in the log.
+//! Reports when the agent's certificates end: as a metric, as an event, as a condition, and as a warning in the log.
 
 use std::time::Duration;
 
 use agent_backend::Backend;
 use agent_config::Config;
 use agent_runtime::clock;
+use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::tasks::Tasks;
 use agent_tls::{Certificates, OwnCertificateError};
+use shared_api::conditions::Kind;
 use shared_events::{AgentEvent, CertificateExpiry};
 use shared_time::WallTime;
 use tokio::sync::mpsc;
@@ -26,6 +28,7 @@ pub(super) fn watch(certificates: Certificates, backend: Backend, events: mpsc::
         let mut reported_at = clock::now();
         while end.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
             measure(&certificates, &backend);
+            set_conditions(&certificates, &backend);
             let current = without_files(&certificates, &backend);
             if current != reported || clock::now().since(reported_at) >= WARNING_INTERVAL {
                 announce(&certificates, &backend, &events);
@@ -53,7 +56,7 @@ pub(super) fn report(
     events: &mpsc::Sender<AgentEvent>,
 ) {
     if let Some(OwnCertificateError { file, cause }) = certificates.check_own(is_server) {
-        tracing::warn!(target: "agent.tls", file, "other agents will refuse this certificate: it {cause}");
+        tracing::warn!(name: EXPLAINED, target: "agent.tls", file, "other agents will refuse this certificate: it {cause}");
     }
     measure(certificates, backend);
     announce(certificates, backend, events);
@@ -62,16 +65,38 @@ pub(super) fn report(
 fn announce(certificates: &Certificates, backend: &Backend, events: &mpsc::Sender<AgentEvent>) {
     warn(certificates);
     if let Some(until) = overdue(certificates) {
-        tracing::error!(target: "agent.tls", %until, "the auto_encrypt certificate was not renewed, check the agent token");
+        tracing::error!(name: EXPLAINED, target: "agent.tls", %until, "the auto_encrypt certificate was not renewed, check the agent token");
     }
     let is_near = |until: &WallTime| until.micros() - clock::wall().micros() < WARNING_DAYS * DAY_MICROS;
     if let Some(until) = agent_ca::root_expiry(backend).filter(is_near) {
-        tracing::warn!(target: "agent.tls", %until, "the built-in CA signs only until its root expires, rotate it");
+        tracing::warn!(name: EXPLAINED, target: "agent.tls", %until, "the built-in CA signs only until its root expires, rotate it");
     }
-    let files = certificates.expiries().into_iter().map(|one| CertificateExpiry { file: one.file, until: one.until });
-    let all = files.chain(without_files(certificates, backend));
     // A full queue drops the event; the metric and the log still have it.
-    let _ = events.try_send(AgentEvent::Certificates { certificates: all.collect() });
+    let _ = events.try_send(AgentEvent::Certificates { certificates: expiries(certificates, backend) });
+}
+
+fn set_conditions(certificates: &Certificates, backend: &Backend) {
+    let now = clock::wall().micros();
+    let own = certificates.check_own(backend.is_server());
+    let refused = own.map(|OwnCertificateError { file, cause }| (file, format!("other agents refuse it: it {cause}")));
+    let mut invalid = Vec::from_iter(refused);
+    let mut expiring = Vec::new();
+    for CertificateExpiry { file, until } in expiries(certificates, backend) {
+        let left = until.micros() - now;
+        let renewal = if file == CertificateExpiry::AUTOMATIC { ", and its renewal is overdue" } else { "" };
+        if left < 0 {
+            invalid.push((file, format!("it has expired at {until}")));
+        } else if left < WARNING_DAYS * DAY_MICROS || !renewal.is_empty() {
+            expiring.push((file, format!("it expires at {until}{renewal}")));
+        }
+    }
+    conditions::replace(Kind::CertificateInvalid, &invalid);
+    conditions::replace(Kind::CertificateExpiring, &expiring);
+}
+
+fn expiries(certificates: &Certificates, backend: &Backend) -> Vec<CertificateExpiry> {
+    let files = certificates.expiries().into_iter().map(|one| CertificateExpiry { file: one.file, until: one.until });
+    files.chain(without_files(certificates, backend)).collect()
 }
 
 fn without_files(certificates: &Certificates, backend: &Backend) -> Vec<CertificateExpiry> {
@@ -120,12 +145,12 @@ fn warn(certificates: &Certificates) {
         if left < 0 && one.is_ca {
             let text =
                 "CA certificate has expired: Quorate's agents still trust it, Consul and other programs refuse it";
-            tracing::error!(target: "agent.tls", file, %until, "{text}");
+            tracing::error!(name: EXPLAINED, target: "agent.tls", file, %until, "{text}");
         } else if left < 0 {
-            tracing::error!(target: "agent.tls", file, %until, "certificate has expired, other agents and clients refuse it");
+            tracing::error!(name: EXPLAINED, target: "agent.tls", file, %until, "certificate has expired, other agents and clients refuse it");
         } else if left < WARNING_DAYS * DAY_MICROS {
             let days = left / DAY_MICROS;
-            tracing::warn!(target: "agent.tls", file, %until, days, "certificate ends soon, replace its files and reload");
+            tracing::warn!(name: EXPLAINED, target: "agent.tls", file, %until, days, "certificate ends soon, replace its files and reload");
         }
     }
 }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use agent_gossip::keyring::KeySizeError;
 use agent_gossip::keyring_file::KeyringError;
 use agent_http::unix_socket::PermissionsError;
+use agent_runtime::conditions::EXPLAINED;
 use agent_tls::OwnCertificateError;
 use shared_go::os;
 use shared_text::error::chain;
@@ -85,14 +86,17 @@ pub(super) enum ReloadError {
 }
 
 impl ReloadError {
-    pub(super) fn log(&self) {
+    /// Logs the error, and keeps it for the condition of the configuration.
+    pub(super) fn report(&self, api: &agent_http::Api) {
+        api.context.info.last_read.lock().failed_reload =
+            Some(shared_text::stray_tokens::hide(&self.to_string()).into_owned());
         let message = match self {
             Self::Config(_) => "Failed to reload the configuration, keeping the old one",
             Self::Watch(_) => "Failed to reload the watches, keeping the old ones",
             Self::Definition(_) => "Failed to reload services and checks, keeping the old ones",
             Self::Tls(_) | Self::Dns(_) => "Reload config failed",
         };
-        tracing::error!(target: "agent", error = %self, "{message}");
+        tracing::error!(name: EXPLAINED, target: "agent", error = %self, "{message}");
     }
 }
 

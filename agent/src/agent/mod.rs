@@ -23,6 +23,7 @@ mod protection;
 mod provisional;
 pub mod quorum;
 mod rpc_server;
+mod sampler;
 pub mod sandbox;
 mod servers;
 mod shutdown;
@@ -45,6 +46,7 @@ use agent_datadir::DataDir;
 use agent_discovery::RetryJoin;
 use agent_raft::Raft;
 use agent_raft::bootstrap::Seed;
+use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
 use agent_sessions::SessionTimers;
@@ -180,7 +182,8 @@ fn tokens(config: &Config) -> AgentTokens {
 fn log_notices(loaded: &agent_config::Loaded) {
     for warning in agent_config::warnings(loaded) {
         match warning.logger {
-            "agent.auto_config" => tracing::warn!(target: "agent.auto_config", "{}", warning.message),
+            "agent.auto_config" => tracing::warn!(name: EXPLAINED, target: "agent.auto_config", "{}", warning.message),
+            _ if warning.is_routine => tracing::warn!(name: EXPLAINED, target: "agent", "{}", warning.message),
             _ => tracing::warn!(target: "agent", "{}", warning.message),
         }
     }
@@ -266,6 +269,7 @@ async fn launch(start: &StartContext, seed: Option<Seed>, tasks: &Tasks) -> Resu
     if let (Some(raft), Some(data_dir)) = (&running.raft, &start.config.data_dir) {
         copied_server::stop_when_found(raft.clone(), data_dir.into(), &running.workers);
     }
+    sampler::start(start.config.data_dir.clone(), start.config.server, Arc::clone(&running.api), &running.workers);
     start.systemd.start(&running.lan, running.raft.as_ref().map(Raft::state), &running.workers);
     Ok(running)
 }
@@ -292,14 +296,16 @@ async fn try_serve(mut start: StartContext, seed: Option<Seed>, arguments: &[Str
                 running = merge.start_over(&mut start, running, &tasks).await?;
                 config = start.config.clone();
                 if was_reloaded && let Err(error) = reload(&mut config, &start, arguments, &mut running).await {
-                    error.log();
+                    error.report(&running.api);
                 }
                 continue;
             }
             Next::Reload(answer) => {
                 was_reloaded = true;
-                let done =
-                    async { reload(&mut config, &start, arguments, &mut running).await.inspect_err(ReloadError::log) };
+                let done = async {
+                    let result = reload(&mut config, &start, arguments, &mut running).await;
+                    result.inspect_err(|error| error.report(&running.api))
+                };
                 let done = start.systemd.reloading(done).await;
                 if let Some(answer) = answer {
                     let _ = answer.send(done.map_err(Refused::Reload));
@@ -429,7 +435,7 @@ async fn reload(
         agent_config::debug_config(config, &running.server_id, agent_config::API_VERSION);
     let pending_restart = start.settings.pending_restart(&loaded.settings, config.dev);
     for key in &pending_restart {
-        tracing::warn!(target: "agent", key, "changed in the configuration, takes effect after a restart");
+        tracing::warn!(name: EXPLAINED, target: "agent", key, "changed in the configuration, takes effect after a restart");
     }
     *running.api.context.info.last_read.lock() = start.last_read(loaded.stamps, &pending_restart);
     let _ = running.agent_events.try_send(AgentEvent::Reloaded);
@@ -442,7 +448,7 @@ async fn reload(
 fn watch_definitions(config: &Config) -> Result<Vec<agent_watch::Definition>, agent_watch::DefinitionError> {
     let definitions = agent_watch::definition::parse_all(&config.watches)?;
     if definitions.iter().any(|definition| matches!(definition.handler, agent_watch::definition::Handler::Shell(_))) {
-        tracing::warn!(target: "agent", "{}", agent_watch::definition::DEPRECATED_HANDLER);
+        tracing::warn!(name: EXPLAINED, target: "agent", "{}", agent_watch::definition::DEPRECATED_HANDLER);
     }
     Ok(definitions)
 }

@@ -53,6 +53,7 @@ impl StartContext {
         let certificates = self.certificates.paths();
         stamps.extend(file_stamps(&certificates));
         let paths = self.config_paths.iter().map(PathBuf::from).chain(certificates).collect();
-        LastRead { paths, stamps, pending_restart: pending_restart.iter().map(|key| (*key).to_owned()).collect() }
+        let pending_restart = pending_restart.iter().map(|key| (*key).to_owned()).collect();
+        LastRead { paths, stamps, pending_restart, failed_reload: None }
     }
 }

@@ -20,6 +20,8 @@ mod cloud_join;
 mod cluster;
 mod coexist;
 mod commands;
+mod condition_polls;
+mod conditions;
 mod consul_clients;
 mod consul_servers;
 mod discovery;

@@ -12,8 +12,8 @@ use crate::agent_session::{AgentSession, sleep_or_refresh};
 use crate::backoff::{self, Backoff};
 use crate::request_error::RequestError;
 
-/// Pause after a 403. It is retried because the policies of a token can change.
-pub(crate) const FORBIDDEN_PAUSE: Duration = Duration::from_secs(30);
+/// Pause after a 403. The policies of a token can change, but the agent logs each refusal as an error. A refresh ends it.
+pub(crate) const FORBIDDEN_PAUSE: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Debug)]
 pub(crate) struct PollTimer {

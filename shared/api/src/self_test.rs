@@ -8,7 +8,7 @@ pub const PATH: &str = "/v1/agent/self-test";
 pub const DNS_PATH: &str = "/v1/agent/self-test/dns";
 /// The most services in one request to [`DNS_PATH`].
 pub const DNS_SERVICES_MAX: usize = 64;
-/// The `User-Agent` of the console. Its requests are no [`Miss`]es.
+/// The `User-Agent` of the console. Its requests make no [`Miss`], no condition and no row of the heaviest callers.
 pub const CONSOLE_USER_AGENT: &str = "quorate-console";
 /// The method of a [`Miss`] that a server has refused to a client agent.
 pub const RPC_METHOD: &str = "RPC";
@@ -117,6 +117,8 @@ pub struct LogLine {
     pub is_error: bool,
     /// `logger: message: key=value`, as in the log.
     pub message: String,
+    /// A condition covers the line, or healthy agents log it too.
+    pub is_explained: bool,
 }
 
 /// The answer of an agent's DNS to a query for the addresses of a service.

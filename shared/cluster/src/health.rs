@@ -1,6 +1,9 @@
 //! The status of a health check, or the worst one of several checks, and the checks that Consul makes itself.
 
 use serde::{Deserialize, Serialize};
+use shared_api::conditions::FLAPS_MIN;
+
+use crate::mark::Mark;
 
 /// Ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -32,6 +35,53 @@ impl Health {
     }
 }
 
+/// Number of a service's instances by health. Every screen and page takes the mark of a service from here.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HealthCounts {
+    pub passing: usize,
+    pub warning: usize,
+    pub critical: usize,
+    pub other: usize,
+}
+
+impl HealthCounts {
+    pub fn total(&self) -> usize {
+        self.passing + self.warning + self.critical + self.other
+    }
+
+    pub fn count(&mut self, health: Health) {
+        let count = match health {
+            Health::Passing => &mut self.passing,
+            Health::Warning => &mut self.warning,
+            Health::Critical => &mut self.critical,
+            Health::Other => &mut self.other,
+        };
+        *count += 1;
+    }
+
+    /// The instances that DNS returns by default: a warning takes none out of service.
+    pub fn up(&self) -> usize {
+        self.total() - self.critical
+    }
+
+    /// No instance can serve requests.
+    pub fn is_down(&self) -> bool {
+        self.critical > 0 && self.up() == 0
+    }
+
+    /// A service has failed only if it is down. With an instance left, it is degraded.
+    pub fn mark(&self) -> Mark {
+        match self {
+            _ if self.is_down() => Mark::Failed,
+            Self { critical: 1.., .. } | Self { warning: 1.., .. } => Mark::Warning,
+            Self { passing: 1.., .. } => Mark::Good,
+            Self { other: 1.., .. } => Mark::Unknown,
+            // A service without instances disappears from the catalog soon.
+            Self { .. } => Mark::Quiet,
+        }
+    }
+}
+
 /// ID of the check that follows the gossip status of a node.
 pub const SERF_HEALTH: &str = "serfHealth";
 /// The service that the leader registers for each server.
@@ -39,8 +89,6 @@ pub const SERVER_SERVICE: &str = "consul";
 /// IDs that Consul gives to maintenance checks: of a node, and the prefix for a service instance.
 const NODE_MAINTENANCE: &str = "_node_maintenance";
 const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
-/// Status changes within the displayed history, ten minutes, that make a check flap.
-const FLAPS_MIN: usize = 3;
 
 /// Whether a check with this ID is a maintenance check, set by an operator.
 pub fn is_maintenance(id: &str) -> bool {

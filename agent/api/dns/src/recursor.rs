@@ -10,11 +10,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use agent_runtime::clock;
+use agent_runtime::conditions::{self, EXPLAINED};
 use hickory_proto::rr::RecordType;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
+use shared_api::conditions::Kind;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
@@ -172,6 +174,7 @@ impl RecursorClient<'_> {
             match answer {
                 Ok((Verdict::Answer { .. }, packet)) => {
                     tracing::debug!(target: "agent.dns", question, ?rtt, %recursor, "recurse succeeded for question");
+                    conditions::clear(Kind::Recursor, &recursor.to_string());
                     return Some(packet);
                 }
                 Ok((verdict, _)) => {
@@ -180,8 +183,14 @@ impl RecursorClient<'_> {
                         _ => String::new(),
                     };
                     tracing::debug!(target: "agent.dns", question, ?rtt, %recursor, rcode, "recurse failed for question");
+                    conditions::recur(Kind::Recursor, &recursor.to_string(), || {
+                        format!("it answers {question} with {rcode}")
+                    });
                 }
-                Err(error) => tracing::error!(target: "agent.dns", %error, %recursor, "recurse failed"),
+                Err(error) => {
+                    conditions::recur(Kind::Recursor, &recursor.to_string(), || format!("it does not answer: {error}"));
+                    tracing::error!(name: EXPLAINED, target: "agent.dns", %error, %recursor, "recurse failed");
+                }
             }
         }
         None
@@ -208,11 +217,12 @@ impl RecursorClient<'_> {
                     return upstream::alias_records(&packet);
                 }
                 Err(error) => {
-                    tracing::error!(target: "agent.dns", name, %error, %recursor, "cname recurse failed for name");
+                    conditions::recur(Kind::Recursor, &recursor.to_string(), || format!("it does not answer: {error}"));
+                    tracing::error!(name: EXPLAINED, target: "agent.dns", name, %error, %recursor, "cname recurse failed for name");
                 }
             }
         }
-        tracing::error!(target: "agent.dns", name, "all resolvers failed for name");
+        tracing::error!(name: EXPLAINED, target: "agent.dns", name, "all resolvers failed for name");
         Vec::new()
     }
 

@@ -16,6 +16,7 @@ use agent_backend::{Backend, Consistency, ReadOptions, Reply};
 use agent_cache::{AgentCache, CacheControl, Cached};
 use agent_prepared_query::{Executed, Execution, PreparedQueries};
 use agent_runtime::clock;
+use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
 use agent_runtime::log_throttle::LogThrottle;
 use agent_store::SERVER_SERVICE;
 use arc_swap::ArcSwap;
@@ -25,6 +26,7 @@ use hickory_proto::rr::RecordType;
 use metrics::Histogram;
 use rand::rngs::SmallRng;
 use rand::{RngCore, SeedableRng};
+use shared_api::conditions::Kind;
 use shared_time::Moment;
 
 use super::answer::{AnswerBuilder, AnswerConfig, at_port, authoritative, instance_alias, node_alias};
@@ -39,6 +41,8 @@ use super::tally::Exchange;
 use super::upstream;
 use super::wire::{self, Response, ResponseCode, Transport};
 
+/// A denial is a condition for this long after the last query, unless a query succeeds or the token is replaced.
+const DENIAL_TIME: Duration = Duration::from_secs(120);
 /// Consul: the longest chain of aliases within the domain.
 const ALIAS_DEPTH_MAX: u8 = 3;
 /// Consul: older answers count as stale in the metrics.
@@ -124,7 +128,20 @@ impl LiveSettings {
     }
 
     fn log_failure(&self, error: &Error) {
-        if self.is_for_client {
+        if !self.is_for_client {
+            return;
+        }
+        let is_explained = match error {
+            Error::Backend(error) if error.is_denied() => {
+                conditions::hold(Kind::DnsDenied, "", DENIAL_TIME, || format!("DNS answers SERVFAIL: {error}"));
+                true
+            }
+            Error::Backend(error) => error.report_rate_limit(|| "a DNS query".to_owned()) || error.is_outage(),
+            Error::PreparedQuery(_) | Error::NoServiceName => false,
+        };
+        if is_explained {
+            tracing::error!(name: EXPLAINED, target: "agent.dns", %error, "rpc error");
+        } else {
             tracing::error!(target: "agent.dns", %error, "rpc error");
         }
     }
@@ -275,7 +292,9 @@ impl Responder {
         }
         if self.in_flight.is_own_socket(client) {
             self.counters.count(&self.counters.recursor_loops, "quorate.dns.recursor_loops");
-            tracing::warn!(target: "agent.dns", name = %request.name, "a recursor sent the query back to this agent: remove it from recursors");
+            let evidence = || "it sends queries back to this agent".to_owned();
+            conditions::hold(Kind::Recursor, &client.ip().to_string(), REFUSAL_TIME, evidence);
+            tracing::warn!(name: EXPLAINED, target: "agent.dns", name = %request.name, "a recursor sent the query back to this agent: remove it from recursors");
             return Err(refused);
         }
         if let Some(packet) = self.recursor_client(live).forward(request, transport).await {
@@ -283,7 +302,7 @@ impl Responder {
             return Ok(upstream::relay(request, packet, limit, live.answers.compress));
         }
         tracing::error!(
-            target: "agent.dns",
+            name: EXPLAINED, target: "agent.dns",
             question = question_text(request), %client, client_network = network(transport),
             "all resolvers failed for question from client"
         );
@@ -524,6 +543,8 @@ impl Responder {
             read_cacheable(&self.agent_cache, backend, live, query.clone()).await?;
         if live.is_for_client && is_filtered && instances.is_empty() {
             self.report_denial(service);
+        } else if live.is_for_client {
+            conditions::retain(Kind::DnsDenied, |denied| !denied.is_empty() && denied != service);
         }
         let instances = Arc::new(ServiceInstances::new(instances));
         if live.is_for_client && is_whole && backend.revalidate(&query, index).is_some() {
@@ -532,11 +553,14 @@ impl Responder {
         Ok(instances)
     }
 
-    /// The client gets NXDOMAIN, as for a service that does not exist, so only the log can tell the difference.
+    /// The client gets NXDOMAIN, as for a service that does not exist, so only this agent can tell the difference.
     fn report_denial(&self, service: &str) {
         metrics::counter!("quorate.dns.denied").increment(1);
+        let evidence = || "DNS answers NXDOMAIN, since ACLs hide all its instances from the token of DNS".to_owned();
+        conditions::hold(Kind::DnsDenied, service, DENIAL_TIME, evidence);
+        conditions::clear(Kind::EmptyLookup, service);
         if self.denial_log.admits() {
-            tracing::warn!(target: "agent.dns", service, "ACLs hide all instances from the token of DNS");
+            tracing::warn!(name: EXPLAINED, target: "agent.dns", service, "ACLs hide all instances from the token of DNS");
         }
     }
 

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use agent_backend::Backend;
 use agent_backend::traffic::{Attempt, Counted, Direction, Ending, Source, Subject, SubjectKind, Target};
+use agent_runtime::conditions;
 use hickory_proto::op::{Header, ResponseCode};
 use hickory_proto::rr::RecordType;
 use hickory_proto::serialize::binary::BinDecodable;
+use shared_api::conditions::Kind;
 use shared_api::self_test::Outcome;
 
 use super::lookup::{Lookup, Zone};
@@ -33,6 +35,12 @@ impl Exchange<'_> {
             let code = || format!("{:?}", header.metadata.response_code).to_ascii_uppercase();
             let describe = || (self.attempt(zone), code());
             backend.note_ending(Ending { outcome: self.outcome(&header), took }, sample, &describe);
+            if header.metadata.response_code == ResponseCode::NXDomain
+                && let Lookup::Service { service, .. } = zone.parse(&request.name, request.record_type)
+            {
+                let evidence = || format!("DNS answers NXDOMAIN to {client} for {}", request.name);
+                conditions::recur(Kind::EmptyLookup, &service, evidence);
+            }
         }
         let Some(sample) = sample else { return };
         let lookup = zone.parse(&request.name, request.record_type);

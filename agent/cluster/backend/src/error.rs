@@ -2,8 +2,10 @@
 
 use std::fmt::Debug;
 
+use agent_runtime::conditions::{self, REFUSAL_TIME};
 use serde::{Deserialize, Serialize};
 use shared_acl::Denial;
+use shared_api::conditions::Kind;
 
 /// Levels of [`Error::Remote`] that are sent. A request passes two agents at most.
 pub(crate) const HOPS_MAX: u8 = 3;
@@ -81,6 +83,23 @@ impl Error {
     /// Whether a limit on requests was reached.
     pub fn is_too_many_requests(&self) -> bool {
         matches!(self.origin(), Self::TooManyWaiting(_) | Self::RateExceeded)
+    }
+
+    /// Whether there was no leader or no server to ask, which the servers and the path to them report themselves.
+    pub fn is_outage(&self) -> bool {
+        matches!(
+            self.origin(),
+            Self::NoLeader | Self::NoServers | Self::NotLeader | Self::OutcomeUnknown(_) | Self::Unreachable(_)
+        )
+    }
+
+    /// Sets the condition of `limits.rpc_rate` if that has refused the `request` of a program, and returns whether it has.
+    pub fn report_rate_limit(&self, request: impl Fn() -> String) -> bool {
+        let is_limited = matches!(self, Self::RateExceeded);
+        if is_limited {
+            conditions::hold(Kind::RateLimit, "limits.rpc_rate", REFUSAL_TIME, || format!("{}: {self}", request()));
+        }
+        is_limited
     }
 
     /// Whether the limit of one server was reached, so that another may take the request.

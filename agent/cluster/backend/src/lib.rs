@@ -6,6 +6,7 @@
 
 pub mod acl;
 pub mod calls;
+mod conditions;
 mod consul;
 mod error;
 pub mod id;
@@ -76,6 +77,8 @@ pub struct Backend {
     is_translating: bool,
     /// The requests come from another agent, which can ask another server.
     serves_other_agent: bool,
+    /// The requests are the console's, which the servers do not count either.
+    serves_console: bool,
     /// The writes of other agents that this one executes. Closed: it stops.
     sent_writes: TaskTracker,
 }
@@ -84,6 +87,7 @@ impl Backend {
     /// Raft must have been opened with [`Watches::on_applied`] of these `watches`.
     pub fn server(raft: Raft, watches: Watches, servers: ServerPool, options: Options, access: AccessControl) -> Self {
         let server = Arc::new(LocalServer::new(raft, watches, servers.clone(), options));
+        server.collector.set_own_name(access.node_name());
         Arc::clone(&server).start_read_gate(access.tasks());
         Arc::clone(&server).start_clock_watch(access.tasks());
         Self { local: Some(server), ..Self::client(servers, options, access) }
@@ -99,6 +103,7 @@ impl Backend {
             other_datacenter: None,
             is_translating: false,
             serves_other_agent: false,
+            serves_console: false,
             sent_writes: TaskTracker::new(),
         }
     }
@@ -122,6 +127,13 @@ impl Backend {
     #[must_use]
     pub fn for_other_agent(mut self) -> Self {
         self.serves_other_agent = true;
+        self
+    }
+
+    /// The same backend for the requests of the console.
+    #[must_use]
+    pub fn for_console(mut self) -> Self {
+        self.serves_console = true;
         self
     }
 

@@ -9,6 +9,7 @@ use agent_runtime::clock;
 use parking_lot::Mutex;
 use shared_time::Moment;
 
+use super::conditions;
 use super::keyring::DecryptError;
 use super::log_lines::{self, Scope};
 
@@ -28,12 +29,14 @@ impl DecryptFailureLog {
     }
 
     pub(super) fn packet(&self, from: SocketAddr, error: DecryptError) {
+        conditions::note_undecrypted(from.ip(), error);
         if self.is_due((from.ip(), error), clock::now()) {
             log_lines::packet_not_decrypted(self.scope, from, error);
         }
     }
 
     pub(super) fn stream(&self, from: SocketAddr, error: DecryptError) {
+        conditions::note_undecrypted(from.ip(), error);
         if self.is_due((from.ip(), error), clock::now()) {
             log_lines::stream_not_decrypted(self.scope, from, error);
         }

@@ -17,11 +17,11 @@ use agent_swim::codec::kind;
 use agent_swim::key_query::KeyAction;
 use agent_swim::name::Name;
 use agent_swim::query::ReplyTo;
-use agent_swim::{Input, Notice, Operation, Output, Packet, Reply, Stats, StreamId, Swim};
+use agent_swim::{Input, LogEvent, Notice, Operation, Output, Packet, Reply, Stats, StreamId, Swim};
 use shared_api::coordinate::Coordinate;
 use shared_events::{MemberEvent, MemberState};
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::sleep;
 
 use super::decrypt_failures::DecryptFailureLog;
@@ -30,6 +30,7 @@ use super::keys::KeyOperations;
 use super::log_lines::{self, Scope};
 use super::request::{PendingReplies, PoolCoordinates, Request};
 use super::serf_events::{SerfEvent, SerfEventSender};
+use super::stranger_watch::Refusal;
 use super::streams::{StreamContext, StreamEvent, listen, run_dial};
 use super::tcp::{INVALID_MESSAGE, LABELLED_MESSAGE};
 use super::traffic::{LABELLED, Traffic};
@@ -57,6 +58,8 @@ pub(super) struct DriverParts {
     pub(super) stats: watch::Sender<Stats>,
     pub(super) member_events: mpsc::Sender<MemberEvent>,
     pub(super) merges: watch::Sender<Option<SocketAddr>>,
+    pub(super) direct: broadcast::Sender<Vec<u8>>,
+    pub(super) strangers: mpsc::Sender<Refusal>,
     pub(super) requests: mpsc::Receiver<Request>,
 }
 
@@ -72,6 +75,8 @@ pub(super) struct Driver {
     member_events: mpsc::Sender<MemberEvent>,
     member_events_dropped: u64,
     merges: watch::Sender<Option<SocketAddr>>,
+    direct: broadcast::Sender<Vec<u8>>,
+    strangers: mpsc::Sender<Refusal>,
     tasks: Tasks,
     pending_replies: PendingReplies,
     /// Replies to streams that peers opened.
@@ -113,6 +118,8 @@ impl Driver {
             member_events: parts.member_events,
             member_events_dropped: 0,
             merges: parts.merges,
+            strangers: parts.strangers,
+            direct: parts.direct,
             tasks: tasks.clone(),
             pending_replies: PendingReplies::default(),
             stream_replies: BTreeMap::new(),
@@ -237,6 +244,7 @@ impl Driver {
         // Log before publishing the members: readers of the members log what they do about them.
         for notice in &out.notices {
             log_lines::notice(self.scope, notice);
+            super::conditions::note(notice);
         }
         if std::mem::take(&mut out.members_changed) {
             self.members.send_replace(Arc::new(self.swim.member_states()));
@@ -258,7 +266,13 @@ impl Driver {
             }
             Notice::UserEvent(event) => self.serf_events.send(SerfEvent::User(event)),
             Notice::Query(query) => self.serf_events.send(SerfEvent::Query(query)),
+            // Fails without a reader, as in the WAN pool.
+            Notice::Direct(payload) => drop(self.direct.send(payload)),
             Notice::KeyRequest { action, key, reply } => self.change_keys(action, key, reply),
+            Notice::Log(LogEvent::Stranger { name, address, reason }) => {
+                // A full queue has more strangers than are watched.
+                let _ = self.strangers.try_send(Refusal { name: name.to_string(), address, reason, at: clock::now() });
+            }
             Notice::MergeRequested { peer } => {
                 self.merges.send_replace(Some(peer));
             }

@@ -3,15 +3,18 @@
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 
+use agent_runtime::conditions::EXPLAINED;
 use agent_swim::PushPullError;
 use agent_swim::admission::Rejection;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
+use shared_api::conditions::Kind;
 use shared_events::Pool;
 use tokio::sync::{oneshot, watch};
 
+use super::keyring::DecryptError;
 use super::request::Request;
-use super::{Gossip, log_lines, resolve};
+use super::{Gossip, conditions, log_lines, resolve};
 
 /// Result of a join with several addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +30,8 @@ pub struct JoinOutcome {
     pub has_met_stranger: bool,
     /// That cluster is one of `-dev` agents.
     pub has_met_dev_cluster: bool,
+    /// The cause for which an agent has refused this one, and its error.
+    pub refusal: Option<(Kind, String)>,
 }
 
 impl JoinOutcome {
@@ -48,6 +53,9 @@ pub(super) enum JoinError {
     /// No answer, or not from a gossip port. The text is Go's.
     #[error("{0}")]
     Unreachable(String),
+    /// The agents differ in their keys or datacenters, or have one ID.
+    #[error("{1}")]
+    Refused(Kind, String),
     /// This server has no state, and must stop.
     #[error("{0}")]
     ForeignServer(Rejection),
@@ -88,14 +96,15 @@ impl Gossip {
             joined.has_unreachable |= outcome.has_unreachable;
             joined.has_met_stranger |= outcome.has_met_stranger;
             joined.has_met_dev_cluster |= outcome.has_met_dev_cluster;
+            joined.refusal = joined.refusal.or(outcome.refusal);
         }
         let number_of_nodes = joined.contacted;
         match (self.pool, joined.contacted, joined.error_text()) {
             (Pool::Lan, 0, Some(error)) => {
-                tracing::warn!(target: "agent", number_of_nodes, error = %error, "(LAN) couldn't join");
+                tracing::warn!(name: EXPLAINED, target: "agent", number_of_nodes, error = %error, "(LAN) couldn't join");
             }
             (Pool::Wan, 0, Some(error)) => {
-                tracing::warn!(target: "agent", number_of_nodes, error = %error, "(WAN) couldn't join");
+                tracing::warn!(name: EXPLAINED, target: "agent", number_of_nodes, error = %error, "(WAN) couldn't join");
             }
             (Pool::Lan, ..) => tracing::info!(target: "agent", number_of_nodes, "(LAN) joined"),
             (Pool::Wan, ..) => tracing::info!(target: "agent", number_of_nodes, "(WAN) joined"),
@@ -122,6 +131,10 @@ impl Gossip {
             };
             match &error {
                 JoinError::Unreachable(_) => joined.has_unreachable = true,
+                JoinError::Refused(kind, text) => {
+                    joined.has_unreachable = true;
+                    joined.refusal = Some((*kind, format!("Failed to join {}: {text}", to.ip())));
+                }
                 JoinError::ForeignServer(rejection) => joined.foreign_server = Some(rejection.to_string()),
                 JoinError::Stranger { is_dev, .. } => {
                     joined.has_met_stranger = true;
@@ -142,6 +155,9 @@ impl Gossip {
         let outcome = outcome.await.map_err(|_| JoinError::Unreachable("the agent is stopping".to_owned()))?;
         outcome.map_err(|error| {
             let text = error.to_string();
+            if let Some(kind) = cause_of(&error) {
+                return JoinError::Refused(kind, text);
+            }
             let has_state = self.has_state.load(Ordering::Relaxed);
             match error {
                 PushPullError::Rejected(rejection @ Rejection::ForeignServer { .. }) if !has_state => {
@@ -155,5 +171,13 @@ impl Gossip {
                 _ => JoinError::Unreachable(text),
             }
         })
+    }
+}
+
+fn cause_of(error: &PushPullError) -> Option<Kind> {
+    match error {
+        PushPullError::Rejected(rejection) => conditions::kind_of(rejection),
+        PushPullError::Stream(text) | PushPullError::Remote(text) => DecryptError::parse(text).map(|_| Kind::GossipKey),
+        _ => None,
     }
 }

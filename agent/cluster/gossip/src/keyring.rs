@@ -111,6 +111,13 @@ pub enum DecryptError {
     NoMatchingKey,
 }
 
+impl DecryptError {
+    /// A peer sends the error only as its text.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        [Self::NotEncrypted, Self::NoKeys, Self::NoMatchingKey].into_iter().find(|error| error.to_string() == text)
+    }
+}
+
 /// Encrypts and decrypts the messages of one pool. Without keys, messages pass unchanged.
 #[derive(Debug)]
 pub struct Keyring {

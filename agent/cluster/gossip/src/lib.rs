@@ -3,9 +3,11 @@
 //! [`Gossip`] is the handle for the rest of the agent. `driver` owns the state machine, `streams` and `tcp` serve TCP,
 //! `keyring` encrypts, and `snapshot` remembers the members for a restart.
 
+mod conditions;
 mod coordinates;
 mod decrypt_failures;
 mod detached;
+mod direct;
 mod driver;
 mod join;
 pub mod keyring;
@@ -21,6 +23,7 @@ mod resolve;
 mod serf_events;
 pub mod snapshot;
 pub mod snapshot_format;
+mod stranger_watch;
 mod streams;
 mod tcp;
 #[cfg(test)]
@@ -42,6 +45,7 @@ use agent_swim::query::QueryParams;
 use agent_swim::timing::Timing;
 use agent_swim::{ForceLeaveRefusal, Output, Stats, Swim};
 pub use coordinates::Distances;
+pub use direct::DIRECT_BYTES_MAX;
 use driver::{Driver, DriverParts};
 use futures_util::future::BoxFuture;
 pub use join::JoinOutcome;
@@ -57,7 +61,7 @@ pub use serf_events::{FireError, NEW_LEADER, SerfEvent};
 use shared_events::{MemberEvent, MemberState, Pool};
 use snapshot_format::{Clocks, PoolSnapshot, PreviousNode};
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 /// Requests that wait for the pool's task. When the queue is full, callers wait.
@@ -131,6 +135,7 @@ pub struct Gossip {
     stats: watch::Receiver<Stats>,
     name: String,
     merge_requests: watch::Receiver<Option<SocketAddr>>,
+    direct: broadcast::Sender<Vec<u8>>,
     has_state: Arc<AtomicBool>,
     snapshot_writer: Option<snapshot::Handle>,
     previous_nodes: Arc<Vec<PreviousNode>>,
@@ -169,7 +174,11 @@ impl Gossip {
                 .map(|options| snapshot::start(options, snapshot, scope, members.clone(), stats.clone(), tasks));
             let has_state = Arc::<AtomicBool>::default();
             let (merges, merge_requests) = watch::channel(None);
+            let direct = broadcast::Sender::new(direct::WAITING_MAX);
+            let (strangers, refusals) = mpsc::channel(stranger_watch::STRANGERS_MAX);
             let parts = DriverParts {
+                strangers,
+                direct: direct.clone(),
                 merges,
                 has_state: Arc::clone(&has_state),
                 swim,
@@ -190,7 +199,7 @@ impl Gossip {
             let pool = options.pool;
             let name = options.name;
             let local = bound;
-            Ok(Self {
+            let gossip = Self {
                 pool,
                 scope,
                 local,
@@ -200,10 +209,16 @@ impl Gossip {
                 stats,
                 name,
                 merge_requests,
+                direct,
                 has_state,
                 snapshot_writer,
                 previous_nodes,
-            })
+            };
+            let watching = tasks.token().run_until_cancelled_owned(stranger_watch::run(gossip.clone(), refusals));
+            tasks.spawn("gossip-strangers", async {
+                watching.await;
+            });
+            Ok(gossip)
         })
     }
 

@@ -3,12 +3,16 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use agent_runtime::conditions::EXPLAINED;
+use agent_runtime::exhaustion;
 use agent_runtime::log_throttle::LogThrottle;
+use agent_swim::admission::Rejection;
 use agent_swim::key_query::KeyAction;
-use agent_swim::{LogEvent, Notice};
+use agent_swim::{LogEvent, Notice, PushPullError};
 use shared_events::consul_server::STRANGER_MESSAGE;
 use shared_events::{MemberEvent, Pool};
 
+use super::conditions;
 use super::keyring::DecryptError;
 use super::snapshot_format::PreviousNode;
 
@@ -36,21 +40,27 @@ impl Scope {
     }
 }
 
-/// tracing needs a constant target, hence one arm for each logger.
+/// tracing needs a constant target, hence one arm for each logger. `explained` marks a line that makes no condition.
 macro_rules! line {
-    ($scope:expr, serf, $level:ident, $($rest:tt)+) => {
+    ($scope:expr, $logger:ident, explained $level:ident, $($rest:tt)+) => {
+        line!(@ $scope, $logger, $level, [name: EXPLAINED,] $($rest)+)
+    };
+    (@ $scope:expr, serf, $level:ident, [$($name:tt)*] $($rest:tt)+) => {
         match $scope {
-            Scope::ServerLan => tracing::$level!(target: "agent.server.serf.lan", $($rest)+),
-            Scope::ServerWan => tracing::$level!(target: "agent.server.serf.wan", $($rest)+),
-            Scope::ClientLan => tracing::$level!(target: "agent.client.serf.lan", $($rest)+),
+            Scope::ServerLan => tracing::$level!($($name)* target: "agent.server.serf.lan", $($rest)+),
+            Scope::ServerWan => tracing::$level!($($name)* target: "agent.server.serf.wan", $($rest)+),
+            Scope::ClientLan => tracing::$level!($($name)* target: "agent.client.serf.lan", $($rest)+),
         }
     };
-    ($scope:expr, memberlist, $level:ident, $($rest:tt)+) => {
+    (@ $scope:expr, memberlist, $level:ident, [$($name:tt)*] $($rest:tt)+) => {
         match $scope {
-            Scope::ServerLan => tracing::$level!(target: "agent.server.memberlist.lan", $($rest)+),
-            Scope::ServerWan => tracing::$level!(target: "agent.server.memberlist.wan", $($rest)+),
-            Scope::ClientLan => tracing::$level!(target: "agent.client.memberlist.lan", $($rest)+),
+            Scope::ServerLan => tracing::$level!($($name)* target: "agent.server.memberlist.lan", $($rest)+),
+            Scope::ServerWan => tracing::$level!($($name)* target: "agent.server.memberlist.wan", $($rest)+),
+            Scope::ClientLan => tracing::$level!($($name)* target: "agent.client.memberlist.lan", $($rest)+),
         }
+    };
+    ($scope:expr, $logger:ident, $level:ident, $($rest:tt)+) => {
+        line!(@ $scope, $logger, $level, [] $($rest)+)
     };
 }
 
@@ -89,7 +99,7 @@ fn log_event(scope: Scope, event: &LogEvent) {
         LogEvent::OnlyTcpReachable { name } => line!(
             scope,
             memberlist,
-            warn,
+            explained warn,
             "memberlist: Was able to connect to {name} but other probes failed, network may be misconfigured"
         ),
         LogEvent::ConnectionRefused { name } => {
@@ -108,15 +118,13 @@ fn log_event(scope: Scope, event: &LogEvent) {
             line!(scope, memberlist, warn, "memberlist: Refuting a dead message (from: {from})");
         }
         LogEvent::AliveRefuted { name } => {
-            line!(scope, memberlist, warn, "memberlist: Refuting an alive message for '{name}'");
+            line!(scope, memberlist, explained warn, "memberlist: Refuting an alive message for '{name}'");
         }
         LogEvent::LeaveIntentRefuted => line!(scope, serf, debug, "serf: Refuting an older leave intent"),
         LogEvent::PushPullStarted { with } => {
             line!(scope, memberlist, debug, "memberlist: Initiating push/pull sync with:  {with}");
         }
-        LogEvent::MergeRejected { from, reason } => {
-            line!(scope, memberlist, error, "memberlist: Failed push/pull merge: {reason} from={from}");
-        }
+        LogEvent::MergeRejected { from, reason } => merge_rejected(scope, *from, reason),
         LogEvent::PushPullFailed { with, reason } => {
             line!(scope, memberlist, error, "memberlist: Push/Pull with {with} failed: {reason}");
         }
@@ -124,7 +132,7 @@ fn log_event(scope: Scope, event: &LogEvent) {
             line!(scope, serf, info, "serf: attempting reconnect to {name} {address}");
         }
         LogEvent::Stranger { name, address, reason } => {
-            line!(scope, serf, warn, server = %name, %address, %reason, "{STRANGER_MESSAGE}");
+            line!(scope, serf, explained warn, server = %name, %address, %reason, "{STRANGER_MESSAGE}");
         }
         LogEvent::Rejected { name, reason } => rejected(scope, name, reason),
         LogEvent::AddressRejected { name, address } => {
@@ -135,12 +143,12 @@ fn log_event(scope: Scope, event: &LogEvent) {
             line!(scope, memberlist, debug, "memberlist: Blocked alive message: {ip} is not allowed from={from}");
         }
         LogEvent::MisdirectedPing { meant_for, from } => {
-            line!(scope, memberlist, warn, "memberlist: Got ping for unexpected node '{meant_for}' from={from}");
+            line!(scope, memberlist, explained warn, "memberlist: Got ping for unexpected node '{meant_for}' from={from}");
         }
         LogEvent::PingFromOtherAddress { name, advertised, from } => line!(
             scope,
             memberlist,
-            warn,
+            explained warn,
             "memberlist: Got ping from failed node '{name}', which advertises {advertised} from={from}"
         ),
         event => event_or_query(scope, event),
@@ -154,18 +162,18 @@ fn event_or_query(scope: Scope, event: &LogEvent) {
             line!(
                 scope,
                 memberlist,
-                error,
+                explained error,
                 "memberlist: Conflicting address for {name}. Mine: {ours} (ID {ours_id}) Theirs: {theirs} (ID {theirs_id})"
             );
             if *is_us {
                 line!(
                     scope,
                     serf,
-                    error,
+                    explained error,
                     "serf: Node name conflicts with another node at {theirs}. Names must be unique! (Resolution enabled: true)"
                 );
             } else {
-                line!(scope, serf, warn, "serf: Name conflict for '{name}' both {ours} and {theirs} are claiming");
+                line!(scope, serf, explained warn, "serf: Name conflict for '{name}' both {ours} and {theirs} are claiming");
             }
         }
         LogEvent::ConflictVoteEnded { matching, responses: 0, .. } => {
@@ -191,8 +199,26 @@ fn event_or_query(scope: Scope, event: &LogEvent) {
     }
 }
 
-fn rejected(scope: Scope, name: &str, reason: &str) {
-    line!(scope, memberlist, warn, "memberlist: ignoring alive message for '{name}': {reason}");
+fn merge_rejected(scope: Scope, from: SocketAddr, reason: &PushPullError) {
+    let text = format!("memberlist: Failed push/pull merge: {reason} from={from}");
+    if matches!(reason, PushPullError::Rejected(rejection) if has_condition(rejection)) {
+        line!(scope, memberlist, explained error, "{text}");
+    } else {
+        line!(scope, memberlist, error, "{text}");
+    }
+}
+
+fn rejected(scope: Scope, name: &str, reason: &Rejection) {
+    let text = format!("memberlist: ignoring alive message for '{name}': {reason}");
+    if has_condition(reason) {
+        line!(scope, memberlist, explained warn, "{text}");
+    } else {
+        line!(scope, memberlist, warn, "{text}");
+    }
+}
+
+fn has_condition(rejection: &Rejection) -> bool {
+    matches!(rejection, Rejection::OtherCluster(_)) || conditions::kind_of(rejection).is_some()
 }
 
 pub(super) fn stream_accepted(scope: Scope, from: SocketAddr) {
@@ -200,11 +226,11 @@ pub(super) fn stream_accepted(scope: Scope, from: SocketAddr) {
 }
 
 pub(super) fn packet_not_decrypted(scope: Scope, from: SocketAddr, error: DecryptError) {
-    line!(scope, memberlist, error, "memberlist: Decrypt packet failed: {error} from={from}");
+    line!(scope, memberlist, explained error, "memberlist: Decrypt packet failed: {error} from={from}");
 }
 
 pub(super) fn stream_not_decrypted(scope: Scope, from: SocketAddr, error: DecryptError) {
-    line!(scope, memberlist, error, "memberlist: failed to receive: {error} from={from}");
+    line!(scope, memberlist, explained error, "memberlist: failed to receive: {error} from={from}");
 }
 
 pub(super) fn invalid_message(scope: Scope, from: SocketAddr, reason: &str) {
@@ -219,7 +245,7 @@ pub(super) fn join_failed(scope: Scope, text: &str) {
 }
 
 pub(super) fn resolve_failed(scope: Scope, text: &str) {
-    line!(scope, memberlist, warn, "memberlist: {text}");
+    line!(scope, memberlist, explained warn, "memberlist: {text}");
 }
 
 pub(super) fn user_event_dropped(scope: Scope) {
@@ -256,6 +282,7 @@ pub(super) fn snapshot_lines_unknown(scope: Scope, path: &Path, count: u64) {
 }
 
 pub(super) fn snapshot_failed(scope: Scope, what: &str, path: &Path, problem: &std::io::Error) {
+    exhaustion::note_failed_write(problem);
     let path = path.display();
     line!(
         scope,

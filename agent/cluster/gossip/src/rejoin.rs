@@ -115,7 +115,7 @@ impl Gossip {
         let rejoined = match &error {
             JoinError::ForeignServer(rejection) => return Err(ForeignServerError(rejection.to_string())),
             JoinError::Stranger { .. } => Rejoined::OnlyStrangers,
-            JoinError::Unreachable(_) => Rejoined::Nobody,
+            JoinError::Unreachable(_) | JoinError::Refused(..) => Rejoined::Nobody,
         };
         log_lines::join_failed(self.scope, &format!("Failed to join {}: {error}", to.ip()));
         Ok(rejoined)

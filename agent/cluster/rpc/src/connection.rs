@@ -13,7 +13,7 @@ use std::time::Duration;
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{clock, sockets};
 use agent_tls::RpcClient;
-use agent_tls::handshake::explain;
+use agent_tls::handshake::{self, explain};
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, StreamExt};
 use parking_lot::{Mutex, MutexGuard};
@@ -114,7 +114,13 @@ impl Connection {
         let is_encrypted = tls.is_some();
         let (socket, within) = connect(address, source, tls.as_ref()).await?;
         let negotiated = timeout(within, negotiate(socket, priority, tls)).await;
-        let (stream, version) = negotiated.map_err(|_| DialError::TimedOut(within))??;
+        let negotiated = negotiated.map_err(|_| DialError::TimedOut(within))?;
+        match &negotiated {
+            Ok(_) => handshake::report_success(address),
+            Err(error @ (DialError::Tls(_) | DialError::NoCertificate)) => report_tls(address, error),
+            Err(_) => {}
+        }
+        let (stream, version) = negotiated?;
         let is_legacy = version < VERSION_TAGGED;
         let (out, frames) = mpsc::channel(QUEUE_LENGTH);
         let shared = Arc::new(Shared { pending: Mutex::default(), closed: CancellationToken::new() });
@@ -309,7 +315,17 @@ pub(super) async fn open_stream(
     before_tls: &[u8],
 ) -> Result<Stream, DialError> {
     let (socket, within) = connect(address, source, tls.as_ref()).await?;
-    timeout(within, start_tls(socket, tls, before_tls)).await.map_err(|_| DialError::TimedOut(within))?
+    let opened = timeout(within, start_tls(socket, tls, before_tls)).await.map_err(|_| DialError::TimedOut(within))?;
+    match &opened {
+        Ok(_) => handshake::report_success(address),
+        Err(error @ DialError::Tls(_)) => report_tls(address, error),
+        Err(_) => {}
+    }
+    opened
+}
+
+fn report_tls(address: SocketAddr, error: &DialError) {
+    handshake::report_failure(address, || format!("a connection to it has failed: {error}"));
 }
 
 /// Returns the time limit for the handshakes too, which follows the round trip of the connect.

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
 use agent_runtime::connection_limit::{ConnectionLimit, ConnectionPermit};
 use agent_runtime::log_throttle::LogThrottle;
 use agent_runtime::tasks::Tasks;
@@ -16,6 +17,7 @@ use agent_tls::{Certificates, Purpose, handshake};
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, StreamExt};
 use parking_lot::{Mutex, MutexGuard};
+use shared_api::conditions::Kind;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -102,9 +104,11 @@ async fn accept(listener: TcpListener, server: Arc<Server>) {
         let limit = if permits.1.is_none() { "rpc_max_conns_per_client" } else { "built-in" };
         let (Ok(total), Some(of_address), Some(handshake_of_address)) = permits else {
             metrics::counter!("quorate.rpc.over_limit").increment(1);
+            let evidence = || format!("connections to the RPC port are closed at the limit {limit}");
+            conditions::hold(Kind::ConnectionLimit, &peer.ip().to_string(), REFUSAL_TIME, evidence);
             static THROTTLE: LogThrottle = LogThrottle::new();
             if THROTTLE.admits() {
-                tracing::error!(target: "agent.server.rpc", %peer, limit, "connection closed: too many connections");
+                tracing::error!(name: EXPLAINED, target: "agent.server.rpc", %peer, limit, "connection closed: too many connections");
             }
             continue;
         };
@@ -179,9 +183,10 @@ async fn open(mut stream: TcpStream, peer: SocketAddr, server: &Server) -> Optio
 
 fn refuse_plain(peer: SocketAddr) {
     metrics::counter!("quorate.rpc.plain_refused").increment(1);
+    handshake::report_failure(peer, || "it connects without TLS, which this server demands".to_owned());
     // Consul: the text.
     let conn = format!("from={peer}");
-    tracing::warn!(target: "agent.server.rpc", conn, "Non-TLS connection attempted with VerifyIncoming set");
+    tracing::warn!(name: EXPLAINED, target: "agent.server.rpc", conn, "Non-TLS connection attempted with VerifyIncoming set");
 }
 
 /// Negotiates the protocol version after the first byte. None when the peer speaks another protocol or no common

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 use shared_files::{Access, IfExists};
 
+use crate::exhaustion;
+
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     pub access: Access,
@@ -48,6 +50,7 @@ pub fn replace_with(
     let file = renamed.map_err(|source| {
         // On a full disk others need its room.
         let _ = fs::remove_file(&temporary);
+        exhaustion::note_failed_write(&source);
         ReplaceError { is_replaced: false, source }
     })?;
     if options.is_synced {

@@ -1,10 +1,12 @@
 //! The agent's use of the operating system: tasks, clocks, sockets, files and child processes, each with its limits.
-//! Knows nothing of clusters.
+//! Knows nothing of clusters, and has the table of [`conditions`] because every other package sets them.
 
 pub mod atomic_file;
 pub mod bulk;
 pub mod clock;
+pub mod conditions;
 pub mod connection_limit;
+pub mod exhaustion;
 pub mod log_throttle;
 pub mod output_tail;
 pub mod sockets;

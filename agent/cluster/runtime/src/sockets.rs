@@ -20,7 +20,8 @@ use tokio::io::{Interest, Ready};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use tokio::time::sleep;
 
-use crate::clock;
+use crate::conditions::EXPLAINED;
+use crate::{clock, exhaustion};
 
 /// Connections that wait to be accepted. Equal to the default of `net.core.somaxconn`.
 const BACKLOG: i32 = 4_096;
@@ -122,6 +123,9 @@ pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
 /// Counts and logs the failure, and waits before the next attempt.
 pub async fn pause_after_failed_accept(address: &str, error: &io::Error) {
     metrics::counter!("quorate.sockets.accept_failed").increment(1);
+    if exhaustion::lacks_descriptor(error) {
+        exhaustion::report_descriptors(|| format!("cannot accept connections at {address}: {error}"));
+    }
     log_accept_failure(address, error);
     sleep(ACCEPT_PAUSE).await;
 }
@@ -135,7 +139,12 @@ fn log_accept_failure(address: &str, error: &io::Error) {
     }
     *last = Some(now);
     drop(last);
-    tracing::warn!(target: "agent", address, %error, "cannot accept connections, retrying");
+    let text = "cannot accept connections, retrying";
+    if exhaustion::lacks_descriptor(error) {
+        tracing::warn!(name: EXPLAINED, target: "agent", address, %error, "{text}");
+    } else {
+        tracing::warn!(target: "agent", address, %error, "{text}");
+    }
 }
 
 /// A UDP socket.

@@ -239,7 +239,6 @@ impl Swim {
         let reason = rejection.to_string();
         let name = alive.node.into();
         let is_namesake = self.members.get(alive.node).is_some_and(|member| member.address != alive.address);
-        let reason_text = reason.clone();
         out.notices.push(Notice::Log(match (rejection, stranger) {
             // The name alone would send an operator to our own server.
             (_, Some(reason)) if is_namesake => {
@@ -248,7 +247,7 @@ impl Swim {
             }
             (_, Some(reason)) => LogEvent::Stranger { name, address: alive.address, reason },
             (Rejection::ForbiddenAddress { address, .. }, _) => LogEvent::AddressRejected { name, address: *address },
-            _ => LogEvent::Rejected { name, reason: reason_text },
+            _ => LogEvent::Rejected { name, reason: rejection.clone() },
         }));
         let state = Member::new(alive, now).to_state(self.config.pool);
         let provenance = Provenance { reason: Some(reason), ..self.provenance(None) };

@@ -162,6 +162,8 @@ pub enum Operation {
     Query { id: OperationId, params: QueryParams },
     /// Responds to a query that came as a notice. Has no reply.
     Respond { reply: ReplyTo, payload: Vec<u8> },
+    /// Sends one packet to a Quorate agent, which gets it as [`Notice::Direct`]. Has no reply.
+    SendDirect { to: SocketAddr, payload: Vec<u8> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -226,6 +228,8 @@ pub enum Notice {
     UserEvent(UserEvent),
     /// A query that matches this node and that the state machine does not answer itself.
     Query(ReceivedQuery),
+    /// The payload of an [`Operation::SendDirect`].
+    Direct(Vec<u8>),
     /// A query about the encryption keys. Answer it with [`Operation::Respond`].
     KeyRequest {
         action: KeyAction,
@@ -316,7 +320,7 @@ pub enum LogEvent {
     /// The state that a peer sent in a push/pull was not merged.
     MergeRejected {
         from: SocketAddr,
-        reason: String,
+        reason: PushPullError,
     },
     PushPullFailed {
         with: SocketAddr,
@@ -354,7 +358,7 @@ pub enum LogEvent {
     /// The admission policy keeps this member out of the pool.
     Rejected {
         name: Name,
-        reason: String,
+        reason: admission::Rejection,
     },
 }
 
@@ -574,6 +578,7 @@ impl Swim {
             Input::Operation(Operation::SetProvisional(is_provisional)) => self.set_provisional(is_provisional, out),
             Input::Operation(Operation::SetCoordinate { name, coordinate }) => self.set_coordinate(&name, coordinate),
             Input::Operation(Operation::Ping { id, name }) => self.send_test_ping(id, &name, out),
+            Input::Operation(Operation::SendDirect { to, payload }) => dissemination::send_direct(to, &payload, out),
             Input::Operation(Operation::Leave) => self.start_leave(now, out),
             Input::Operation(Operation::ForceLeave { id, name, prune, unresponsive }) => {
                 if unresponsive {

@@ -198,7 +198,7 @@ impl Swim {
         let ours = self.local_state(false);
         let merged = outcome.map_err(PushPullError::from).and_then(|()| self.merge(now, theirs, false, out));
         if let Err(reason) = merged {
-            out.notices.push(Notice::Log(LogEvent::MergeRejected { from, reason: reason.to_string() }));
+            out.notices.push(Notice::Log(LogEvent::MergeRejected { from, reason }));
         }
         ours
     }

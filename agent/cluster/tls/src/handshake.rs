@@ -5,8 +5,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use agent_runtime::clock;
+use agent_runtime::conditions::{self, EXPLAINED};
 use parking_lot::Mutex;
 use rustls::{Error, InvalidMessage, PeerIncompatible};
+use shared_api::conditions::Kind;
 use shared_time::Moment;
 use shared_x509::{explain_alert, explain_certificate};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -24,6 +26,8 @@ const NO_CERTIFICATE: [u8; 7] = [0x15, 3, 1, 0, 2, 2, 112];
 const GREETING_BYTES_MAX: usize = 16 << 10;
 /// Shortest time between two log lines about failed handshakes, for all ports together.
 const LOG_PAUSE: Duration = Duration::from_secs(1);
+/// An agent that still needs the other one tries again within this time.
+const FAILURE_TIME: Duration = Duration::from_secs(45);
 
 /// Whether the client begins with TLS. Consumes nothing. None if it closed the connection.
 pub async fn begins_with_tls(stream: &TcpStream) -> Option<bool> {
@@ -55,16 +59,41 @@ pub async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
         return None;
     };
     match TlsAcceptor::from(config).accept(stream).await {
-        Ok(stream) => Some(stream),
+        Ok(stream) => {
+            if purpose == Purpose::Rpc {
+                report_success(peer);
+            }
+            Some(stream)
+        }
         Err(error) => {
-            log_failure(purpose, peer, &explain(&error));
+            let text = explain(&error);
+            // A balancer checks a port by connecting to it, and a program may exit during a handshake.
+            let is_hangup = tls_error(&error).is_none();
+            let is_of_agent = matches!(purpose, Purpose::Rpc | Purpose::AutoEncrypt);
+            if is_of_agent && !is_hangup {
+                report_failure(peer, || format!("a connection from it has failed: {text}"));
+            }
+            log(purpose, peer, &text, is_hangup || is_of_agent);
             None
         }
     }
 }
 
+/// Sets the condition of TLS with another agent, at either end.
+pub fn report_failure(peer: SocketAddr, evidence: impl Fn() -> String) {
+    conditions::hold(Kind::Tls, &peer.ip().to_string(), FAILURE_TIME, evidence);
+}
+
+pub fn report_success(peer: SocketAddr) {
+    conditions::clear(Kind::Tls, &peer.ip().to_string());
+}
+
 /// Counts a refused connection and logs the reason, at most once a second.
 pub fn log_failure(purpose: Purpose, peer: SocketAddr, error: &str) {
+    log(purpose, peer, error, false);
+}
+
+fn log(purpose: Purpose, peer: SocketAddr, error: &str, is_explained: bool) {
     static LAST: Mutex<Option<Moment>> = Mutex::new(None);
     let port = purpose.name();
     let now = clock::now();
@@ -75,12 +104,20 @@ pub fn log_failure(purpose: Purpose, peer: SocketAddr, error: &str) {
     }
     *last = Some(now);
     drop(last);
-    tracing::warn!(target: "agent.tls", port, from = %peer, error, "TLS handshake failed");
+    if is_explained {
+        tracing::warn!(name: EXPLAINED, target: "agent.tls", port, from = %peer, error, "TLS handshake failed");
+    } else {
+        tracing::warn!(target: "agent.tls", port, from = %peer, error, "TLS handshake failed");
+    }
+}
+
+fn tls_error(error: &io::Error) -> Option<&Error> {
+    error.get_ref()?.downcast_ref()
 }
 
 /// Says why a handshake or the first message after it failed, at either end.
 pub fn explain(error: &io::Error) -> String {
-    let Some(tls) = error.get_ref().and_then(|cause| cause.downcast_ref::<Error>()) else {
+    let Some(tls) = tls_error(error) else {
         return match error.kind() {
             io::ErrorKind::UnexpectedEof => "the peer closed the connection during the handshake".to_owned(),
             _ => shared_go::os::error_text(error),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use agent_backend::views::SUBSCRIBE_VIEW;
 use agent_rpc::Pool;
+use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::tasks::Tasks;
 use bytes::Bytes;
 use h2::client::SendRequest;
@@ -46,7 +47,7 @@ impl Connections {
         tasks.spawn("grpc connection", async move {
             tokio::select! {
                 result = drive(server, &pool, &opened) => if let Err(error) = result {
-                    tracing::warn!(target: "agent.client", %server, %error, "streaming connection to server failed");
+                    tracing::warn!(name: EXPLAINED, target: "agent.client", %server, %error, "streaming connection to server failed");
                 },
                 () = opened.closed() => {}
             }

@@ -8,7 +8,9 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use agent_runtime::clock;
+use agent_runtime::conditions::{self, EXPLAINED};
 use agent_telemetry::logs::{FileSettings, LogFile};
+use shared_api::conditions::Kind;
 
 /// The lines that wait for the disk.
 const LINES_MAX: usize = 32_768;
@@ -86,7 +88,8 @@ impl State {
             }
             let has_kept_up = dropped == self.dropped.load(Relaxed);
             if has_kept_up && self.is_failing.swap(false, Relaxed) {
-                tracing::warn!(target: "agent.audit", path = %self.settings.path.display(), dropped, "the audit log is written again");
+                conditions::clear(Kind::WriteFailed, &self.settings.path.to_string_lossy());
+                tracing::warn!(name: EXPLAINED, target: "agent.audit", path = %self.settings.path.display(), dropped, "the audit log is written again");
             }
             thread::sleep(PAUSE);
         }
@@ -109,7 +112,9 @@ impl State {
 
     fn fail(&self, error: &io::Error) {
         if !self.is_failing.swap(true, Relaxed) {
-            tracing::error!(target: "agent.audit", path = %self.settings.path.display(), %error, "cannot write the audit log, lines are lost until it works");
+            let evidence = || format!("the audit log cannot be written, lines are lost: {error}");
+            conditions::set(Kind::WriteFailed, &self.settings.path.to_string_lossy(), evidence);
+            tracing::error!(name: EXPLAINED, target: "agent.audit", path = %self.settings.path.display(), %error, "cannot write the audit log, lines are lost until it works");
         }
     }
 }

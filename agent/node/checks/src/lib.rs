@@ -14,6 +14,7 @@ use std::sync::Arc;
 use agent_backend::Backend;
 use agent_config::check_definition::{Check, Probe};
 use agent_runtime::clock;
+use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::tasks::Tasks;
 use agent_store::command::CheckStatus;
 use agent_tls::Certificates;
@@ -182,7 +183,7 @@ impl CheckTask {
             });
         }
         if let Some(output) = expired {
-            tracing::warn!(target: "agent", check = %self.id, "Check missed TTL, is now critical");
+            tracing::warn!(name: EXPLAINED, target: "agent", check = %self.id, "Check missed TTL, is now critical");
             (self.inner.settings.report)(&self.id, CheckStatus::Critical, output);
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use agent_backend::Backend;
 use agent_config::check_definition::{Check, Probe};
 use agent_runtime::clock;
+use agent_runtime::conditions::EXPLAINED;
 use agent_store::command::CheckStatus;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -80,15 +81,17 @@ async fn run_probe(check: &Check, probe: &Probe, task: &CheckTask) -> (CheckStat
 fn log_decision(id: &str, status: CheckStatus, decision: Decision) {
     let name = status.as_str();
     match (decision, status) {
-        (Decision::Report, CheckStatus::Critical) => warn!(target: "agent", check = %id, "Check is now critical"),
-        (Decision::Warn, _) => warn!(target: "agent", check = %id, "Check is now warning"),
+        (Decision::Report, CheckStatus::Critical) => {
+            warn!(name: EXPLAINED, target: "agent", check = %id, "Check is now critical")
+        }
+        (Decision::Warn, _) => warn!(name: EXPLAINED, target: "agent", check = %id, "Check is now warning"),
         (Decision::Report, _) => debug!(target: "agent", check = %id, status = name, "Check status updated"),
         (Decision::NotYetPassing { count, threshold }, _) => {
-            warn!(target: "agent", check = %id, status = name, success_count = count, success_threshold = threshold,
+            warn!(name: EXPLAINED, target: "agent", check = %id, status = name, success_count = count, success_threshold = threshold,
                 "Check passed but has not reached success threshold");
         }
         (Decision::NotYetCritical { count, threshold }, _) => {
-            warn!(target: "agent", check = %id, status = name, failure_count = count, failure_threshold = threshold,
+            warn!(name: EXPLAINED, target: "agent", check = %id, status = name, failure_count = count, failure_threshold = threshold,
                 "Check failed but has not reached warning/failure threshold");
         }
     }

@@ -9,12 +9,17 @@ use super::{Config, Loaded};
 pub struct Warning {
     pub logger: &'static str,
     pub message: String,
+    /// Every start of a server has it, or it repeats another warning.
+    pub is_routine: bool,
 }
 
 // Consul 1.8.7: the texts of these warnings, with their links.
 const SCRIPTS: &str = "using enable-script-checks without ACLs and without allow_write_http_from is DANGEROUS, \
                        use enable-local-script-checks instead, see \
                        https://www.hashicorp.com/blog/protecting-consul-from-rce-risk-in-specific-configurations/";
+const EXPECTS_ONE: &str = "BootstrapExpect is set to 1; this is the same as Bootstrap mode.";
+const BOOTSTRAP: &str = "bootstrap = true: do not enable unless necessary";
+const EXPECTS: &str = "bootstrap_expect > 0";
 const DEPLOYMENT_TABLE: &str = "https://www.consul.io/docs/internals/consensus.html#deployment-table";
 
 /// The banner, with the empty line that separates it from the log.
@@ -65,7 +70,7 @@ pub fn messages(loaded: &Loaded) -> Vec<String> {
     let config = &loaded.config;
     let mut all = loaded.consul_warnings.clone();
     if loaded.expects_one {
-        all.push("BootstrapExpect is set to 1; this is the same as Bootstrap mode.".to_owned());
+        all.push(EXPECTS_ONE.to_owned());
     }
     let name = &config.node_name;
     if !name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-') {
@@ -100,10 +105,10 @@ pub fn messages(loaded: &Loaded) -> Vec<String> {
         ));
     }
     if config.bootstrap {
-        all.push("bootstrap = true: do not enable unless necessary".to_owned());
+        all.push(BOOTSTRAP.to_owned());
     }
     if expect > 0 {
-        all.push(format!("bootstrap_expect > 0: expecting {expect} servers"));
+        all.push(format!("{EXPECTS}: expecting {expect} servers"));
     }
     if config.checks.enable_script && !config.acl.enabled && config.http.allow_write_http_from.is_empty() {
         all.push(SCRIPTS.to_owned());
@@ -114,6 +119,9 @@ pub fn messages(loaded: &Loaded) -> Vec<String> {
 /// The warnings with their loggers. Consul loads the configuration twice and logs each warning from both places.
 pub fn warnings(loaded: &Loaded) -> Vec<Warning> {
     let messages = messages(loaded);
-    let from = |logger: &'static str| messages.iter().map(move |m| Warning { logger, message: m.clone() });
-    from("agent").chain(from("agent.auto_config")).collect()
+    let is_routine = |message: &str| [EXPECTS_ONE, BOOTSTRAP, EXPECTS].iter().any(|start| message.starts_with(start));
+    let first = messages.iter().map(|it| Warning { logger: "agent", message: it.clone(), is_routine: is_routine(it) });
+    let again =
+        messages.iter().map(|it| Warning { logger: "agent.auto_config", message: it.clone(), is_routine: true });
+    first.chain(again).collect()
 }

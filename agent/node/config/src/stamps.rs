@@ -31,6 +31,8 @@ pub struct LastRead {
     pub stamps: FileStamps,
     /// The settings that were read, and take effect after a restart.
     pub pending_restart: Vec<String>,
+    /// The error of the last reload since then.
+    pub failed_reload: Option<String>,
 }
 
 impl LastRead {
@@ -53,7 +55,7 @@ mod tests {
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("written");
         ["kept", "removed", "written"].iter().for_each(|name| write(name, ""));
         let paths = vec![dir.path().to_owned()];
-        let last_read = LastRead { stamps: file_stamps(&paths), paths, pending_restart: Vec::new() };
+        let last_read = LastRead { stamps: file_stamps(&paths), paths, ..LastRead::default() };
         assert_eq!(last_read.changed_files(), [""; 0]);
 
         write("written", "more");

@@ -4,6 +4,7 @@
 //! The command `login` shares the credentials and signatures of the provider for AWS, through [`AwsLogin`].
 
 mod backoff;
+mod join_report;
 mod providers;
 mod rejoin;
 
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use agent_config::JoinTarget;
 use agent_gossip::{Gossip, JoinOutcome};
+use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::tasks::Tasks;
 use shared_events::consul_server::ConsulServer;
 use shared_events::{MemberState, Pool};
@@ -18,6 +20,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use self::backoff::{Backoff, NextAttempt};
+use self::join_report::JoinReport;
 use self::providers::Finder;
 pub use self::providers::{AwsLogin, AwsLoginError};
 pub use self::rejoin::rejoin;
@@ -99,6 +102,7 @@ impl RetryJoin {
         let mut finder = Finder::new(self.entries.clone());
         let mut completed = false;
         let mut is_warned = false;
+        let mut report = JoinReport::new(self.pool);
         loop {
             let addresses = finder.addresses(cluster).await;
             let has_no_addresses = addresses.is_empty();
@@ -127,9 +131,9 @@ impl RetryJoin {
                     if joined.contacted == 0 && !is_warned {
                         is_warned = true;
                         let retry_interval = shared_go::duration::format(self.interval_max);
-                        tracing::warn!(target: "agent", cluster, retry_interval, error = if has_no_addresses { "No servers to join" } else { "<nil>" }, "Join cluster failed, will retry");
+                        tracing::warn!(name: EXPLAINED, target: "agent", cluster, retry_interval, error = if has_no_addresses { "No servers to join" } else { "<nil>" }, "Join cluster failed, will retry");
                     }
-                    tokio::time::sleep(pause).await;
+                    report.pause(pause, &joined, gossip).await;
                 }
             }
             // Another member may have joined this agent during the pause.

@@ -194,7 +194,7 @@ impl Registry {
                     }
                     self.drop_suspended(|check| check.service_id == service.fields.id);
                 }
-                self.log_replacement(&service.fields);
+                self.report_replacement(&service.fields);
                 self.put_service(*service, Source::Request);
                 Ok(true)
             }

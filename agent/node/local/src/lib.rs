@@ -15,6 +15,7 @@ pub mod diff;
 mod events;
 mod file_error;
 mod files;
+mod flapping;
 mod group_commit;
 #[cfg(test)]
 mod group_commit_tests;
@@ -27,6 +28,7 @@ mod restore;
 mod shared_state;
 pub mod state;
 mod sync;
+mod sync_conditions;
 mod sync_status;
 #[cfg(test)]
 mod tests;

@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use agent_config::check_definition::{Check, DEREGISTER_AFTER_MIN, INTERVAL_MIN};
 use agent_config::service_definition::ServiceDefinition;
-use agent_runtime::clock;
+use agent_runtime::{clock, conditions};
 use agent_store::command::{CheckFields, CheckStatus, Secret, ServiceFields};
+use shared_api::conditions::Kind;
 use shared_events::consul_server::{CRITICAL_SERVICE_MESSAGE, REPLACED_SERVICE_MESSAGE};
 use shared_events::{CheckEvent, ServiceEvent};
 use shared_go::addr::host_port;
@@ -27,6 +28,9 @@ use super::journal::Journal;
 use super::record::{self, RecordRef, Registrations};
 use super::shared_state::SharedState;
 use super::state::{EntryId, Source};
+
+/// The removal of an instance is a condition for this long.
+const REMOVAL_SHOWN: Duration = Duration::from_secs(15 * 60);
 
 /// The longest label of a DNS name.
 const DNS_LABEL_BYTES_MAX: usize = 63;
@@ -113,12 +117,18 @@ impl Registry {
         self.services.contains_key(id)
     }
 
-    /// Logs it if `new` has the ID of an instance with another name, address or port.
-    pub(super) fn log_replacement(&self, new: &ServiceFields) {
-        let Some(old) = self.services.get(&new.id).map(|service| &service.definition.fields) else { return };
+    /// Reports it if `new` has the ID of an instance with another name, address or port. A further instance makes up for
+    /// one that was removed.
+    pub(super) fn report_replacement(&self, new: &ServiceFields) {
+        let Some(old) = self.services.get(&new.id).map(|service| &service.definition.fields) else {
+            return conditions::clear(Kind::InstanceRemoved, &new.name);
+        };
         if (&old.name, &old.address, old.port) != (&new.name, &new.address, new.port) {
             let describe = |it: &ServiceFields| format!("{}@{}", it.name, host_port(&it.address, it.port));
             info!(target: "agent", service = %new.id, old = %describe(old), new = %describe(new), "{REPLACED_SERVICE_MESSAGE}");
+            conditions::hold(Kind::InstanceRemoved, &old.name, REMOVAL_SHOWN, || {
+                format!("{} has replaced {}, since both have the ID {}", describe(new), describe(old), new.id)
+            });
         }
     }
 
@@ -257,7 +267,8 @@ impl Registry {
         let overdue: Vec<_> =
             overdue.map(|check| (check.service_id.clone(), check.id.clone(), check.deregister_after())).collect();
         for (service, check, timeout) in &overdue {
-            if self.has_service(service) {
+            let name = self.services.get(service).map(|known| known.definition.fields.name.clone());
+            if name.is_some() {
                 let gone_services = vec![service.clone()];
                 let gone_checks = self.check_ids_of(service);
                 self.persist_removal(&RecordRef { gone_services, gone_checks, ..RecordRef::default() });
@@ -265,6 +276,11 @@ impl Registry {
             if self.remove_service(service, None) {
                 let timeout = shared_go::duration::format(timeout.unwrap_or_default());
                 info!(target: "agent", service = %service, check = %check, timeout, "{CRITICAL_SERVICE_MESSAGE}");
+                conditions::hold(Kind::InstanceRemoved, &name.unwrap_or_default(), REMOVAL_SHOWN, || {
+                    format!(
+                        "the instance {service} was deregistered, since its check {check} was critical for {timeout}"
+                    )
+                });
             }
         }
         !overdue.is_empty()
@@ -367,6 +383,7 @@ impl Registry {
         // Before its report: one that arrives now is no longer saved.
         self.shared.lock().remove_check(id);
         self.shared.remove_report(id);
+        self.shared.forget_turns(id);
         debug!(target: "agent", check = %id, "removed check");
         true
     }

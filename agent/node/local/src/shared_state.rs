@@ -3,14 +3,16 @@
 //! HTTP reads, check results and the sync use it without the registry's lock, which is held while the disk is written.
 //! `Registry` holds a reference to it and it holds none to the registry, so the registry's lock is always taken first.
 
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use agent_runtime::clock;
+use agent_runtime::{clock, conditions};
 use agent_store::command::{CheckStatus, ServiceFields};
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use shared_api::conditions::Kind;
 use shared_events::{Body, CheckEvent, CheckState, ServiceEvent, ServiceState};
 use tokio::sync::watch;
 use tracing::error;
@@ -18,6 +20,7 @@ use tracing::error;
 use super::check_report::CheckReport;
 use super::events::{self, EventQueue};
 use super::files::Files;
+use super::flapping::{Flapping, Turns};
 use super::state::{CheckChange, CheckResult, EntryId, LocalState, Source};
 use super::{CheckRunner, Settings, SyncStatus};
 
@@ -35,6 +38,8 @@ pub(super) struct SharedState {
     /// [`SyncRequests::awaited`] at the start of the last sync that has ended. None while no syncs run.
     pub(super) synced: watch::Sender<Option<u64>>,
     pub(super) sync_status: Mutex<SyncStatus>,
+    /// By the ID of each check whose status has changed.
+    turns: Mutex<BTreeMap<String, Turns>>,
     /// Counts changes of services and checks.
     changes: watch::Sender<u64>,
 }
@@ -63,6 +68,7 @@ impl SharedState {
             sync_requests: watch::Sender::new(SyncRequests::default()),
             synced: watch::Sender::new(None),
             sync_status: Mutex::default(),
+            turns: Mutex::default(),
             changes: watch::Sender::new(0),
             discard_output: settings.discard_output.into(),
             settings,
@@ -120,6 +126,7 @@ impl SharedState {
         match change {
             CheckChange::Nothing => return,
             CheckChange::Status(from) => {
+                self.note_turn(check_id, from, status);
                 let from = events::status(from);
                 self.send_check_event(check_id, |state| CheckEvent::StatusChanged { state, from });
             }
@@ -127,6 +134,22 @@ impl SharedState {
         }
         // Also for a deferred output: the sync must learn when it is due.
         self.notify_changed();
+    }
+
+    fn note_turn(&self, check_id: &str, from: CheckStatus, to: CheckStatus) {
+        let flapping = self.turns.lock().entry(check_id.to_owned()).or_default().add(from, to, clock::now());
+        let Some(Flapping { turns, calm }) = flapping else { return };
+        conditions::hold(Kind::CheckFlapping, check_id, calm, || {
+            let service = self.lock().checks().get(check_id).map(|check| check.service_id.clone()).unwrap_or_default();
+            let owner = if service.is_empty() { "the node".to_owned() } else { format!("service {service}") };
+            format!("this check of {owner} has changed its status {turns} times in ten minutes")
+        });
+    }
+
+    /// Forgets the changes of a check that was removed.
+    pub(super) fn forget_turns(&self, check_id: &str) {
+        self.turns.lock().remove(check_id);
+        conditions::clear(Kind::CheckFlapping, check_id);
     }
 
     pub(super) fn send_service_event(

@@ -8,6 +8,7 @@ use std::time::Duration;
 use agent_backend::calls::catalog::NodeInfo;
 use agent_backend::{Backend, Error, ReadOptions, Reply};
 use agent_runtime::clock;
+use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::log_throttle::LogThrottle;
 use agent_store::query::NodeHealth;
 use futures_util::future::join_all;
@@ -23,6 +24,7 @@ use tracing::{debug, error, info, warn};
 use super::diff::{CatalogWrite, batches, compare, confirm_write, pending_writes};
 use super::shared_state::{SharedState, SyncRequests};
 use super::state::{EntryId, EntryToken, LocalState};
+use super::sync_conditions;
 use super::sync_status::SyncFailure;
 
 /// Consul: the interval of full syncs in pools of up to [`UNSCALED_POOL_MAX`] members.
@@ -44,6 +46,9 @@ const LEADER_REGISTRATION_TIME_MAX: Duration = Duration::from_millis(500);
 /// For this long after the start, it is no error that servers, a leader or the first tokens are missing.
 const START_TIME_MAX: Duration = Duration::from_secs(15);
 
+/// Failures that an election or the restart of a server causes too are a condition when they have lasted for this long.
+const OUTAGE_GRACE: Duration = Duration::from_secs(5);
+
 const CONCURRENT_WRITES_MAX: usize = 64;
 
 pub(super) struct Syncer {
@@ -59,6 +64,10 @@ pub(super) struct Syncer {
     started_at: Moment,
     /// The last failure since a full sync has succeeded.
     failure: Option<SyncFailure>,
+    /// The time of the first failure since then.
+    failing_since: Option<Moment>,
+    /// The failure is no chance.
+    is_failure_proven: bool,
     failure_log: LogThrottle,
     /// The current sync has written an entry.
     has_written: bool,
@@ -94,6 +103,8 @@ impl Syncer {
             rng: SmallRng::from_os_rng(),
             started_at: clock::now(),
             failure: None,
+            failing_since: None,
+            is_failure_proven: false,
             failure_log: LogThrottle::new(),
             has_written: false,
             has_compared: false,
@@ -113,6 +124,7 @@ impl Syncer {
             match outcome {
                 Ok(()) if is_full => {
                     self.failure = None;
+                    self.failing_since = None;
                     self.served_full_requests = requests.full;
                     let len = self.members.borrow().len();
                     self.next_full_sync = clock::now() + self.stagger(SYNC_INTERVAL * scale(len));
@@ -125,6 +137,7 @@ impl Syncer {
                 }
             }
             self.publish_status(is_full);
+            self.publish_conditions();
             self.shared.synced.send_replace(Some(requests.awaited));
             let output_due = self.shared.lock().next_output_due();
             let due = output_due.map_or(self.next_full_sync, |due| due.min(self.next_full_sync));
@@ -142,6 +155,14 @@ impl Syncer {
             status.succeeded_at = Some(clock::now());
         }
         status.failure = failure;
+    }
+
+    fn publish_conditions(&self) {
+        let state = self.shared.lock();
+        let writes = if self.blocked.is_empty() { Vec::new() } else { pending_writes(&state) };
+        let denials = writes.iter().filter_map(|write| Some((entry_of(write), self.denial(&state, write)?)));
+        let failure = if self.is_failure_proven { self.failure.as_ref() } else { None };
+        sync_conditions::report(&state, denials, failure);
     }
 
     /// The first write that is still needed, and blocked.
@@ -301,6 +322,9 @@ impl Syncer {
 
     /// Logs and keeps a failure. Returns the pause before the next try.
     fn handle_failure(&mut self, failure: SyncFailure) -> Duration {
+        let now = clock::now();
+        let is_first = self.failing_since.is_none();
+        let failing_for = now.since(*self.failing_since.get_or_insert(now));
         let is_transient = match failure.cause.origin() {
             // Both are cheap to retry and resolve without this agent.
             Error::NoLeader | Error::NoServers => {
@@ -308,15 +332,26 @@ impl Syncer {
                 true
             }
             Error::AclNotFound(_) => std::mem::take(&mut self.expects_tokens),
+            // A server has ended during the write, and the next one can tell what the catalog holds.
+            Error::OutcomeUnknown(_) | Error::Unreachable(_) | Error::NotLeader => is_first,
             _ => false,
         };
         let lacks_token = matches!(failure.cause.origin(), Error::AclNotFound(_));
-        let is_expected = (is_transient || lacks_token) && clock::now().since(self.started_at) < START_TIME_MAX;
+        let start_left = START_TIME_MAX.saturating_sub(now.since(self.started_at));
+        let is_expected = (is_transient || lacks_token) && !start_left.is_zero();
+        let has_lasted = failing_for >= OUTAGE_GRACE && !lacks_token;
+        self.is_failure_proven = !is_expected && (!is_transient || has_lasted);
         if !is_expected && self.failure_log.admits() {
-            error!(target: "agent.anti_entropy", error = %failure, "failed to sync remote state");
+            error!(name: EXPLAINED, target: "agent.anti_entropy", error = %failure, "failed to sync remote state");
         }
         self.failure = Some(failure);
-        if is_transient { LEADERLESS_RETRY_INTERVAL } else { self.stagger(RETRY_INTERVAL) }
+        if is_transient {
+            LEADERLESS_RETRY_INTERVAL
+        } else if is_expected {
+            start_left
+        } else {
+            self.stagger(RETRY_INTERVAL)
+        }
     }
 
     /// Adds up to as much again, so that agents that start together do not stay in step.
@@ -338,13 +373,13 @@ fn log_blocked(entry: &EntryId, is_removal: bool, node_id: &str, accessor: &str)
     let what = if is_removal { "deregistration" } else { "registration" };
     match entry {
         EntryId::Node => {
-            warn!(target: "agent", node = %node_id, accessorID = %accessor, "Node info update blocked by ACLs");
+            warn!(name: EXPLAINED, target: "agent", node = %node_id, accessorID = %accessor, "Node info update blocked by ACLs");
         }
         EntryId::Service(id) => {
-            warn!(target: "agent", service = %id, accessorID = %accessor, "Service {what} blocked by ACLs");
+            warn!(name: EXPLAINED, target: "agent", service = %id, accessorID = %accessor, "Service {what} blocked by ACLs");
         }
         EntryId::Check(id) => {
-            warn!(target: "agent", check = %id, accessorID = %accessor, "Check {what} blocked by ACLs");
+            warn!(name: EXPLAINED, target: "agent", check = %id, accessorID = %accessor, "Check {what} blocked by ACLs");
         }
     }
 }

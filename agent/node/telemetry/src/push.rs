@@ -10,6 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use agent_runtime::clock;
+use agent_runtime::conditions::{self, EXPLAINED};
 use parking_lot::Mutex;
 use shared_time::Moment;
 
@@ -136,6 +137,7 @@ impl Sender {
                 let key = self.protocol.key();
                 let address = &self.address;
                 tracing::info!(target: "agent", key, address, lost = *all, "Metrics are sent again");
+                conditions::clear(shared_api::conditions::Kind::WriteFailed, address);
                 self.outage = None;
             }
             _ => {}
@@ -177,10 +179,13 @@ impl Sender {
     fn fail(&mut self, error: &io::Error, now: Moment) {
         (self.connection, self.retry_at) = (None, now + RETRY_INTERVAL);
         self.attempts += 1;
+        conditions::set(shared_api::conditions::Kind::WriteFailed, &self.address, || {
+            format!("metrics cannot be sent to {}: {error}", self.protocol.key())
+        });
         if self.outage.is_none() {
             let key = self.protocol.key();
             let address = &self.address;
-            tracing::error!(target: "agent", key, address, %error, "Cannot send metrics, trying again every 5s");
+            tracing::error!(name: EXPLAINED, target: "agent", key, address, %error, "Cannot send metrics, trying again every 5s");
             self.outage = Some(0);
         }
     }

@@ -4,8 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_runtime::conditions;
 use agent_runtime::tasks::Tasks;
 use futures_util::future::BoxFuture;
+use shared_api::conditions::Kind;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -70,7 +72,10 @@ impl Watches {
             end: self.tasks.token(),
             restart: Arc::clone(&restart),
         };
-        self.tasks.spawn("watch", watch.run());
+        self.tasks.spawn("watch", async move {
+            watch.run().await;
+            conditions::clear(Kind::WatchFailed, super::handler::subject(&watch.definition));
+        });
         Running { definition, stop, restart }
     }
 }
@@ -88,7 +93,7 @@ struct Watch {
 }
 
 impl Watch {
-    async fn run(self) {
+    async fn run(&self) {
         let plan = &self.definition.plan;
         let mut progress = Progress::default();
         loop {

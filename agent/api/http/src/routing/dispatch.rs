@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use ::metrics::Histogram;
 use agent_backend::SharedWatch;
 use agent_runtime::clock;
+use agent_runtime::conditions::EXPLAINED;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
@@ -18,7 +19,8 @@ use shared_go::network::Network;
 use shared_time::Moment;
 
 use super::api::Api;
-use super::outcome::Logged;
+use super::conditions;
+use super::outcome::{self, Logged};
 use super::request_head::decode_path;
 use super::request_log::{RequestLog, redacted_error};
 use super::tally::Tally;
@@ -63,7 +65,7 @@ pub(super) async fn serve_endpoint(
     let tail = path.strip_prefix(ENDPOINTS[at].path).unwrap_or_default().to_owned();
     let gzip = response::accepts_gzip(&parts.headers);
     let Some(params) = Params::parse(parts.uri.query().unwrap_or_default()) else {
-        api.count_invalid(origin.peer);
+        api.count_invalid(origin.peer, &parts.headers);
         return response::finish(response::status(StatusCode::INTERNAL_SERVER_ERROR), gzip).await;
     };
     let started = clock::now();
@@ -77,11 +79,13 @@ pub(super) async fn serve_endpoint(
     };
     let audited = api.audit(origin.peer, &backend, &parts).await;
     let Origin { peer, stop } = origin;
-    let log = RequestLog { method: parts.method.clone(), uri: parts.uri, path: &path, peer, started };
+    let is_from_console = outcome::is_from_console(&parts.headers);
+    let log = RequestLog { method: parts.method.clone(), uri: parts.uri, path: &path, peer, started, is_from_console };
     let backend = match params.datacenter() {
         Some(datacenter) if ENDPOINTS[at].takes_datacenter() => backend.in_datacenter(datacenter),
         _ => backend,
     };
+    let backend = if is_from_console { backend.for_console() } else { backend };
     let mut request = ApiRequest {
         context: Arc::clone(&api.context),
         backend,
@@ -157,11 +161,12 @@ async fn call_endpoint(api: &Api, at: usize, request: ApiRequest, log: &RequestL
         Err(mut failure) => {
             failure.has_query_meta |= *method == Method::GET && failure.error.is_refused_token() && has_meta(path);
             if let Some(feature) = failure.error.mesh_feature() {
-                tracing::warn!(target: "agent.http", feature, from = %log.peer, "{MESH_MESSAGE}");
+                tracing::warn!(name: EXPLAINED, target: "agent.http", feature, from = %log.peer, "{MESH_MESSAGE}");
             }
             let mut response = response::error(&failure, &endpoint.allow());
             if failure.error.is_logged() {
-                tracing::error!(target: "agent.http", method = %method, url = %log.url(), from = %log.peer,
+                conditions::note_error(endpoint, log, &failure.error);
+                tracing::error!(name: EXPLAINED, target: "agent.http", method = %method, url = %log.url(), from = %log.peer,
                     error = %redacted_error(&failure.error, path), "Request error");
                 response.extensions_mut().insert(Logged);
             }

@@ -3,6 +3,7 @@
 pub(crate) mod api;
 mod attempt;
 mod audit;
+mod conditions;
 mod dispatch;
 mod node_path;
 mod outcome;

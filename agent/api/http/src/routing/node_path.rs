@@ -40,24 +40,26 @@ impl NodePath {
 pub(super) async fn respond(caller: Caller, mut request: Request) -> Response {
     let api = Arc::clone(&caller.api);
     let Some(NodePath { node, prefix, plain }) = NodePath::parse(request.uri()) else {
-        api.count_invalid(caller.peer);
+        api.count_invalid(caller.peer, request.headers());
         return api.with_configured_headers(response::status(StatusCode::NOT_FOUND));
     };
     *request.uri_mut() = plain;
-    let response = match decode_path(&api, &request) {
-        ControlFlow::Break(response) => redirect_below(&prefix, request.method(), response),
+    let decoded = decode_path(&api, &request);
+    let (head, body) = request.into_parts();
+    let response = match decoded {
+        ControlFlow::Break(response) => redirect_below(&prefix, &head.method, response),
         ControlFlow::Continue(path) if api.is_blocked_for(&node, &path) => {
             response::error(&Error::EndpointBlocked.into(), "")
         }
         ControlFlow::Continue(path) if node == api.context.node.name => {
-            return api.with_configured_headers(caller.route(request, path).await);
+            return api.with_configured_headers(caller.route(Request::from_parts(head, body), path).await);
         }
-        ControlFlow::Continue(path) => match relay::send(&caller, &node, &path, &request.into_parts().0).await {
+        ControlFlow::Continue(path) => match relay::send(&caller, &node, &path, &head).await {
             Ok(response) => return response,
             Err(error) => response::error(&error.into(), ""),
         },
     };
-    api.count_invalid(caller.peer);
+    api.count_invalid(caller.peer, &head.headers);
     api.with_configured_headers(response)
 }
 

@@ -21,12 +21,18 @@ const LOOKUPS: [&str; 9] = [
     "/v1/status/peers",
 ];
 
-/// Marks a response whose error is in the log, where the doctor finds it with its text.
+/// Marks a response whose error is in the log, and a condition if it repeats.
 #[derive(Clone, Copy)]
 pub(super) struct Logged;
 
 pub(super) fn is_from_console(headers: &HeaderMap) -> bool {
     headers.get(USER_AGENT).is_some_and(|name| name == CONSOLE_USER_AGENT)
+}
+
+/// Whether a read that expects rows has got none.
+pub(super) fn lacks_rows(path: &str, response: &mut Response) -> bool {
+    let is_lookup = || LOOKUPS.iter().any(|start| path.starts_with(start));
+    response.status() == StatusCode::NOT_FOUND || response::is_one_of(response, &["[]", "{}", "null"]) && is_lookup()
 }
 
 /// `None` for a success. `path` is the decoded one.
@@ -39,8 +45,7 @@ pub(super) fn of(is_read: bool, path: &str, response: &mut Response) -> Option<O
     } else if !status.is_success() {
         Some(Outcome::Failed)
     } else if is_read {
-        let is_lookup = || LOOKUPS.iter().any(|start| path.starts_with(start));
-        (response::is_one_of(response, &["[]", "{}", "null"]) && is_lookup()).then_some(Outcome::Empty)
+        lacks_rows(path, response).then_some(Outcome::Empty)
     } else {
         response::is_one_of(response, &["false"]).then_some(Outcome::NoEffect)
     }

@@ -18,6 +18,8 @@ pub(super) struct RequestLog<'p> {
     pub(super) path: &'p str,
     pub(super) peer: SocketAddr,
     pub(super) started: Moment,
+    /// Such a request makes no condition, no miss and no row of the heaviest callers.
+    pub(super) is_from_console: bool,
 }
 
 impl RequestLog<'_> {

@@ -10,7 +10,7 @@ use agent_backend::{Backend, SharedWatch};
 use agent_runtime::clock;
 use axum::body::HttpBody;
 use axum::extract::Request;
-use axum::http::{Method, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::Response;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::api::Api;
 use super::attempt::{self, subject_in_path, subject_kind};
+use super::conditions;
 use super::outcome::{self, Logged};
 use super::request_log::RequestLog;
 use crate::endpoints::table::Endpoint;
@@ -79,7 +80,7 @@ impl<'a> Tally<'a> {
         let kind = if request.method.is_safe() || endpoint.path == RENEWAL {
             Kind::Read(request.shared_watch.clone())
         } else {
-            Kind::Write(backend.sample(Direction::Write, request_bytes.unwrap_or(0)), None)
+            Kind::Write(sample(backend, log, Direction::Write, request_bytes.unwrap_or(0)), None)
         };
         let is_blocking = request.params.has("index") || request.params.has("hash");
         Self {
@@ -91,7 +92,7 @@ impl<'a> Tally<'a> {
             request_bytes,
             response_bytes: 0,
             kind,
-            is_of_program: !is_relayed && !outcome::is_from_console(&request.headers),
+            is_of_program: !is_relayed && !log.is_from_console,
             caller_gone: is_blocking.then(|| request.stop.clone()),
             unread: request.params.unread(),
             status: None,
@@ -130,6 +131,14 @@ impl<'a> Tally<'a> {
         let ignored = self.unread.as_ref().filter(|unread| !unread.is_empty()).map(|_| Outcome::Ignored);
         self.outcome = outcome::of(self.log.method.is_safe(), self.log.path, response).or(ignored);
         self.is_logged = self.outcome.is_some() && response.extensions().get::<Logged>().is_some();
+        match self.outcome {
+            _ if !self.is_of_program => {}
+            Some(Outcome::Empty) => conditions::note_empty(self.log),
+            Some(Outcome::Filtered) if outcome::lacks_rows(self.log.path, response) => {
+                conditions::note_hidden(self.log)
+            }
+            _ => {}
+        }
     }
 
     /// `None` if the request is neither a success nor a miss.
@@ -167,7 +176,7 @@ impl Drop for Tally<'_> {
                 if let Some(watch) = watch {
                     self.response_bytes = watch.response_bytes().load(Relaxed);
                 }
-                (self.backend.sample(Direction::Read, self.response_bytes), None)
+                (sample(self.backend, self.log, Direction::Read, self.response_bytes), None)
             }
             Kind::Write(sample, change) => (*sample, change.take()),
         };
@@ -185,11 +194,17 @@ impl Drop for Tally<'_> {
     }
 }
 
+fn sample(backend: &Backend, request: &RequestLog<'_>, direction: Direction, bytes: usize) -> Option<Sample> {
+    if request.is_from_console { None } else { backend.sample(direction, bytes) }
+}
+
 impl Api {
     /// Counts a request that reaches no endpoint.
-    pub(super) fn count_invalid(&self, peer: SocketAddr) {
+    pub(super) fn count_invalid(&self, peer: SocketAddr, headers: &HeaderMap) {
         let backend = &self.context.backend;
-        if let Some(sample) = backend.sample(Direction::Read, 0) {
+        if !outcome::is_from_console(headers)
+            && let Some(sample) = backend.sample(Direction::Read, 0)
+        {
             let source = Source::Program(peer.ip());
             backend.count_without_token(sample, Counted { operation: "invalid HTTP", subject: None, source, bytes: 0 });
         }
@@ -197,7 +212,7 @@ impl Api {
 
     /// The same for one that is answered with a status of its own, such as a redirect. Notes it as a miss.
     pub(super) fn count_unrouted(&self, peer: SocketAddr, request: &Request, status: StatusCode) {
-        self.count_invalid(peer);
+        self.count_invalid(peer, request.headers());
         if !status.is_success() && !outcome::is_from_console(request.headers()) {
             let attempt = || attempt::unrouted(request.method(), request.uri(), peer.ip());
             self.context.backend.note_miss_without_token(&|| (attempt(), status.as_str().to_owned()));

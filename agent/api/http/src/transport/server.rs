@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
 use agent_runtime::tasks::Tasks;
 use agent_runtime::{clock, sockets};
 use axum::http::header::{CONNECTION, HeaderValue};
@@ -16,6 +17,7 @@ use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use shared_api::conditions::Kind;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -101,9 +103,11 @@ async fn serve_accepted<F: Future<Output = (TcpStream, SocketAddr)>>(
         };
         let Some(connection_permit) = connections.try_acquire(peer.ip()) else {
             ::metrics::counter!("quorate.http.over_client_limit").increment(1);
+            let evidence = || "HTTP connections get 429 at limits.http_max_conns_per_client".to_owned();
+            conditions::hold(Kind::ConnectionLimit, &peer.ip().to_string(), REFUSAL_TIME, evidence);
             if refusal_logged_at.is_none_or(|at| clock::now().since(at) >= REFUSAL_LOG_PAUSE) {
                 refusal_logged_at = Some(clock::now());
-                tracing::warn!(target: "agent.http", from = %peer,
+                tracing::warn!(name: EXPLAINED, target: "agent.http", from = %peer,
                     "connection refused: limits.http_max_conns_per_client reached");
             }
             if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {

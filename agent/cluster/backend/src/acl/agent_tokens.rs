@@ -7,9 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use agent_runtime::atomic_file;
+use agent_runtime::conditions;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use shared_acl::AclTokens;
+use shared_api::conditions::Kind;
 use tokio::sync::watch;
 
 const FILE: &str = "acl-tokens.json";
@@ -173,6 +175,9 @@ impl AgentTokens {
         let mut persisted = self.0.persisted.lock();
         self.0.current.send_modify(|tokens| secret.clone_into(token_of(Arc::make_mut(tokens), kind)));
         secret.clone_into(persisted.of(kind));
+        if matches!(kind, TokenKind::Dns | TokenKind::Default) {
+            conditions::retain(Kind::DnsDenied, |_| false);
+        }
         match &self.0.file {
             Some(path) => atomic_file::replace(path, &serde_json::to_vec(&*persisted)?),
             None => Ok(()),

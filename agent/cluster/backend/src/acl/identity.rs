@@ -149,7 +149,12 @@ impl Backend {
             Identity::Execution { execution, .. } => Some(execution.clone()),
             _ => None,
         };
-        Credentials { secret: self.identity.secret(&self.access), execution, is_required }
+        Credentials {
+            secret: self.identity.secret(&self.access),
+            execution,
+            is_required,
+            is_of_console: self.serves_console,
+        }
     }
 
     /// The same backend with the permissions of a token. Empty: those of a client without one.

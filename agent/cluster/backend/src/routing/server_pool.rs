@@ -12,12 +12,13 @@ use std::time::Duration;
 
 use agent_rpc::{Priority, Service};
 use agent_runtime::tasks::Tasks;
-use agent_runtime::{bulk, clock};
+use agent_runtime::{bulk, clock, conditions};
 use agent_store::command::CLUSTER_ID_FORMAT;
 use futures_util::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use shared_api::conditions::Kind;
 use shared_events::MemberState;
 use shared_time::{Moment, millis};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
@@ -280,7 +281,10 @@ impl ServerPool {
     ) -> Result<(), AttemptError> {
         let format_min = exchange.request(1).map_or(1, |request| request.format());
         let server = self.lock().first_for(format_min).cloned();
-        let server = server.ok_or(AttemptError::NotApplied(Error::NoServers))?;
+        let Some(server) = server else {
+            conditions::recur(Kind::ServerUnreachable, "", || Error::NoServers.to_string());
+            return Err(AttemptError::NotApplied(Error::NoServers));
+        };
         self.check_rate_limit().map_err(AttemptError::Permanent)?;
         let kind = exchange.kind();
         let request = if server.is_quorate { exchange.request(server.format) } else { None };
@@ -320,8 +324,13 @@ impl ServerPool {
         let is_refusal = failure.is_leaderless_server() && kind == RequestKind::Read(Consistency::Stale);
         if !is_refusal {
             tracing::error!(
+                name: conditions::EXPLAINED,
                 target: "agent.client", server = %server.address, error = %failure.error(), "RPC failed to server"
             );
+        }
+        // An error that the server has passed on is `Remote`, and shows that the path to it works.
+        if let error @ Error::Unreachable(_) = failure.error() {
+            conditions::recur(Kind::ServerUnreachable, &server.name, || error.to_string());
         }
         if failure.is_leaderless_server() {
             self.leave_for_better(server.address).await;
@@ -371,6 +380,7 @@ impl ServerPool {
                 .inspect(record_latency);
         };
         let needs_token = credentials.as_ref().is_some_and(|credentials| credentials.is_required);
+        let is_of_console = credentials.as_ref().is_some_and(|credentials| credentials.is_of_console);
         let format = self.check_format(address, &request, needs_token)?;
         if format < request.format()
             && let Some((wait, response)) = compatibility::empty_response(&request)
@@ -383,7 +393,8 @@ impl ServerPool {
             None => request,
         };
         let cluster = connections.cluster_id().filter(|_| format >= CLUSTER_ID_FORMAT);
-        let payload = Envelope { from_server: origin == Origin::Server, cluster, request }.encode();
+        let from_console = is_of_console && cluster.is_some();
+        let payload = Envelope { from_server: origin == Origin::Server, cluster, from_console, request }.encode();
         let response = if blocking_permit.is_some() {
             connections.call_long(address, Service::Backend, payload, within).await
         } else if exchange.is_scan() {
@@ -427,8 +438,13 @@ impl ServerPool {
     /// Whether the server at `address` sends any response, be it an error. A request that waits for its answer
     /// fails by itself only when its connection ends.
     pub(crate) async fn responds(&self, address: SocketAddr) -> bool {
-        let payload =
-            Envelope { from_server: true, cluster: None, request: Request::RaftPeers { stale: true } }.encode();
+        let payload = Envelope {
+            from_server: true,
+            cluster: None,
+            from_console: false,
+            request: Request::RaftPeers { stale: true },
+        }
+        .encode();
         let calling = self.0.connections.call(address, Priority::Bulk, Service::Backend, payload, NETWORK_TIME_MAX);
         timeout(self.widen(PROBE_TIMEOUT), calling).await.is_ok()
     }
@@ -437,6 +453,8 @@ impl ServerPool {
         let mut rotation = self.lock();
         if rotation.follow(members, &self.0.datacenter) {
             let before = self.0.published.send_replace(rotation.order.clone());
+            let is_listed = |name: &str| rotation.order.iter().any(|server| server.name == name);
+            conditions::retain(Kind::ServerUnreachable, is_listed);
             let follows_loss = self.0.lost_at.lock().is_some();
             if follows_loss || before.iter().any(|server| !rotation.order.contains(server)) {
                 self.record_loss();

@@ -1,5 +1,5 @@
-//! The requests of a self-test. They bypass the routing, so that a failure is not logged and moves no server in the
-//! rotation.
+//! The requests of a self-test, and the reports of conditions. They bypass the routing, so that a failure is not logged
+//! and moves no server in the rotation.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -27,18 +27,29 @@ impl Backend {
         address: SocketAddr,
         limit: Duration,
     ) -> BoxFuture<'a, Result<(), agent_rpc::Error>> {
+        if server.tags.is_quorate {
+            return self.call_unpooled(server, address, Request::RaftPeers { stale: true }, limit).boxed();
+        }
+        within(limit, address, self.servers.connections().ping_consul_unpooled(address)).boxed()
+    }
+
+    /// Sends a request to a Quorate server over a connection that is closed afterwards, and drops the response.
+    pub(crate) async fn call_unpooled(
+        &self,
+        server: &ConsulServer<'_>,
+        address: SocketAddr,
+        request: Request,
+        limit: Duration,
+    ) -> Result<(), agent_rpc::Error> {
         let connections = self.servers.connections();
         let call = async move {
-            if !server.tags.is_quorate {
-                return connections.ping_consul_unpooled(address).await;
-            }
             let never_sent = |why| agent_rpc::Error::NeverSent { address, reason: Unsent::Dial(why) };
             let connection = connections.open_unpooled(address).await.map_err(never_sent)?;
             let cluster = connections.cluster_id().filter(|_| server.tags.state_format >= CLUSTER_ID_FORMAT);
-            let payload = Envelope { from_server: true, cluster, request: Request::RaftPeers { stale: true } }.encode();
+            let payload = Envelope { from_server: true, cluster, from_console: false, request }.encode();
             connection.call(Service::Backend, payload, clock::now() + limit).await.map(drop)
         };
-        async move { timeout(limit, call).await.unwrap_or(Err(agent_rpc::Error::TimedOut(address))) }.boxed()
+        within(limit, address, call).await
     }
 
     /// Whether the servers answer within `limit` that the agent's own token does not exist.
@@ -64,4 +75,12 @@ impl Backend {
             self.servers.send(server.address, Origin::Client, request, &mut reading, credentials, &self.options);
         sending.await.map_err(|failure| failure.error().clone())
     }
+}
+
+async fn within(
+    limit: Duration,
+    address: SocketAddr,
+    call: impl Future<Output = Result<(), agent_rpc::Error>>,
+) -> Result<(), agent_rpc::Error> {
+    timeout(limit, call).await.unwrap_or(Err(agent_rpc::Error::TimedOut(address)))
 }

@@ -4,8 +4,10 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use agent_runtime::conditions::{self, EXPLAINED, REFUSAL_TIME};
 use agent_runtime::log_throttle::LogThrottle;
 use parking_lot::Mutex;
+use shared_api::conditions::Kind;
 use shared_time::Moment;
 
 use crate::{RateLimit, Throttled, TokenBucket};
@@ -64,11 +66,15 @@ impl Limiter {
         let mode = if is_enforced { "enforcing" } else { "permissive" };
         metrics::counter!("consul.rpc.rate_limit.exceeded", "limit_type" => kind, "mode" => mode).increment(1);
         if self.0.log_throttle.admits() {
-            tracing::warn!(target: "agent.server.rpc", limit_type = kind, mode, "RPC exceeded allowed rate limit");
+            tracing::warn!(name: EXPLAINED, target: "agent.server.rpc", limit_type = kind, mode, "RPC exceeded allowed rate limit");
         }
         if !is_enforced {
             return Ok(());
         }
+        let requests = if is_write { "writes" } else { "reads" };
+        conditions::hold(Kind::RateLimit, "limits.request_limits", REFUSAL_TIME, || {
+            format!("this server refuses {requests} beyond its limit")
+        });
         Err(if is_write && is_leader() { Throttled::Later } else { Throttled::Elsewhere })
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use agent_raft::WriteError;
+use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::{bulk, clock};
 use agent_store::command::{AclCommand, Command, EncodedCommand, HISTORY_FORMAT, KvCommand, Outcome, SessionCommand};
 use futures_util::FutureExt;
@@ -127,7 +128,7 @@ impl LocalServer {
                     Outcome::LockDelayed { until } => {
                         let expire_time = WallTime::from_micros(until);
                         tracing::warn!(
-                            target: "agent.server.kvs", { key = %key, expire_time = %expire_time },
+                            name: EXPLAINED, target: "agent.server.kvs", { key = %key, expire_time = %expire_time },
                             "Rejecting lock of key due to lock-delay"
                         );
                         Outcome::Cas(false)

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::acl::identity::Identity;
+use crate::conditions::{ListConditions, Report};
 use crate::operations::Operation;
 use crate::operations::acl::{LogIn, ReplicationStatus};
 use crate::operations::ca::{ConfigureCa, CreateCa, SignIntermediate, SignLeaf};
@@ -40,13 +41,13 @@ impl Backend {
 
     async fn respond(mut self, call: Call) -> Result<Bytes, Refusal> {
         let Call { payload: message, peer, may_be_server, .. } = call;
-        let Envelope { from_server, cluster, request } = payload::decode_untrusted(&message)?;
+        let Envelope { from_server, cluster, from_console, request } = payload::decode_untrusted(&message)?;
         self.servers.connections().check_cluster(cluster)?;
         let (request, token, execution) = request.split_token();
         let origin = if from_server { Origin::Server } else { Origin::Client };
         self.identity = Identity::sent(token.as_str(), execution);
-        // A server has counted the request that it forwards.
-        let is_counted = from_server && may_be_server;
+        // A server has counted the request that it forwards, and nobody counts those of the console.
+        let is_counted = from_server && may_be_server || from_console;
         let read = if is_counted { None } else { SentRead::of(&request) };
         if !is_counted && read.is_none() {
             self.count_sent_change(peer.ip(), &message);
@@ -79,6 +80,12 @@ impl Backend {
         match request {
             Request::Call { method, min_index, .. } if method == ListChanges::METHOD => {
                 self.operation(origin, ListChanges { after: min_index }, ListChanges::response)
+            }
+            Request::Call { method, .. } if method == ListConditions::METHOD => {
+                self.operation(origin, ListConditions, ListConditions::response)
+            }
+            Request::Call { method, arguments, consistency, .. } if method == Report::METHOD => {
+                (RequestKind::Read(consistency), std::future::ready(self.serve_report(&arguments)).boxed())
             }
             Request::Call { method, arguments, consistency, min_index, wait_ms } => {
                 let Some(row) = calls::find(&method) else {

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use agent_runtime::clock;
+use agent_runtime::conditions::EXPLAINED;
 use agent_runtime::tasks::Tasks;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Instant as _, ServerState};
@@ -458,7 +459,7 @@ impl ObserverTask {
             // This server goes on replicating and holds no election, so no refused vote will name the next step.
             let next_step = "bring the missing voters back; if too few of them have their data, recover with \
                              raft/peers.json, which raft/peers.info explains";
-            tracing::warn!(target: "agent.server.raft", next_step, "failed to contact quorum of nodes, stepping down");
+            tracing::warn!(name: EXPLAINED, target: "agent.server.raft", next_step, "failed to contact quorum of nodes, stepping down");
         }
         contact.set_stepped_down(lacks_quorum.then_some(state.term));
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_runtime::clock;
+use agent_runtime::conditions::EXPLAINED;
 use openraft::raft::VoteRequest;
 use parking_lot::{Mutex, MutexGuard};
 use shared_events::{ElectionEvent, ElectionRecord, ElectionResult, VoteAnswer};
@@ -184,12 +185,12 @@ impl ElectionTracker {
         if let Some(mut previous) = previous.filter(|previous| !previous.is_pre_vote && !previous.is_over) {
             previous.is_over = true;
             self.notify(ElectionEvent::Ended(inner.record(&previous, ElectionResult::TimedOut)));
-            tracing::warn!(target: "agent.server.raft", "Election timeout reached, restarting election");
+            tracing::warn!(name: EXPLAINED, target: "agent.server.raft", "Election timeout reached, restarting election");
         } else if !follows_pre_vote {
             let last_leader = inner.last_leader.map(|(_, id)| id).filter(|id| !self.peers.is_unknown(*id));
             let address = last_leader.and_then(|id| self.peers.configured_address_of(id)).unwrap_or_default();
             tracing::warn!(
-                target: "agent.server.raft",
+                name: EXPLAINED, target: "agent.server.raft",
                 { "last-leader" = %address, %cause },
                 "heartbeat timeout reached, starting election"
             );
@@ -246,7 +247,7 @@ impl ElectionTracker {
         logged_at.retain(|known, _| self.peers.suffrage_of(*known).is_some());
         logged_at.insert(voter, now);
         let name = self.peers.name_of(voter);
-        tracing::error!(target: "agent.server.raft", { id = %voter, server = %name, %error }, "failed to make requestVote RPC");
+        tracing::error!(name: EXPLAINED, target: "agent.server.raft", { id = %voter, server = %name, %error }, "failed to make requestVote RPC");
     }
 
     /// Whether this server's data directory is a copy of another server's. A copy neither votes nor becomes a
@@ -355,7 +356,7 @@ impl ElectionTracker {
             // Only the candidate can count its votes.
             self.notify(ElectionEvent::VoteGranted { term, candidate, voter, tally: 0, need: 0, pre_vote });
         } else {
-            tracing::warn!(target: "agent.server.raft", candidate = %id, term, reason, pre_vote, "rejecting vote request");
+            tracing::warn!(name: EXPLAINED, target: "agent.server.raft", candidate = %id, term, reason, pre_vote, "rejecting vote request");
             self.notify(ElectionEvent::VoteRefused { term, candidate, voter, reason: reason.to_owned(), pre_vote });
         }
     }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_runtime::clock;
+use agent_runtime::conditions::{self, EXPLAINED};
 use parking_lot::Mutex;
+use shared_api::conditions::Kind;
 use shared_events::consul_server::STRANGER_MESSAGE;
 use shared_time::Moment;
 
@@ -22,12 +24,13 @@ impl StrangerLog {
     /// `server` is a name or an IP address.
     pub(crate) fn report(&self, server: &str, reason: &dyn Display) {
         metrics::counter!("quorate.raft.strangers_refused").increment(1);
+        conditions::hold(Kind::Stranger, server, INTERVAL, || reason.to_string());
         let now = clock::now();
         let mut logged = self.0.lock();
         logged.retain(|_, at| now.since(*at) < INTERVAL);
         if logged.len() < SERVERS_MAX && !logged.contains_key(server) {
             logged.insert(server.to_owned(), now);
-            tracing::warn!(target: "agent.server.raft", server, %reason, "{STRANGER_MESSAGE}");
+            tracing::warn!(name: EXPLAINED, target: "agent.server.raft", server, %reason, "{STRANGER_MESSAGE}");
         }
     }
 }

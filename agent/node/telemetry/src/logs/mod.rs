@@ -3,6 +3,8 @@
 //!
 //! Code logs with `tracing`; the target is the name of the logger, such as `agent.server.raft`. Other targets belong
 //! to libraries and are dropped. Lines are buffered until the banner was printed ([`Logs::flush_buffered`]).
+//!
+//! A warning or an error that repeats is a condition, at any level of the log, unless it has `name: EXPLAINED`.
 
 mod file;
 mod outputs;
@@ -16,9 +18,11 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use agent_runtime::clock;
+use agent_runtime::conditions::{self, EXPLAINED};
 use jiff::tz::TimeZone;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
+use shared_api::conditions::Kind;
 use shared_events::Level;
 use shared_go::json;
 use shared_time::WallTime;
@@ -59,6 +63,12 @@ impl LogLine {
     pub fn new(at: WallTime, level: Level, logger: &str, message: String) -> Self {
         let plain_len = message.len();
         Self { at, level, logger: logger.to_owned(), message, plain_len, fields: BTreeMap::new() }
+    }
+
+    /// The message without its fields, also those that memberlist writes into it: `from=…` and `(from: …)`.
+    fn subject(&self) -> &str {
+        let plain = &self.message[..self.plain_len];
+        [" from=", " (from: "].iter().find_map(|field| plain.split_once(field)).map_or(plain, |(start, _)| start)
     }
 
     /// The line as Consul writes it with `log_json`, without the line end.
@@ -407,7 +417,12 @@ impl<S: Subscriber> Layer<S> for LogLayer {
             fields: text.values,
         };
         if rank(line.level) >= rank(Level::Warn) {
-            self.logs.keep_recent(RecentLine::new(clock::now(), event.metadata().name(), &line));
+            let is_explained = event.metadata().name() == EXPLAINED;
+            let recent = RecentLine::new(clock::now(), event.metadata().callsite(), &line, is_explained);
+            if !is_explained {
+                conditions::recur(Kind::RepeatedError, line.subject(), || recent.text.clone());
+            }
+            self.logs.keep_recent(recent);
         }
         self.logs.accept(line);
     }
@@ -532,6 +547,20 @@ mod tests {
             tracing::info!(target: "agent", "logged");
         });
         assert_eq!(seen, ["[INFO]  agent: logged"]);
+    }
+
+    #[test]
+    fn a_repeated_warning_is_a_condition_unless_it_is_explained() {
+        let logs = Logs::detached(Level::Error);
+        let _captured = logs.capture();
+        for port in 0..100 {
+            tracing::warn!(target: "agent", attempt = 1, "repeats from=a:{port}");
+            tracing::warn!(name: EXPLAINED, target: "agent", "repeats harmlessly");
+        }
+        let found: Vec<_> = conditions::current().into_iter().filter(|it| it.subject.starts_with("repeats")).collect();
+        assert!(found.iter().map(|it| it.subject.as_str()).eq(["repeats"]), "{found:?}");
+        assert!(found[0].evidence.starts_with("agent: repeats from=a:"), "{found:?}");
+        assert!(logs.recent().iter().all(|line| line.is_explained == line.text.ends_with("harmlessly")));
     }
 
     #[test]

@@ -5,6 +5,9 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 use std::{io, thread};
 
+use agent_runtime::conditions::{self, EXPLAINED};
+use shared_api::conditions::Kind;
+
 use super::LogLine;
 use super::file::LogFile;
 use super::syslog::Syslog;
@@ -94,13 +97,17 @@ impl Health {
             Ok(()) if self.lost == 0 => {}
             Ok(()) => {
                 let lost = std::mem::take(&mut self.lost);
-                tracing::warn!(target: "agent", output, lost, "the log is written again, lines are missing");
+                conditions::clear(Kind::WriteFailed, output);
+                tracing::warn!(name: EXPLAINED, target: "agent", output, lost, "the log is written again, lines are missing");
             }
             Err(error) => {
                 count_lost();
                 self.lost += 1;
+                conditions::set(Kind::WriteFailed, output, || {
+                    format!("the log cannot be written, lines are lost: {error}")
+                });
                 if self.lost == 1 {
-                    tracing::error!(target: "agent", output, %error, "cannot write the log, lines are lost until it works");
+                    tracing::error!(name: EXPLAINED, target: "agent", output, %error, "cannot write the log, lines are lost until it works");
                 }
             }
         }

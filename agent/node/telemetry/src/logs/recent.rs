@@ -1,7 +1,7 @@
 //! PURE: keeps the newest warnings and errors for the self-test. A flood of similar lines replaces only its own.
 
 use std::collections::VecDeque;
-use std::hash::{DefaultHasher, Hasher};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use shared_events::Level;
@@ -23,19 +23,27 @@ pub struct RecentLine {
     pub level: Level,
     /// `logger: message`. A long one is cut, and ends in `…`.
     pub text: String,
+    /// It makes no condition of its own.
+    pub is_explained: bool,
     statement: u64,
     shape: u64,
 }
 
 impl RecentLine {
     /// `statement` names the place in the code.
-    pub(super) fn new(at: Moment, statement: &str, line: &LogLine) -> Self {
+    pub(super) fn new(at: Moment, statement: impl Hash, line: &LogLine, is_explained: bool) -> Self {
         let kept = &line.message[..line.message.floor_char_boundary(TEXT_BYTES_MAX)];
         let ellipsis = if kept.len() < line.message.len() { "…" } else { "" };
         let text = format!("{}: {kept}{ellipsis}", line.logger);
         let shape = hash(text.split(|c: char| c.is_ascii_digit()));
-        Self { at, level: line.level, text, statement: hash([statement]), shape }
+        Self { at, level: line.level, text, is_explained, statement: hash_of(statement), shape }
     }
+}
+
+fn hash_of(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 fn hash<'a>(parts: impl IntoIterator<Item = &'a str>) -> u64 {
@@ -86,7 +94,7 @@ mod tests {
     const START: Moment = Moment::from_micros(0);
 
     fn line(statement: &str, message: String) -> RecentLine {
-        RecentLine::new(START, statement, &LogLine::new(WallTime::from_micros(0), Level::Warn, "agent", message))
+        RecentLine::new(START, statement, &LogLine::new(WallTime::from_micros(0), Level::Warn, "agent", message), false)
     }
 
     #[track_caller]

@@ -3,9 +3,11 @@
 mod http;
 mod program;
 
+use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::output_tail::Tail;
 use agent_runtime::subprocess::shell_words;
 use bytes::Bytes;
+use shared_api::conditions::Kind;
 use tokio_util::sync::CancellationToken;
 
 use self::http::{Clients, HttpError};
@@ -31,47 +33,65 @@ impl Caller {
     pub(super) async fn call(&self, watch: &Definition, index: u64, value: Bytes, end: &CancellationToken) {
         metrics::counter!("quorate.watch.calls").increment(1);
         let mut tail = Tail::new(OUTPUT_MAX);
-        let is_good = match &watch.handler {
+        let failure = match &watch.handler {
             Handler::Program(words) => {
                 let result = self.programs.run(words, watch.timeout, index, value, &mut tail, end).await;
                 log_program(&format!("[{}]", words.join(", ")), &result, tail);
-                result.is_ok()
+                result.err().map(|error| error.to_string())
             }
             Handler::Shell(line) => {
                 let result = self.programs.run(&shell_words(line), watch.timeout, index, value, &mut tail, end).await;
                 log_program(line, &result, tail);
-                result.is_ok()
+                result.err().map(|error| error.to_string())
             }
             Handler::Http(handler) => tokio::select! {
                 result = self.clients.send(handler, watch.timeout, index, value, &mut tail) => {
                     log_response(&handler.url, &result, tail)
                 }
-                () = end.cancelled() => true,
+                () = end.cancelled() => None,
             },
         };
-        if !is_good {
-            metrics::counter!("quorate.watch.failed_calls").increment(1);
+        let Some(failure) = failure else { return conditions::clear(Kind::WatchFailed, subject(watch)) };
+        metrics::counter!("quorate.watch.failed_calls").increment(1);
+        let evidence = || format!("the handler of a {} watch has failed: {failure}", watch.plan.name);
+        conditions::set(Kind::WatchFailed, subject(watch), evidence);
+    }
+}
+
+/// Names the handler by its program or its host, since arguments and the rest of a URL may have secrets.
+pub(super) fn subject(watch: &Definition) -> &str {
+    match &watch.handler {
+        Handler::Program(words) => words.first().map_or("", String::as_str),
+        Handler::Shell(line) => line.split_whitespace().find(|word| !word.contains('=')).unwrap_or_default(),
+        Handler::Http(handler) => {
+            let rest = handler.url.split_once("://").map_or(handler.url.as_str(), |(_, rest)| rest);
+            rest.split(['/', '?']).next().and_then(|authority| authority.rsplit('@').next()).unwrap_or_default()
         }
     }
 }
 
 fn log_program(watch_handler: &str, result: &Result<(), ProgramError>, tail: Tail) {
     if let Err(error) = result {
-        tracing::error!(target: "agent", watch_handler, %error, "Failed to run watch handler");
+        tracing::error!(name: EXPLAINED, target: "agent", watch_handler, %error, "Failed to run watch handler");
     }
     tracing::debug!(target: "agent", watch_handler, output = tail.into_output(), "watch handler output");
 }
 
-/// Returns whether the server accepted the value.
-fn log_response(watch: &str, result: &Result<reqwest::StatusCode, HttpError>, tail: Tail) -> bool {
+/// Returns the failure, unless the server has accepted the value.
+fn log_response(watch: &str, result: &Result<reqwest::StatusCode, HttpError>, tail: Tail) -> Option<String> {
     let output = tail.into_output();
     match result {
         Ok(status) if status.is_success() => {
             tracing::trace!(target: "agent", watch, output, "http watch handler output");
-            return true;
+            None
         }
-        Ok(status) => tracing::error!(target: "agent", watch, %status, output, "http watch handler failed with output"),
-        Err(error) => tracing::error!(target: "agent", watch, %error, "Failed to invoke http watch handler"),
+        Ok(status) => {
+            tracing::error!(name: EXPLAINED, target: "agent", watch, %status, output, "http watch handler failed with output");
+            Some(format!("status {status}"))
+        }
+        Err(error) => {
+            tracing::error!(name: EXPLAINED, target: "agent", watch, %error, "Failed to invoke http watch handler");
+            Some(error.to_string())
+        }
     }
-    false
 }

@@ -76,7 +76,7 @@ pub(super) fn decode_headers(headers: &[(String, String)], is_relayed: fn(&str) 
 }
 
 pub(super) fn is_request_header(name: &str) -> bool {
-    matches!(name, "accept" | "cache-control" | "last-event-id")
+    matches!(name, "accept" | "cache-control" | "last-event-id" | "user-agent")
 }
 
 pub(super) fn is_response_header(name: &str) -> bool {

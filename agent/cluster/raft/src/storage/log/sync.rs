@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_runtime::clock;
+use agent_runtime::conditions::EXPLAINED;
+use agent_runtime::exhaustion;
 use parking_lot::MutexGuard;
 use rustix::io::Errno;
 use shared_time::Moment;
@@ -78,7 +80,7 @@ impl<'a> Busy<'a> {
         if took >= SLOW_AFTER {
             metrics::counter!("quorate.raft.slow_syncs").increment(1);
             tracing::warn!(
-                target: "agent.server.raft",
+                name: EXPLAINED, target: "agent.server.raft",
                 { path = %self.0.disk.place(), took = %shared_go::duration::format(took) },
                 "slow write of the Raft log: check the disk"
             );
@@ -392,7 +394,7 @@ impl<'a> Writer<'a> {
         let place = self.shared.disk.place();
         let (cause, remedy) = match Errno::from_io_error(error) {
             Some(Errno::MFILE | Errno::NFILE) => ("no file descriptor", "raise the limit of open files"),
-            _ if is_no_space(error) => ("no space", "make room on that disk"),
+            _ if exhaustion::note_failed_write(error) => ("no space", "make room on that disk"),
             _ => ("no new file", "check that disk"),
         };
         let reason = format!("{cause} for the Raft log in {place}: {error}");

@@ -79,5 +79,10 @@ fn join_or_start(context: &Arc<Context>) -> watch::Receiver<Option<SelfTest>> {
 
 fn log_line(line: RecentLine) -> LogLine {
     let age_milliseconds = millis(clock::now().since(line.at));
-    LogLine { age_milliseconds, is_error: line.level == Level::Error, message: line.text }
+    LogLine {
+        age_milliseconds,
+        is_error: line.level == Level::Error,
+        message: line.text,
+        is_explained: line.is_explained,
+    }
 }

@@ -1,0 +1,80 @@
+//! Sets the conditions about the requests of programs: those that are refused, fail, or get nothing.
+
+use std::time::Duration;
+
+use agent_runtime::conditions::{self, cut};
+use axum::http::{Method, StatusCode};
+use shared_api::conditions::Kind;
+use shared_text::stray_tokens;
+
+use super::request_log::{RequestLog, redacted_error};
+use crate::endpoints::table::Endpoint;
+use crate::handler::error::Error;
+
+/// Leaves room in the evidence for the error.
+const URL_BYTES_MAX: usize = 120;
+/// A job that asks for the mesh stays pending, and is tried again seldom.
+const MESH_TIME: Duration = Duration::from_secs(300);
+const SERVICE_LOOKUPS: [&str; 2] = ["/v1/catalog/service/", "/v1/health/service/"];
+
+pub(super) fn note_error(endpoint: &Endpoint, request: &RequestLog<'_>, error: &Error) {
+    if request.is_from_console || is_harmless(request, error) {
+        return;
+    }
+    if matches!(error, Error::Backend(error) if error.report_rate_limit(|| describe(request))) {
+        return;
+    }
+    let evidence = || format!("{}: {}", describe(request), stray_tokens::hide(&redacted_error(error, request.path)));
+    if let Some(feature) = error.mesh_feature() {
+        conditions::hold(Kind::MeshRequested, &feature, MESH_TIME, evidence);
+    } else if error.status() == StatusCode::FORBIDDEN {
+        conditions::recur(Kind::CallerRefused, &request.peer.ip().to_string(), evidence);
+    } else {
+        conditions::recur(
+            Kind::RequestsFailing,
+            &format!("{:.16} {}", request.method.as_str(), endpoint.path),
+            evidence,
+        );
+    }
+}
+
+/// Whether the programs of a healthy cluster get this error too, or another part reports its cause.
+fn is_harmless(request: &RequestLog<'_>, error: &Error) -> bool {
+    match error {
+        Error::Backend(error) if error.is_outage() => true,
+        // Nomad waits for a new token to reach a server, and may report a check of a task that it has just stopped.
+        Error::Backend(error) if matches!(error.origin(), agent_backend::Error::AclNotFound(_)) => {
+            request.path == "/v1/acl/token/self" && request.uri.query().is_some_and(|query| query.starts_with("stale"))
+        }
+        Error::UnknownTtlCheck { id } => id.starts_with("_nomad-check-"),
+        // The caller has hung up.
+        Error::ReceiveBody(_) => true,
+        // Programs find out by a read whether an object exists, and whether ACLs are on.
+        _ => {
+            request.method == Method::GET && matches!(error.status(), StatusCode::NOT_FOUND | StatusCode::UNAUTHORIZED)
+        }
+    }
+}
+
+/// Takes a lookup whose every row ACLs have removed. Its caller sees no error.
+pub(super) fn note_hidden(request: &RequestLog<'_>) {
+    let evidence =
+        || format!("{}: it gets an empty answer, since its token may read none of the rows", describe(request));
+    conditions::recur(Kind::CallerRefused, &request.peer.ip().to_string(), evidence);
+}
+
+pub(super) fn note_empty(request: &RequestLog<'_>) {
+    if let Some(service) = SERVICE_LOOKUPS.iter().find_map(|path| request.path.strip_prefix(path)) {
+        conditions::recur(Kind::EmptyLookup, service, || format!("{}: no instance", describe(request)));
+    }
+}
+
+fn describe(request: &RequestLog<'_>) -> String {
+    let url = request.url();
+    format!(
+        "{:.16} {} from {}",
+        request.method.as_str(),
+        cut(&stray_tokens::hide(&url), URL_BYTES_MAX),
+        request.peer.ip()
+    )
+}

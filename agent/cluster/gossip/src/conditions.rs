@@ -1,0 +1,74 @@
+//! Sets the conditions that a pool's notices show, and clears them when the member in question joins.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use agent_runtime::conditions;
+use agent_swim::admission::Rejection;
+use agent_swim::{LogEvent, Notice};
+use shared_api::conditions::Kind;
+use shared_events::MemberEvent;
+
+use super::keyring::DecryptError;
+
+/// A refused agent tries again every 30 s, and the pool reports it once a minute.
+const RETRY_TIME: Duration = Duration::from_secs(100);
+
+pub(super) fn note(notice: &Notice) {
+    match notice {
+        Notice::Log(event) => note_event(event),
+        Notice::Member(event @ (MemberEvent::Joined(_) | MemberEvent::Rejoined(_))) => {
+            let member = event.state();
+            conditions::clear(Kind::GossipKey, &member.address);
+            for kind in [Kind::WrongDatacenter, Kind::NodeIdConflict, Kind::NodeNameConflict] {
+                conditions::clear(kind, &member.name);
+            }
+        }
+        Notice::Member(event @ MemberEvent::Left(_)) => {
+            for kind in [Kind::UdpBlocked, Kind::WrongAddress] {
+                conditions::clear(kind, &event.state().name);
+            }
+        }
+        _ => {}
+    }
+}
+
+fn note_event(event: &LogEvent) {
+    match event {
+        // A single lost packet causes these three too.
+        LogEvent::OnlyTcpReachable { name } => {
+            conditions::recur(Kind::UdpBlocked, name, || "it answers probes over TCP, and not over UDP".to_owned());
+        }
+        LogEvent::MisdirectedPing { meant_for, from } => conditions::recur(Kind::WrongAddress, meant_for, || {
+            format!("the probes that {} sends to it arrive at this agent", from.ip())
+        }),
+        LogEvent::PingFromOtherAddress { name, advertised, from } => {
+            conditions::recur(Kind::WrongAddress, name, || {
+                format!("it advertises {advertised}, where nobody reaches it, and sends from {}", from.ip())
+            })
+        }
+        LogEvent::NameConflict { name, ours, theirs, .. } => {
+            conditions::hold(Kind::NodeNameConflict, name, RETRY_TIME, || {
+                format!("both {ours} and {theirs} claim this name")
+            });
+        }
+        LogEvent::Rejected { name, reason } => {
+            if let Some(kind) = kind_of(reason) {
+                conditions::hold(kind, name, RETRY_TIME, || reason.to_string());
+            }
+        }
+        _ => {}
+    }
+}
+
+pub(super) fn kind_of(rejection: &Rejection) -> Option<Kind> {
+    match rejection {
+        Rejection::OwnNodeId { .. } => Some(Kind::NodeIdConflict),
+        Rejection::WrongDatacenter { .. } => Some(Kind::WrongDatacenter),
+        _ => None,
+    }
+}
+
+pub(super) fn note_undecrypted(from: IpAddr, error: DecryptError) {
+    conditions::hold(Kind::GossipKey, &from.to_string(), RETRY_TIME, || format!("its gossip is refused: {error}"));
+}

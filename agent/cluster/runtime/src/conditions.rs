@@ -1,0 +1,219 @@
+//! What is wrong with this agent. The part that meets a trouble sets its condition here, and clears it when it ends.
+//!
+//! There is one table in the process, as there is one log and one registry of metrics. A condition is identified by its
+//! kind and its subject. Its evidence is formatted at most once a second, so a call is cheap even for each request.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use shared_api::conditions::{Condition, Kind};
+use shared_time::{Moment, Recurrence, WallTime};
+
+use crate::clock;
+
+/// The `name:` of a warning or an error in the log that makes no [`Kind::RepeatedError`]: another condition covers it,
+/// or healthy agents log it too.
+pub const EXPLAINED: &str = "explained";
+
+/// The time for which a refusal is [held](hold): nobody sees that the refused party has stopped trying.
+pub const REFUSAL_TIME: Duration = Duration::from_secs(30);
+
+/// The most subjects of one kind.
+const SUBJECTS_MAX: usize = 32;
+pub const SUBJECT_BYTES_MAX: usize = 200;
+pub const EVIDENCE_BYTES_MAX: usize = 400;
+const EVIDENCE_REFRESH: Duration = Duration::from_secs(1);
+
+static TABLE: Mutex<Table> = Mutex::new(Table(BTreeMap::new()));
+
+/// Sets a condition that lasts until [`clear`].
+pub fn set(kind: Kind, subject: &str, evidence: impl Fn() -> String) {
+    observe(kind, subject, Lifetime::UntilCleared, &evidence);
+}
+
+/// Sets a condition for which one occurrence is proof, and whose end nobody may see. It lasts for `time` after the last
+/// call, or until [`clear`].
+pub fn hold(kind: Kind, subject: &str, time: Duration, evidence: impl Fn() -> String) {
+    observe(kind, subject, Lifetime::For(time), &evidence);
+}
+
+/// Counts something that also happens by chance. It is a condition while it [repeats](Recurrence::repeats).
+pub fn recur(kind: Kind, subject: &str, evidence: impl Fn() -> String) {
+    observe(kind, subject, Lifetime::WhileRepeating, &evidence);
+}
+
+pub fn clear(kind: Kind, subject: &str) {
+    if let Some(subjects) = TABLE.lock().0.get_mut(&kind) {
+        subjects.remove(cut(subject, SUBJECT_BYTES_MAX));
+    }
+}
+
+/// Clears the conditions of a kind, but for the subjects that `lasts` accepts. `lasts` must not call this module.
+pub fn retain(kind: Kind, lasts: impl Fn(&str) -> bool) {
+    if let Some(subjects) = TABLE.lock().0.get_mut(&kind) {
+        subjects.retain(|subject, _| lasts(subject));
+    }
+}
+
+/// Sets the conditions of a kind that a measurement has `found`, by subject and evidence, and clears its others.
+pub fn replace(kind: Kind, found: &[(String, String)]) {
+    retain(kind, |known| found.iter().any(|(subject, _)| cut(subject, SUBJECT_BYTES_MAX) == known));
+    for (subject, evidence) in found.iter().take(SUBJECTS_MAX) {
+        set(kind, subject, || evidence.clone());
+    }
+}
+
+/// Lists the conditions in force, without the name of the node.
+pub fn current() -> Vec<Condition> {
+    TABLE.lock().list(clock::now(), clock::wall())
+}
+
+/// Formats the evidence without the lock, since a `Display` may log, and the log sets conditions.
+fn observe(kind: Kind, subject: &str, lifetime: Lifetime, evidence: &dyn Fn() -> String) {
+    let subject = cut(subject, SUBJECT_BYTES_MAX);
+    let needs_evidence = TABLE.lock().observe(clock::now(), kind, subject, lifetime);
+    if needs_evidence {
+        let evidence = evidence();
+        TABLE.lock().describe(kind, subject, &evidence);
+    }
+}
+
+/// Returns the beginning of a text, of at most `bytes` bytes.
+pub fn cut(text: &str, bytes: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes)]
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Lifetime {
+    UntilCleared,
+    For(Duration),
+    WhileRepeating,
+}
+
+struct Entry {
+    lifetime: Lifetime,
+    seen: Recurrence,
+    evidence: String,
+    described_at: Moment,
+}
+
+impl Entry {
+    fn is_in_force(&self, now: Moment) -> bool {
+        match self.lifetime {
+            Lifetime::UntilCleared => true,
+            Lifetime::For(time) => now.since(self.seen.last) <= time,
+            Lifetime::WhileRepeating => self.seen.repeats(now),
+        }
+    }
+
+    /// Whether a further occurrence begins a new condition.
+    fn is_over(&self, now: Moment) -> bool {
+        let may_repeat = self.lifetime == Lifetime::WhileRepeating && !self.seen.is_over(now);
+        !may_repeat && !self.is_in_force(now)
+    }
+}
+
+struct Table(BTreeMap<Kind, BTreeMap<String, Entry>>);
+
+impl Table {
+    /// Returns whether the evidence of the entry is due.
+    fn observe(&mut self, now: Moment, kind: Kind, subject: &str, lifetime: Lifetime) -> bool {
+        let subjects = self.0.entry(kind).or_default();
+        if let Some(entry) = subjects.get_mut(subject).filter(|entry| !entry.is_over(now)) {
+            entry.seen.add(now, 1);
+            entry.lifetime = lifetime;
+            let is_due = now.since(entry.described_at) >= EVIDENCE_REFRESH;
+            if is_due {
+                entry.described_at = now;
+            }
+            return is_due;
+        }
+        subjects.retain(|_, entry| !entry.is_over(now));
+        if subjects.len() >= SUBJECTS_MAX {
+            metrics::counter!("quorate.conditions.dropped").increment(1);
+            // Something that has not repeated yet makes room, so that a flood of subjects cannot block the table.
+            let dormant = subjects.iter().filter(|(_, entry)| !entry.is_in_force(now));
+            let Some((oldest, _)) = dormant.min_by_key(|(_, entry)| entry.seen.last) else { return false };
+            let oldest = oldest.clone();
+            subjects.remove(&oldest);
+        }
+        let entry = Entry { lifetime, seen: Recurrence::new(now, 1), evidence: String::new(), described_at: now };
+        subjects.insert(subject.to_owned(), entry);
+        true
+    }
+
+    fn describe(&mut self, kind: Kind, subject: &str, evidence: &str) {
+        if let Some(entry) = self.0.get_mut(&kind).and_then(|subjects| subjects.get_mut(subject)) {
+            cut(evidence, EVIDENCE_BYTES_MAX).clone_into(&mut entry.evidence);
+        }
+    }
+
+    fn list(&self, now: Moment, wall: WallTime) -> Vec<Condition> {
+        let mut conditions = Vec::new();
+        for (kind, subjects) in &self.0 {
+            for (subject, entry) in subjects.iter().filter(|(_, entry)| entry.is_in_force(now)) {
+                let age_us = now.micros().saturating_sub(entry.seen.first.micros());
+                conditions.push(Condition {
+                    node: String::new(),
+                    kind: *kind,
+                    severity: kind.severity(),
+                    subject: subject.clone(),
+                    evidence: entry.evidence.clone(),
+                    since: WallTime::from_micros(wall.micros().saturating_sub_unsigned(age_us)),
+                    count: entry.seen.count,
+                });
+            }
+        }
+        conditions
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(second: u64) -> Moment {
+        Moment::from_micros(second * 1_000_000)
+    }
+
+    /// `expected` has the second at which the condition began, and its count.
+    #[track_caller]
+    fn check(lifetime: Lifetime, seconds: &[u64], now: u64, expected: Option<(i64, u64)>) {
+        let mut table = Table(BTreeMap::new());
+        for second in seconds {
+            table.observe(at(*second), Kind::Tls, "a", lifetime);
+        }
+        let listed = table.list(at(now), WallTime::from_micros(now as i64 * 1_000_000));
+        assert_eq!(listed.first().map(|it| (it.since.micros() / 1_000_000, it.count)), expected);
+    }
+
+    #[test]
+    fn a_condition_lasts_as_its_source_has_said() {
+        let ten_seconds = Lifetime::For(Duration::from_secs(10));
+        check(Lifetime::UntilCleared, &[1, 2], 9_999, Some((1, 2)));
+        check(ten_seconds, &[1, 9], 19, Some((1, 2)));
+        check(ten_seconds, &[1, 9], 20, None);
+        check(ten_seconds, &[1, 30], 30, Some((30, 1)));
+        check(Lifetime::WhileRepeating, &[1], 1, None);
+        check(Lifetime::WhileRepeating, &[1, 31, 61], 70, Some((1, 3)));
+        check(Lifetime::WhileRepeating, &[1, 31, 61], 200, None);
+    }
+
+    #[test]
+    fn a_flood_of_subjects_neither_displaces_nor_blocks_a_condition() {
+        let mut table = Table(BTreeMap::new());
+        let mut observe =
+            |second, subject: &str| table.observe(at(second), Kind::Tls, subject, Lifetime::WhileRepeating);
+        observe(0, "early");
+        observe(3, "early");
+        for number in 0..1_000 {
+            observe(4, &number.to_string());
+        }
+        observe(5, "late");
+        observe(8, "late");
+        let listed = table.list(at(8), WallTime::default());
+        assert!(listed.iter().map(|it| it.subject.as_str()).eq(["early", "late"]));
+        assert_eq!(table.0[&Kind::Tls].len(), SUBJECTS_MAX);
+    }
+}

@@ -1,0 +1,77 @@
+//! The condition of a `retry_join` that has not succeeded yet.
+
+use std::time::Duration;
+
+use agent_gossip::{Gossip, JoinOutcome};
+use agent_runtime::{clock, conditions};
+use shared_api::conditions::Kind;
+use shared_events::Pool;
+use shared_time::Moment;
+use tokio::time::{sleep, timeout};
+
+/// The agents of a cluster start one after the other.
+const START_GRACE: Duration = Duration::from_secs(10);
+const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Clears its condition when dropped.
+pub(super) struct JoinReport {
+    pool: Pool,
+    started_at: Moment,
+    kind: Option<Kind>,
+}
+
+impl JoinReport {
+    pub(super) fn new(pool: Pool) -> Self {
+        Self { pool, started_at: clock::now(), kind: None }
+    }
+
+    /// Waits for `pause` after an attempt. Meanwhile the grace may end, or another member may join this agent.
+    pub(super) async fn pause(&mut self, pause: Duration, attempt: &JoinOutcome, gossip: &Gossip) {
+        let reviewing = async {
+            loop {
+                self.publish(self.trouble(attempt, gossip.has_live_peers()));
+                sleep(REVIEW_INTERVAL).await;
+            }
+        };
+        let _ = timeout(pause, reviewing).await;
+    }
+
+    fn trouble(&self, attempt: &JoinOutcome, has_peers: bool) -> Option<(Kind, String)> {
+        // The peers in the WAN pool may all be of this datacenter.
+        if has_peers && self.pool == Pool::Lan {
+            return None;
+        }
+        if attempt.refusal.is_some() {
+            return attempt.refusal.clone();
+        }
+        let evidence = match attempt.errors.first() {
+            _ if clock::now().since(self.started_at) < START_GRACE => return None,
+            Some(error) => error.clone(),
+            // The list has only this agent.
+            None if attempt.contacted > 0 => return None,
+            None => "No servers to join: retry_join has found no address".to_owned(),
+        };
+        Some((Kind::JoinFailed, evidence))
+    }
+
+    fn publish(&mut self, trouble: Option<(Kind, String)>) {
+        let kind = trouble.as_ref().map(|(kind, _)| *kind);
+        if let Some(old) = self.kind.filter(|old| Some(*old) != kind) {
+            conditions::clear(old, self.subject(old));
+        }
+        self.kind = kind;
+        if let Some((kind, evidence)) = trouble {
+            conditions::set(kind, self.subject(kind), || evidence.clone());
+        }
+    }
+
+    fn subject(&self, kind: Kind) -> &'static str {
+        if kind == Kind::JoinFailed { super::cluster(self.pool) } else { "" }
+    }
+}
+
+impl Drop for JoinReport {
+    fn drop(&mut self) {
+        self.publish(None);
+    }
+}
