@@ -109,6 +109,14 @@ fault("bootstrap-flag", "n1, n2", is_open=True, only_theirs="the pools do not me
 fault("server-of-another-cluster", "n2: ", is_open=True, only_ours="has no cluster ID")(two_bootstraps)
 
 
+@fault("server-of-another-cluster", "of another cluster", is_open=True, only_ours="has no cluster ID")
+def three_bootstraps(cluster: Cluster) -> str:
+    for host in SERVERS:
+        cluster.configure(host, {"bootstrap": True, "bootstrap_expect": 0})
+        cluster.start(host)
+    return "n1"
+
+
 @fault("bootstrap-flag", "n1", is_open=True)
 def bootstrap_left_on(cluster: Cluster) -> str:
     cluster.form({"bootstrap_expect": 0}, n1={"bootstrap": True})
@@ -260,7 +268,7 @@ def node_without_agent(cluster: Cluster) -> str:
     return "n1"
 
 
-@fault("disk-nearly-full", "n3")
+@fault("disk-nearly-full", "n3", only_theirs="they measure their data directory")
 def root_nearly_full(cluster: Cluster) -> str:
     root = cluster.directory / "root"
     root.mkdir()
@@ -271,6 +279,57 @@ def root_nearly_full(cluster: Cluster) -> str:
     cluster.start("n3", ["unshare", "--mount", "sh", "-c", script, "sh"])
     cluster.form()
     return "n3"
+
+
+NO_CONDITIONS = "they keep no conditions"
+# The doctor asks a server, and the HTTP API of the client listens on loopback.
+UNSEEN_CLIENT = "n1"
+
+
+@fault("disk-nearly-full", "n3: its disk is full", only_ours=NO_CONDITIONS)
+def data_directory_full(cluster: Cluster) -> str:
+    data = cluster.directory / "n3"
+    data.mkdir(exist_ok=True)
+    fill = cluster.directory / "fill"
+    script = f"""mount -t tmpfs -o size=400m none {data} || exit
+        (until [ -e {fill} ]; do sleep 1; done; fallocate -l $(df -B1 --output=avail {data} | tail -1) {data}/filler) &
+        exec "$@" """
+    cluster.configure("n3", {})
+    cluster.start("n3", ["unshare", "--mount", "sh", "-c", script, "sh"])
+    cluster.form()
+    fill.touch()
+    return "n1"
+
+
+@fault("path-failed", f"{CLIENT}: requests to the servers fail", only_ours=NO_CONDITIONS)
+def unseen_client_cut_off(cluster: Cluster) -> str:
+    cluster.form()
+    cluster.drop([CLIENT], SERVERS, "ipproto tcp dport 8300")
+    return UNSEEN_CLIENT
+
+
+@fault("service-not-synced", "service web", only_ours=NO_CONDITIONS)
+def service_token_unknown(cluster: Cluster) -> str:
+    cluster.form(n4={"services": [{"name": "web", "token": secret("never issued")}]})
+    return UNSEEN_CLIENT
+
+
+@fault("rate-limit", "limits.rpc_rate", only_ours=NO_CONDITIONS)
+def unseen_client_at_its_rate(cluster: Cluster) -> str:
+    cluster.form(n4={"limits": {"rpc_rate": 5, "rpc_max_burst": 50}})
+    cluster.write(pause=0.02)
+    return UNSEEN_CLIENT
+
+
+@fault("descriptors-near-limit", CLIENT, only_ours=NO_CONDITIONS)
+def unseen_client_out_of_files(cluster: Cluster) -> str:
+    cluster.configure(CLIENT, {"limits": {"http_max_conns_per_client": 900}})
+    cluster.start(CLIENT, ["prlimit", "--nofile=1000:1000"])
+    cluster.form()
+    connect = "socket.create_connection(('127.0.0.1', 8500), source_address=(f'127.0.0.{it % 9 + 1}', 0))"
+    hold = f"import socket, time; held = [{connect} for it in range(1000)]; time.sleep(99)"
+    cluster.spawn("holder", CLIENT, ["python3", "-c", hold])
+    return UNSEEN_CLIENT
 
 
 @fault("descriptors-near-limit", CLIENT)
@@ -336,6 +395,21 @@ def check_toggled(cluster: Cluster) -> str:
         cluster.ask(f"agent/check/{status}/service:web", CLIENT, "")
         time.sleep(3)
     return "client"
+
+
+@fault("check-flapping", "service:web", only_ours=NO_CONDITIONS)
+def unseen_check_toggled(cluster: Cluster) -> str:
+    ttl_check(cluster)
+    for status in ("pass", "fail") * 4 + ("pass",):
+        cluster.ask(f"agent/check/{status}/service:web", CLIENT, "")
+    return UNSEEN_CLIENT
+
+
+@fault("check-failing", "makes api, web critical there")
+def node_check_hides_services(cluster: Cluster) -> str:
+    disk = {"id": "disk", "name": "disk", "tcp": "127.0.0.1:1", "interval": "1s"}
+    cluster.form(n4={"services": [{"name": "api"}, {"name": "web"}], "checks": [disk]})
+    return UNSEEN_CLIENT
 
 
 @fault("check-failing", "web")

@@ -130,6 +130,7 @@ class Drill:
         witness, line = wait_for("a log names the stranger", lambda: self.refusal(name), LIMIT_S, 0.05)
         self.result.log = line.split(maxsplit=1)[1]
         findings = json.loads(cluster.use("doctor", "--json", at=witness).stdout or "[]")
+        findings += [effect for it in findings for effect in it.get("effects", [])]
         finding = next((it for it in findings if (it["id"], it["subject"]) == (RULE, name)), None)
         if finding:
             self.result.doctor = f"{finding['severity']} {name}: {finding['evidence']}; {finding['fix']}"

@@ -80,12 +80,19 @@ def set_token(kind: str, name: str) -> Callable[[Cluster], object]:
     return lambda cluster: cluster.ask(f"agent/token/{kind}", CLIENT, {"Token": secret(name)})
 
 
-@trouble("dns-denied", "answers NXDOMAIN", mend=set_token("default", "dns"))
+@trouble("dns-denied", "NXDOMAIN", mend=set_token("default", "dns"))
 def dns_without_token(cluster: Cluster) -> str:
     """#1038, #3015, #10723, #10896"""
     cluster.form(QUICK, n4=NO_DEFAULT_TOKEN)
     query(cluster, "consul.service.consul")
     return "client"
+
+
+@trouble("dns-denied", "ACLs keep its DNS", only_ours="they keep no conditions")
+def dns_without_token_seen_from_a_server(cluster: Cluster) -> str:
+    cluster.form(QUICK, n4=NO_DEFAULT_TOKEN)
+    query(cluster, "consul.service.consul")
+    return "n1"
 
 
 @trouble("dns-denied", "no query was seen")
@@ -236,7 +243,7 @@ def certificate_of_another_ca(cluster: Cluster) -> str:
     return keep_asking(cluster)
 
 
-@trouble("service-down", "web: 0 of 3")
+@trouble("service-down", "0 of 3 instances pass")
 def all_instances_critical(cluster: Cluster) -> str:
     """#1872, #11745"""
     check = {"tcp": "127.0.0.1:1", "interval": "1s"}
@@ -352,11 +359,14 @@ def client_disk_stalls(cluster: Cluster) -> str:
     return "client"
 
 
-@trouble("log-error", "/v1/kv/app/state", mend=stop_load)
 def writes_refused(cluster: Cluster) -> str:
     cluster.form(QUICK)
     repeat(cluster, "/v1/kv/app/state", "dns", 1)
     return "client"
+
+
+trouble("log-error", "/v1/kv/app/state", only_theirs="they report the caller", mend=stop_load)(writes_refused)
+trouble("caller-refused", "/v1/kv/", only_ours="they keep no conditions", mend=stop_load)(writes_refused)
 
 
 @trouble("agent-token-refused", "ACL not found")
@@ -404,7 +414,7 @@ def one_agent_has_other_dns_settings(cluster: Cluster) -> str:
     return "client"
 
 
-@trouble("configuration-not-applied", "n4: changed since", only_ours="Consul does not tell what it has read")
+@trouble("configuration-not-applied", "n4: its configuration has changed", only_ours="Consul does not tell what it has read")
 def reload_forgotten(cluster: Cluster) -> str:
     cluster.form(QUICK)
     cluster.configure(CLIENT, QUICK | {"services": [{"name": "web"}]})

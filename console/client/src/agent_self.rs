@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use console_ui::connection::{Identity, RetryJoin};
+use console_ui::connection::Identity;
 use serde_json::Value;
-use shared_go::duration;
 
 /// The agent's identity, or none if the response is not from a Consul agent.
 pub fn parse_identity(response: &Value) -> Option<Identity> {
@@ -20,17 +19,6 @@ pub fn parse_identity(response: &Value) -> Option<Identity> {
         address: response.get("Member").map(|member| text(member, "Addr")).unwrap_or_default(),
         has_quorate_gateway: false,
     })
-}
-
-/// The Raft election timeout in milliseconds.
-pub(crate) fn parse_election_timeout(response: &Value) -> Option<u64> {
-    let timeout = response.get("DebugConfig")?.get("ConsulRaftElectionTimeout")?.as_str()?;
-    u64::try_from(duration::parse(timeout).ok()?.as_millis()).ok()
-}
-
-pub(crate) fn parse_retry_join(response: &Value) -> RetryJoin {
-    let entries = |name: &str| serde_json::from_value(response["DebugConfig"][name].clone()).unwrap_or_default();
-    RetryJoin { lan: entries("RetryJoinLAN"), wan: entries("RetryJoinWAN") }
 }
 
 /// `Stats.raft`, which only servers report, with the address of the leader that this server follows.

@@ -9,7 +9,7 @@ use shared_api::acl::Replication;
 use shared_api::address::at_host;
 use shared_api::agent::AgentMember;
 use shared_client::{Client, Error, Settings};
-use shared_cluster::diagnosis::{Acls, Datacenter};
+use shared_cluster::datacenter::{Acls, Datacenter};
 use shared_cluster::mark::Mark;
 use shared_text::format;
 use tokio::time::Instant;

@@ -6,7 +6,7 @@ use console_ui::lookup::Lookup;
 use console_ui::msg::Msg;
 use console_ui::subjects::keys::state::NAMES_MAX;
 use shared_client::{Client, Error, Settings};
-use shared_cluster::diagnosis::Datacenter;
+use shared_cluster::datacenter::Datacenter;
 use shared_cluster::inquiry::Answer;
 use shared_cluster::mark::Mark;
 use shared_text::format;

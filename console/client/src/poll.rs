@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use console_ui::connection::ConnectionError;
+use console_ui::connection::{AgentKind, ConnectionError, RetryJoin};
 use console_ui::msg::{CatalogPurpose, PollError, ServerKind, Source};
 use console_ui::polled::{CheckRow, Polled};
 use futures_util::FutureExt;
@@ -17,10 +17,11 @@ use serde_json::Value;
 use shared_api::address;
 use shared_api::agent::AgentMember;
 use shared_api::registration::{UNREGISTERED, UNREGISTERED_META};
+use shared_cluster::debug_config::DebugConfig;
 use shared_events::consul_server::ServerTags;
 use tokio::sync::Notify;
 
-use crate::agent_self::{parse_election_timeout, parse_identity, parse_raft_stats, parse_retry_join};
+use crate::agent_self::{parse_identity, parse_raft_stats};
 use crate::agent_session::{AgentSession, REQUEST_TIMEOUT, Rows};
 use crate::blocking_query::BlockingQuery;
 use crate::poll_timer::PollTimer;
@@ -56,15 +57,15 @@ pub(crate) async fn follow(session: &AgentSession, first: FirstAnswers) -> Conne
         // Quorate's agents up to 0.2.0 have only the addresses of remote servers in a stale answer.
         reason = raft_configuration(session, &servers_changed, !is_remote(session)) => reason,
         reason = raft_stats(session) => reason,
-        reason = common(session) => reason,
+        reason = common(session, AgentKind::HashiCorp) => reason,
         reason = monitor::follow(session, monitor::Lines::All) => reason,
     }
 }
 
 /// Polls what no event stream has, on both kinds of agent.
-pub(crate) fn common(session: &AgentSession) -> BoxFuture<'_, ConnectionError> {
+pub(crate) fn common(session: &AgentSession, kind: AgentKind) -> BoxFuture<'_, ConnectionError> {
     let polls = [
-        checks(session).boxed(),
+        checks(session, kind).boxed(),
         services::names(session).boxed(),
         services::selected_instances(session).boxed(),
         services::instance_counts(session).boxed(),
@@ -351,10 +352,13 @@ pub(crate) async fn report_self(session: &AgentSession, response: &Value) -> Res
     if let Some(identity) = parse_identity(response) {
         session.report_polled(Polled::Identity(identity)).await?;
     }
-    if let Some(ms) = parse_election_timeout(response) {
+    let config = DebugConfig::of(response);
+    if let Some(ms) = config.election_timeout.map(shared_time::millis) {
         session.report_polled(Polled::ElectionTimeout(ms)).await?;
     }
-    session.report_polled(Polled::RetryJoin(parse_retry_join(response))).await?;
+    session
+        .report_polled(Polled::RetryJoin(RetryJoin { lan: config.retry_join_lan, wan: config.retry_join_wan }))
+        .await?;
     match parse_raft_stats(response) {
         Some(stats) => session.report_polled(Polled::Stats(stats)).await,
         None => Ok(()),
@@ -377,9 +381,10 @@ pub(crate) async fn registrations(session: &AgentSession) -> ConnectionError {
 }
 
 /// Watches all health checks. Polled on both kinds of agent.
-async fn checks(session: &AgentSession) -> ConnectionError {
+async fn checks(session: &AgentSession, kind: AgentKind) -> ConnectionError {
     let is_recorded = session.catalog_wanted().await == CatalogPurpose::Recording;
     let mut query = BlockingQuery::new(session, Source::Checks);
+    let mut lacks_ages = kind == AgentKind::Quorate;
     loop {
         let request = session.get("/v1/health/state/any");
         let outcome = if is_recorded {
@@ -390,5 +395,19 @@ async fn checks(session: &AgentSession) -> ConnectionError {
         if let Err(reason) = outcome {
             return reason;
         }
+        if lacks_ages && !query.has_no_index() {
+            lacks_ages = false;
+            if let Err(reason) = check_ages(session).await {
+                return reason;
+            }
+        }
+    }
+}
+
+/// A failure is ignored: servers of Consul and of earlier releases have no ages, and the screens then show bounds.
+async fn check_ages(session: &AgentSession) -> Result<(), ConnectionError> {
+    match session.fetch(session.get("/v1/changes/checks").query("stale", "")).await {
+        Ok(ages) => session.report_polled(Polled::CheckAges(ages)).await,
+        Err(_) => Ok(()),
     }
 }

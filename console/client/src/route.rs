@@ -13,6 +13,7 @@ use rand::{Rng, SeedableRng};
 use serde_json::Value;
 use shared_api::address;
 use shared_client::{BALANCER_ATTEMPTS_MAX, Client};
+use shared_cluster::debug_config::DebugConfig;
 use tokio::time::{sleep, timeout};
 
 use crate::agent_self::parse_identity;
@@ -36,6 +37,7 @@ const JITTER_MS_MAX: u64 = 20;
 pub struct Sample {
     pub(crate) identity: Identity,
     pub(crate) response: Value,
+    pub(crate) config: DebugConfig,
     /// The address that was connected to, if that was by TCP.
     pub(crate) peer: Option<SocketAddr>,
 }
@@ -50,7 +52,7 @@ pub fn sample(client: &Client, limit: Duration) -> BoxFuture<'_, Result<Sample, 
         let response: Value = answer.json().await.map_err(|error| classify(&error))?;
         let identity = parse_identity(&response)
             .ok_or_else(|| ConnectionError::NotAnAgent("/v1/agent/self has no datacenter".to_owned()))?;
-        Ok(Sample { identity, response, peer })
+        Ok(Sample { identity, config: DebugConfig::of(&response), response, peer })
     }
     .boxed()
 }
@@ -116,27 +118,17 @@ pub(crate) async fn sample_node(balancer: &Client, node: &str) -> Result<Sample,
 }
 
 impl Sample {
-    /// Consul: each has the form `tcp://0.0.0.0:8500` or `unix:///path`.
-    fn listeners(&self, scheme: &'static str) -> impl Iterator<Item = &str> {
-        let lists = ["HTTPAddrs", "HTTPSAddrs"].map(|name| self.response["DebugConfig"][name].as_array());
-        lists.into_iter().flatten().flatten().filter_map(move |listener| listener.as_str()?.strip_prefix(scheme))
-    }
-
-    fn tcp_listeners(&self) -> impl Iterator<Item = SocketAddr> {
-        self.listeners("tcp://").filter_map(|listener| listener.parse().ok())
-    }
-
     /// Whether the HTTP API listens at this address of the agent's host, on any port.
     pub(crate) fn listens_at(&self, ip: IpAddr) -> bool {
-        self.tcp_listeners().any(|listener| listener.ip() == ip || listener.ip().is_unspecified())
+        self.config.http.tcp_listeners().any(|listener| listener.ip() == ip || listener.ip().is_unspecified())
     }
 
     /// Whether a connection to `peer` ends at this agent. `is_here` says that it runs on the connecting host.
     fn owns(&self, peer: SocketAddr, is_here: bool) -> bool {
-        let wan = self.response["DebugConfig"]["AdvertiseAddrWAN"].as_str().unwrap_or_default();
-        let is_advertised = [self.identity.address.as_str(), wan].iter().any(|own| own.parse() == Ok(peer.ip()));
-        let is_bound = self.tcp_listeners().any(|listener| listener == peer);
-        let has_wildcard = self.tcp_listeners().any(|it| it.port() == peer.port() && it.ip().is_unspecified());
+        let is_advertised = [self.identity.address.parse().ok(), self.config.advertised_wan].contains(&Some(peer.ip()));
+        let is_bound = self.config.http.tcp_listeners().any(|listener| listener == peer);
+        let has_wildcard =
+            self.config.http.tcp_listeners().any(|it| it.port() == peer.port() && it.ip().is_unspecified());
         if peer.ip().is_loopback() {
             is_here && (is_bound || has_wildcard)
         } else {
@@ -154,13 +146,13 @@ fn is_one_agent(client: &Client, sample: &Sample) -> bool {
 fn is_own_listener(client: &Client, sample: &Sample) -> bool {
     if let Some(path) = client.base().strip_prefix("unix://") {
         let Ok(socket) = std::fs::canonicalize(path) else { return false };
-        return sample.listeners("unix://").any(|own| std::fs::canonicalize(own).is_ok_and(|own| own == socket));
+        return sample.config.http.sockets.iter().any(|own| std::fs::canonicalize(own).is_ok_and(|own| own == socket));
     }
     if address::is_ssh(client.address()) {
         return sample.owns((Ipv4Addr::LOCALHOST, client.port()).into(), true);
     }
-    let bind = sample.response["DebugConfig"]["BindAddr"].as_str().unwrap_or_default();
-    let is_here = [sample.identity.address.as_str(), bind].iter().any(|own| own.parse().is_ok_and(is_local));
+    let is_here =
+        [sample.identity.address.parse().ok(), sample.config.bind_address].into_iter().flatten().any(is_local);
     sample.peer.is_some_and(|peer| sample.owns(peer, is_here))
 }
 
@@ -197,7 +189,8 @@ mod tests {
         ] {
             let sample = Sample {
                 identity: Identity { address: "10.0.0.1".to_owned(), ..Identity::default() },
-                response: json!({"DebugConfig": {"HTTPAddrs": [format!("tcp://{listener}")]}}),
+                response: Value::Null,
+                config: DebugConfig::of(&json!({"DebugConfig": {"HTTPAddrs": [format!("tcp://{listener}")]}})),
                 peer: None,
             };
             assert_eq!(sample.owns(peer.parse().expect(peer), is_here), expected, "{listener} at {peer}");

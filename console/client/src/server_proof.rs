@@ -14,6 +14,6 @@ pub(crate) async fn server_name(agent: &Settings) -> Option<String> {
         return None;
     }
     let sample = route::sample(&Client::new(agent).ok()?, REQUEST_TIMEOUT).await.ok()?;
-    let domain = sample.response["DebugConfig"]["DNSDomain"].as_str()?.trim_matches('.');
+    let domain = sample.config.dns.domain?;
     Some(format!("server.{}.{domain}", sample.identity.datacenter))
 }

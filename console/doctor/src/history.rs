@@ -4,19 +4,20 @@ use std::collections::HashSet;
 use std::path::PathBuf;
 
 use console_recording::recorded_model;
+use console_ui::connection::AgentKind;
 use console_ui::model::Model;
 use console_ui::subjects::events::state::Kind;
-use shared_cluster::diagnosis::{LogErrors, NameConflict, Symptoms, interruptions};
+use shared_api::conditions;
+use shared_cluster::diagnosis::{LogEntry, interruptions};
 use shared_cluster::health::Health;
 use shared_events::{Body, CheckEvent, CheckStatus, Event, Level, MemberEvent, Pool};
 use shared_go::addr::host_port;
+use shared_i18n::t;
 
-use crate::survey::{Surveyed, is_own_error};
+use crate::survey::{Surveyed, prepend};
 
 /// A recording that ended longer ago does not continue into the present.
 const RECORDING_GAP_US: u64 = 120_000_000;
-/// A claimant that still runs repeats its claim within this time.
-const CONFLICT_US: u64 = 100_000_000;
 /// Older suspicions are over.
 const RECENT_US: u64 = 1_800_000_000;
 
@@ -48,12 +49,11 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
                 if matches!(event, MemberEvent::Joined(_) | MemberEvent::Rejoined(_)) {
                     surveyed.survey.joins.extend([(state.name.clone(), *time), (state.address.clone(), *time)]);
                 }
-                let holder = provenance.held_by.iter().filter(|_| model.now.micros_since(*time) < CONFLICT_US);
-                surveyed.survey.conflicts.extend(holder.map(|holder| NameConflict {
-                    name: state.name.clone(),
-                    claimant: host_port(&state.address, state.port),
-                    holder: holder.address.clone(),
-                }));
+                let here = surveyed.survey.agents.first_mut().filter(|agent| !agent.log.has_conditions);
+                if let Some((here, holder)) = here.zip(provenance.held_by.as_ref()) {
+                    let addresses = format!("{}, {}", host_port(&state.address, state.port), holder.address);
+                    here.log.add_symptom(conditions::Kind::NodeNameConflict, &state.name, *time, &addresses);
+                }
             }
             _ => {}
         }
@@ -61,6 +61,8 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
     if surveyed.events.is_some() || !model.cluster.has_data() || model.cluster.is_refused() {
         return;
     }
+    let what = "past elections, suspicions, log lines and changes of checks";
+    let has_buffer = model.cluster.agent().and_then(|agent| agent.kind) == Some(AgentKind::Quorate);
     match recorded_model(model, recordings).filter(|past| model.now.micros_since(past.now) < RECORDING_GAP_US) {
         Some(past) => {
             add_recorded_lines(&past, surveyed);
@@ -68,29 +70,29 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
             model.cluster.raft.elections = past.cluster.raft.elections;
             model.cluster.network = past.cluster.network;
         }
+        None if has_buffer => {
+            surveyed.gaps.add_unread_events(what, model.cluster.agent_node());
+        }
         None => surveyed.gaps.add(
-            "past elections, suspicions, log lines and changes of checks",
-            "this agent keeps no history",
+            what,
+            t!("this agent keeps no history"),
             "",
-            "keep `console record` running on this machine",
+            t!("keep `console record` running on this machine"),
         ),
     }
 }
 
 /// A joiner retries every 30 seconds, so the few seconds of the survey often miss its line.
 fn add_recorded_lines(past: &Model, surveyed: &mut Surveyed) {
-    let entries: Vec<_> = past.cluster.event_log.newest().collect();
-    for agent in &mut surveyed.survey.agents {
-        let mut recorded = Symptoms::default();
-        let mut errors = LogErrors::default();
-        for entry in entries.iter().rev().filter(|entry| *entry.node == *agent.node) {
-            recorded.read_line(entry.at, &entry.text);
-            let is_error = entry.level >= Level::Warn && matches!(entry.kind, Kind::Log | Kind::Agent);
-            if is_error && !is_own_error(&entry.text, &surveyed.own_errors) {
-                errors.read_line(entry.at, &entry.text, entry.times.into());
-            }
-        }
-        agent.log_errors.merge(errors);
-        agent.symptoms.add_missing(recorded);
+    for agent in surveyed.survey.agents.iter().filter(|agent| !agent.log.has_conditions) {
+        let own = past.cluster.event_log.newest().filter(|entry| *entry.node == *agent.node);
+        let lines = own.map(|entry| {
+            // Other entries count only as symptoms.
+            let level = if matches!(entry.kind, Kind::Log | Kind::Agent) { entry.level } else { Level::Debug };
+            LogEntry { at: entry.at, level, text: entry.text.to_string(), times: entry.times.into() }
+        });
+        let mut lines: Vec<LogEntry> = lines.collect();
+        lines.reverse();
+        prepend(lines, surveyed.lines.entry(agent.node.clone()).or_default());
     }
 }

@@ -15,11 +15,12 @@ use console_ui::msg::Source;
 use console_ui::subjects::checks::kind::CHECKS;
 use console_ui::subjects::members::kind::MEMBERS;
 use console_ui::subjects::overview::attention;
-use shared_api::self_test::{Path, Probe};
-use shared_cluster::diagnosis::{FINDINGS_MAX, Finding, Trouble, diagnose, is_transient, merge_effects, passed_checks};
+use shared_api::conditions::Kind;
+use shared_cluster::diagnosis::{AgentFacts, FINDINGS_MAX, Finding, diagnose, merge_effects, passed_checks};
 use shared_cluster::health::SERF_HEALTH;
 use shared_cluster::server::ServerRole;
 use shared_events::CertificateExpiry;
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::survey::{Depth, Gaps, Surveyed};
@@ -36,6 +37,8 @@ pub struct Examination {
     pub well: Vec<String>,
     /// The number of agents that answered.
     pub agents: usize,
+    /// ACLs have refused or hidden something.
+    pub is_token_weak: bool,
     pub model: Model,
 }
 
@@ -51,58 +54,48 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
     let mut unobserved = Model::new(Setup::default());
     unobserved.now = clock::now();
     let in_use = first.survey.agents.first();
-    let is_at_limit = in_use.is_some_and(|agent| agent.symptoms.of(Trouble::ConnectionLimit).count() > 0);
-    let has_failed = |probe: &Probe| probe.path == Path::Rpc && probe.node.is_empty() && probe.error.is_some();
-    let is_cut_off = in_use.is_some_and(|agent| agent.probes.iter().any(has_failed));
+    let is_at_limit = in_use.is_some_and(|agent| agent.log.shows(Kind::ConnectionLimit));
+    let is_cut_off = in_use.is_some_and(AgentFacts::is_forwarding_stuck);
     let mut observer = match observer {
         Ok(observer) => Some(observer),
-        Err(_) if is_at_limit => {
-            first.gaps.add(
-                "members and servers",
-                "the agent takes no further connection",
-                "",
-                "fix the findings first",
-            );
-            None
-        }
-        // The agent calls every token unknown then.
-        Err(_) if is_cut_off => {
-            let why = "the agent cannot check the token without the servers";
-            first.gaps.add("members and servers", why, "", "fix the findings first");
+        Err(_) if is_at_limit || is_cut_off => {
+            // An agent that is cut off calls every token unknown.
+            let of_token = t!("the agent cannot check the token without the servers");
+            let why = if is_at_limit { t!("the agent takes no further connection") } else { of_token };
+            first.gaps.add("members and servers", why, "", t!("fix the findings first"));
             None
         }
         Err(error) if first.survey.agents.iter().any(|agent| agent.named_leader().is_some()) => return Err(error),
         // Without a leader, no token may be known yet.
         Err(error) => {
-            first.gaps.add_serious("members and servers", format!("{error:#}"), "fix the findings first");
+            first.gaps.add_serious("members and servers", format!("{error:#}"), t!("fix the findings first"));
             None
         }
     };
     let model = observer.as_mut().map_or(&mut unobserved, |observer| &mut observer.model);
     history::add(model, &mut first, recordings);
+    first.group_lines();
     add_gaps(model, &mut first.gaps);
     let mut findings = findings_of(model, &mut first);
-    if findings.iter().any(is_transient) {
+    if findings.iter().any(|finding| finding.id.is_transient()) {
         let mut second = look_again(target, observer.as_mut(), second_look)?;
-        // An outage stands if it could not be read again.
-        if second.gaps.has(survey::outages::WHAT) {
-            second.survey.outages.clone_from(&first.survey.outages);
-        }
+        second.survey.services.clone_from(&first.survey.services);
         let model = observer.as_ref().map_or(&unobserved, |observer| &observer.model);
         findings = confirmed(findings, findings_of(model, &mut second));
         first.gaps.merge(second.gaps);
     }
     if findings.chunk_by(|a, b| a.id == b.id).any(|of_rule| of_rule.len() >= FINDINGS_MAX) {
-        let why = format!("a rule lists at most {} findings", FINDINGS_MAX);
-        first.gaps.add("further findings", why, "", "run it again when these are fixed");
+        let why = t!("a rule lists at most {count} findings", count = FINDINGS_MAX);
+        first.gaps.add("further findings", why, "", t!("run it again when these are fixed"));
     }
     let model = observer.map_or(unobserved, |observer| observer.model);
     let facts = attention::facts(&model, &first.survey);
     let mut findings = merge_effects(&facts, findings);
     let well = passed_checks(&facts, &findings);
+    let is_token_weak = first.gaps.is_token_weak;
     findings.extend(first.gaps.into_findings());
     findings.sort_by_key(|finding| finding.severity);
-    Ok(Examination { findings, well, agents: first.survey.agents.len(), model })
+    Ok(Examination { findings, well, agents: first.survey.agents.len(), is_token_weak, model })
 }
 
 fn observe(target: &Target) -> Result<Observer> {
@@ -156,7 +149,7 @@ fn findings_of(model: &Model, Surveyed { survey, .. }: &mut Surveyed) -> Vec<Fin
 /// The lasting findings of the first look, and the transient ones that both have.
 fn confirmed(first: Vec<Finding>, second: Vec<Finding>) -> Vec<Finding> {
     let newer = |old: Finding| {
-        if is_transient(&old) {
+        if old.id.is_transient() {
             second.iter().find(|new| (new.id, &new.subject) == (old.id, &old.subject)).cloned()
         } else {
             Some(old)
@@ -167,34 +160,40 @@ fn confirmed(first: Vec<Finding>, second: Vec<Finding>) -> Vec<Finding> {
 
 /// Adds what the observer could not see.
 fn add_gaps(model: &Model, gaps: &mut Gaps) {
-    let lacks = |permission: &str| format!("the token lacks {permission}");
-    let other_token = "give a token with read permissions for agents, nodes, services and operators";
+    let other_token = t!("give a token with read permissions for agents, nodes, services and operators");
     if !model.cluster.has_data() {
         return;
     }
+    let is_filtered = model.is_filtered_by_acls(&MEMBERS) || model.is_filtered_by_acls(&CHECKS);
+    gaps.is_token_weak |= is_filtered;
     if model.cluster.sees_no_members() {
-        gaps.add_serious("members and catalog", lacks("node:read"), other_token);
-    } else if model.is_filtered_by_acls(&MEMBERS) || model.is_filtered_by_acls(&CHECKS) {
-        gaps.add("some members or checks", "ACLs hide them", "", other_token);
+        gaps.add_serious("members and catalog", t!("the token lacks node:read"), other_token);
+    } else if is_filtered {
+        gaps.add("some members or checks", t!("ACLs hide them"), "", other_token);
     } else if !model.cluster.checks.known {
-        gaps.add("checks and catalog", "no answer", "", "run it again with a leader");
+        gaps.add("checks and catalog", t!("no answer"), "", t!("run it again with a leader"));
     }
     let unseen = model.cluster.servers.iter().filter(|row| row.in_raft && row.up.is_none());
     if !model.cluster.are_votes_known() {
-        gaps.add("quorum and replication", lacks("operator:read"), "", other_token);
+        gaps.add_serious(
+            "quorum and replication",
+            t!("the votes are unknown; reading them needs operator:read"),
+            other_token,
+        );
     } else {
         for row in unseen {
-            gaps.add("quorum and replication", "nothing is known of", row.name(), "add `--addr` for each");
+            gaps.add("quorum and replication", t!("nothing is known of"), row.name(), t!("add `--addr` for each"));
         }
     }
     if model.cluster.raft.is_view_partial() {
-        let fix = "ask an agent that has contact with the leader";
-        gaps.add("members and catalog", "no contact with the leader at", model.cluster.agent_node(), fix);
+        let fix = t!("ask an agent that has contact with the leader");
+        gaps.add("members and catalog", t!("no contact with the leader at"), model.cluster.agent_node(), fix);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use shared_cluster::diagnosis::Rule::{ClockSkew, ServiceNotSynced};
     use shared_cluster::diagnosis::Severity;
 
     use super::*;
@@ -204,14 +203,11 @@ mod tests {
         let finding =
             |id, subject, evidence: &str| Finding { id, ..Finding::new(Severity::Warning, subject, evidence, "") };
         let first = vec![
-            finding("service-not-synced", "a", "old"),
-            finding("service-not-synced", "b", "old"),
-            finding("clock-skew", "a", "old"),
+            finding(ServiceNotSynced, "a", "old"),
+            finding(ServiceNotSynced, "b", "old"),
+            finding(ClockSkew, "a", "old"),
         ];
-        let second = vec![finding("service-not-synced", "b", "new"), finding("service-not-synced", "c", "new")];
-        assert_eq!(
-            confirmed(first, second),
-            [finding("service-not-synced", "b", "new"), finding("clock-skew", "a", "old")]
-        );
+        let second = vec![finding(ServiceNotSynced, "b", "new"), finding(ServiceNotSynced, "c", "new")];
+        assert_eq!(confirmed(first, second), [finding(ServiceNotSynced, "b", "new"), finding(ClockSkew, "a", "old")]);
     }
 }

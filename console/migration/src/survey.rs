@@ -13,6 +13,7 @@ use shared_api::address;
 use shared_api::agent::AgentMember;
 use shared_api::operator::{RaftConfiguration, RaftServer};
 use shared_client::{Client, Settings};
+use shared_cluster::debug_config::DebugConfig;
 use shared_snapshot::trial::Trial;
 
 use crate::hosts::probe;
@@ -80,7 +81,7 @@ async fn examine(client: &Client, peer: &RaftServer, to: Program) -> Result<(), 
         return Err(Unfit::Unhealthy(node).into());
     }
     let itself: Value = client.get("/v1/agent/self").within(REQUEST_TIMEOUT).json().await?;
-    if itself["DebugConfig"]["LeaveOnTerm"] == true {
+    if DebugConfig::of(&itself).leaves_on_terminate {
         return Err(Unfit::LeavesOnTerminate(node).into());
     }
     Ok(())

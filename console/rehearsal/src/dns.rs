@@ -18,7 +18,7 @@ const WHOLE_BYTES_MAX: usize = 16 << 10;
 pub(crate) async fn find_endpoint(cluster: &Cluster, given: Option<SocketAddr>) -> Result<Endpoint, Unreachable> {
     let endpoint = match given {
         Some(address) => Endpoint::Tcp(address),
-        None => Endpoint::of_agent(&cluster.client, &cluster.agent.0["DebugConfig"], cluster.peer).await?,
+        None => Endpoint::of_agent(&cluster.client, &cluster.agent.config(), cluster.peer).await?,
     };
     endpoint.exchange(&encode(&format!("consul.service.{}.", cluster.agent.domain()), RecordType::A)?).await?;
     Ok(endpoint)

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use shared_cluster::debug_config::{self, DebugConfig};
 use shared_go::json::is_blank;
 
 use crate::findings::release;
@@ -59,34 +60,33 @@ impl AgentSelf {
     }
 
     pub(crate) fn leaves_on_terminate(&self) -> bool {
-        self.setting("LeaveOnTerm") == true
+        self.config().leaves_on_terminate
     }
 
     pub(crate) fn has_acls(&self) -> bool {
-        self.setting("ACLsEnabled") == true
+        self.config().has_acls()
     }
 
     pub(crate) fn denies_by_default(&self) -> bool {
-        self.setting("ACLDefaultPolicy") == "deny"
+        self.config().acls.denies_by_default
     }
 
     /// How long the agent may decide by rules that have changed.
     pub(crate) fn acl_cache_ttl(&self) -> Duration {
-        let ttls = ["ACLTokenTTL", "ACLPolicyTTL", "ACLRoleTTL"].map(|name| self.duration(name));
-        ttls.into_iter().max().filter(|_| !self.is_server()).unwrap_or_default()
+        if self.is_server() { Duration::ZERO } else { self.config().acls.cache_time }
     }
 
     pub(crate) fn leader_lease(&self) -> Duration {
-        self.duration("ConsulRaftLeaderLeaseTimeout")
+        self.config().leader_lease.unwrap_or_default()
     }
 
-    pub(crate) fn domain(&self) -> &str {
-        text(self.setting("DNSDomain")).trim_matches('.')
+    pub(crate) fn domain(&self) -> String {
+        self.config().dns.domain_or_default().to_owned()
     }
 
     /// 0: none.
     pub(crate) fn dns_record_limit(&self) -> u64 {
-        self.setting("DNSARecordLimit").as_u64().unwrap_or(0)
+        self.config().dns.record_limit as u64
     }
 
     pub(crate) fn may_have_dns_token(&self) -> bool {
@@ -97,7 +97,7 @@ impl AgentSelf {
     pub(crate) fn sandbox_settings(&self, server: &Self, denies_by_default: bool) -> Value {
         let mut settings = self.settings(&OF_RESPONSES);
         let default_policy = if denies_by_default { "deny" } else { "allow" };
-        let enable_key_list_policy = server.setting("ACLEnableKeyListPolicy") == true;
+        let enable_key_list_policy = server.config().acls.has_key_list_policy;
         settings["acl"] = json!({
             "enabled": self.has_acls(),
             "default_policy": default_policy,
@@ -113,21 +113,15 @@ impl AgentSelf {
     fn settings(&self, table: &[(&str, &str)]) -> Value {
         let mut settings = json!({});
         for (pointer, key) in table {
-            if let Some(value) = self.0["DebugConfig"].pointer(pointer).filter(|it| !is_blank(it)) {
+            if let Some(value) = debug_config::raw(&self.0, pointer).filter(|it| !is_blank(it)) {
                 *key.split('.').fold(&mut settings, |block, name| &mut block[name]) = value.clone();
             }
         }
         settings
     }
 
-    /// Consul: later releases have some in a block.
-    fn setting(&self, name: &str) -> &Value {
-        let config = &self.0["DebugConfig"];
-        config.get(name).unwrap_or(&config["ACLResolverSettings"][name])
-    }
-
-    fn duration(&self, name: &str) -> Duration {
-        shared_go::duration::parse(text(self.setting(name))).unwrap_or_default()
+    pub(crate) fn config(&self) -> DebugConfig {
+        DebugConfig::of(&self.0)
     }
 }
 

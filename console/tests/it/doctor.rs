@@ -117,6 +117,17 @@ fn what_the_token_hides_is_listed_as_not_checked() {
 }
 
 #[test]
+fn a_weak_token_leads_the_report_and_leaves_no_finding_behind() {
+    let agent = DevAgent::start(&format!(r#"acl {{ tokens {{ agent = "{TOKEN}" }} }}"#));
+    agent.put("acl/policy", r#"{"Name": "nodes", "Rules": "node_prefix \"\" { policy = \"read\" }"}"#);
+    agent.put("acl/token/00000000-0000-0000-0000-000000000002", r#"{"Policies": [{"Name": "nodes"}]}"#);
+    let (code, text) = run_without_terminal(&[], &["doctor", "--addr", &agent.address]);
+    assert!(code == Some(2) && text.starts_with("not checked\n  quorum and replication (warning)"), "{code:?} {text}");
+    let (_, findings) = findings(agent.run(&["doctor", "--json"]));
+    assert!(findings.iter().all(|it| it["id"] != "caller-refused" && it["id"] != "log-error"), "{findings:#?}");
+}
+
+#[test]
 fn a_failed_server_is_named_and_an_absent_agent_is_an_error() {
     let fake = FakeAgent::new(cluster);
     let (code, findings) = findings(run_without_terminal(&[], &["doctor", "--json", "--addr", &fake.address]));
@@ -184,7 +195,7 @@ fn the_screen_of_the_doctor_leads_to_the_subject_of_a_finding() {
     agent.put("agent/service/register", r#"{"Name": "payments", "ID": "payments-7", "Check": {"TTL": "1h"}}"#);
     let console = agent.console();
     console.press("7");
-    console.wait_for_text("Found well");
+    console.wait_for_text("Checks passed");
     console.wait_for_text("service-down");
     console.press("/service-down");
     console.wait_for_text("service-down: payments");

@@ -1,14 +1,17 @@
 //! `console doctor`: prints the findings.
 
 use std::fmt::Write;
+use std::io::{self, IsTerminal, Write as _};
 use std::path::PathBuf;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
 
 use color_eyre::eyre::Result;
 use console_client::headless::Target;
-use console_doctor::survey::NOT_CHECKED;
 use console_doctor::{Examination, examine};
 use console_platform::clock;
-use shared_cluster::diagnosis::{Finding, Severity};
+use shared_cluster::diagnosis::{Finding, Rule, Severity};
 use shared_text::format::{self, clean};
 
 use crate::status::Report;
@@ -18,7 +21,7 @@ const PRINTED_MAX: usize = 10;
 
 /// Exit codes: 0 with advice at most, 2 with a warning, 3 with a critical finding. Fails if no agent answers.
 pub fn report(target: &Target, recordings: &[PathBuf], is_json: bool) -> Result<Report> {
-    let Examination { findings, well, agents, .. } = examine(target, recordings)?;
+    let Examination { findings, well, agents, is_token_weak, .. } = with_progress(|| examine(target, recordings))?;
     let code = match findings.first().map(|finding| finding.severity) {
         Some(Severity::Critical) => 3,
         Some(Severity::Warning) => 2,
@@ -27,14 +30,35 @@ pub fn report(target: &Target, recordings: &[PathBuf], is_json: bool) -> Result<
     let text = if is_json {
         format!("{}\n", serde_json::to_string_pretty(&findings)?)
     } else {
-        to_text(&findings, &well, agents)
+        to_text(&findings, &well, agents, is_token_weak)
     };
     Ok(Report { text, code })
 }
 
-/// `agents` have answered.
-fn to_text(findings: &[Finding], well: &[String], agents: usize) -> String {
-    let (mut gaps, found): (Vec<&Finding>, Vec<&Finding>) = findings.iter().partition(|it| it.id == NOT_CHECKED);
+/// Counts the seconds on standard error, if that is a terminal, and erases the line at the end.
+fn with_progress<T>(work: impl FnOnce() -> T) -> T {
+    if !io::stderr().is_terminal() {
+        return work();
+    }
+    let (running, ended) = mpsc::sync_channel::<()>(0);
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            for seconds in 0_u32.. {
+                let _ = write!(io::stderr(), "\rexamining the cluster: {seconds} s, usually less than 15");
+                if ended.recv_timeout(Duration::from_secs(1)) != Err(RecvTimeoutError::Timeout) {
+                    break;
+                }
+            }
+            let _ = write!(io::stderr(), "\r\x1b[K");
+        });
+        let _running = running;
+        work()
+    })
+}
+
+/// `agents` have answered. The gaps come first if the findings say little without them.
+fn to_text(findings: &[Finding], well: &[String], agents: usize, is_token_weak: bool) -> String {
+    let (mut gaps, found): (Vec<&Finding>, Vec<&Finding>) = findings.iter().partition(|it| it.id == Rule::NotChecked);
     let mut text = String::new();
     for of_rule in found.chunk_by(|a, b| (a.severity, a.id) == (b.severity, b.id)) {
         for finding in of_rule.iter().take(PRINTED_MAX) {
@@ -48,18 +72,8 @@ fn to_text(findings: &[Finding], well: &[String], agents: usize) -> String {
             let _ = writeln!(text, "          {count} more of this kind: --json lists them\n");
         }
     }
-    if !gaps.is_empty() {
-        let _ = writeln!(text, "not checked");
-        // Gaps with one reason share their lines.
-        gaps.sort_by_key(|gap| (gap.severity, &gap.evidence, &gap.fix));
-        for alike in gaps.chunk_by(|a, b| (&a.evidence, &a.fix) == (&b.evidence, &b.fix)) {
-            let Finding { severity, evidence, fix, .. } = alike[0];
-            let subject = alike.iter().map(|gap| gap.subject.as_str()).collect::<Vec<_>>().join("; ");
-            let note = if *severity == Severity::Advice { String::new() } else { format!(" ({})", severity.word()) };
-            let _ = writeln!(text, "  {subject}{note}: {}\n    {fix}", clean(evidence));
-        }
-        text.push('\n');
-    }
+    let gaps_lead = is_token_weak || gaps.iter().any(|gap| gap.severity != Severity::Advice);
+    text.insert_str(if gaps_lead { 0 } else { text.len() }, &gaps_text(&mut gaps));
     if !well.is_empty() {
         let _ = writeln!(text, "checked and well");
         for line in well {
@@ -80,6 +94,22 @@ fn to_text(findings: &[Finding], well: &[String], agents: usize) -> String {
     text + &summary + "\n"
 }
 
+fn gaps_text(gaps: &mut [&Finding]) -> String {
+    if gaps.is_empty() {
+        return String::new();
+    }
+    let mut text = "not checked\n".to_owned();
+    // Gaps with one reason share their lines.
+    gaps.sort_by_key(|gap| (gap.severity, &gap.evidence, &gap.fix));
+    for alike in gaps.chunk_by(|a, b| (&a.evidence, &a.fix) == (&b.evidence, &b.fix)) {
+        let Finding { severity, evidence, fix, .. } = alike[0];
+        let subject = alike.iter().map(|gap| gap.subject.as_str()).collect::<Vec<_>>().join("; ");
+        let note = if *severity == Severity::Advice { String::new() } else { format!(" ({})", severity.word()) };
+        let _ = writeln!(text, "  {subject}{note}: {}\n    {fix}", clean(evidence));
+    }
+    text + "\n"
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -87,12 +117,12 @@ mod tests {
     #[test]
     fn long_lists_are_cut_and_control_characters_escaped() {
         let finding = |id, subject: &str| Finding { id, ..Finding::new(Severity::Warning, subject, "why", "how") };
-        let mut findings = vec![finding("member-failed", "web\x1b[2J"); 12];
-        findings.push(finding(NOT_CHECKED, "tokens"));
-        let text = to_text(&findings, &["gossip".to_owned()], 3);
+        let mut findings = vec![finding(Rule::MemberFailed, "web\x1b[2J"); 12];
+        findings.push(finding(Rule::NotChecked, "tokens"));
+        let text = to_text(&findings, &["gossip".to_owned()], 3, false);
         assert_eq!((text.matches("member-failed").count(), text.contains('\x1b')), (PRINTED_MAX, false));
-        let end = "2 more of this kind: --json lists them\n\nnot checked\n  tokens (warning): why\n    how\n\n\
+        let end = "2 more of this kind: --json lists them\n\n\
                    checked and well\n  gossip\n\ncritical 0, warning 13, advice 0, not checked 1; agents that answered: 3\n";
-        assert!(text.ends_with(end), "{text}");
+        assert!(text.starts_with("not checked\n  tokens (warning): why\n    how\n\n") && text.ends_with(end), "{text}");
     }
 }

@@ -16,6 +16,7 @@ use console_ui::subjects::metrics::state::INTERVAL_S;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use shared_cluster::diagnosis::{Finding, Severity};
 use shared_cluster::election::Election;
+use shared_cluster::mark::Mark;
 use shared_cluster::timeline::Timeline;
 use shared_cluster::wording::{self, election_text};
 use shared_events::Level;
@@ -142,8 +143,8 @@ fn finding(finding: &Finding, text: &dyn Fn(&str) -> String) -> Markup {
         Severity::Advice => "faint",
     };
     html! {
-        td .tight .(class) { (finding.severity.mark().glyph()) " " (finding.severity.word()) }
-        td .tight { (finding.id) }
+        td .tight .(class) { (Mark::from(finding.severity).glyph()) " " (finding.severity.word()) }
+        td .tight { (finding.id.id()) }
         td { (text(&finding.subject)) }
         td { (code_spans::html(&text(&finding.evidence))) div .faint { (code_spans::html(&clean(&finding.fix))) } }
     }

@@ -10,6 +10,8 @@
 
 pub mod attention;
 pub mod change_request;
+pub mod datacenter;
+pub mod debug_config;
 pub mod dependents;
 pub mod diagnosis;
 pub mod election;

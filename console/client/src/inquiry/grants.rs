@@ -7,6 +7,7 @@ use serde_json::Value;
 use shared_acl::{Authorizer, DefaultPolicy, MatchingRule, Permission, Resource, Rules, Template};
 use shared_api::acl::{Link, NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy, Token};
 use shared_client::{Client, Error};
+use shared_cluster::debug_config::DebugConfig;
 use shared_cluster::dependents::ANONYMOUS;
 use shared_i18n::t;
 
@@ -222,11 +223,7 @@ pub(super) async fn default_policy(client: &Client) -> Result<DefaultPolicy, Err
     let expanded: Value = client.get(&format!("/v1/acl/token/{ANONYMOUS}")).query("expanded", true).json().await?;
     let denies = match expanded["AgentACLDefaultPolicy"].as_str().filter(|policy| !policy.is_empty()) {
         Some(policy) => policy == "deny",
-        None => {
-            let itself: Value = client.get("/v1/agent/self").json().await?;
-            let config = &itself["DebugConfig"];
-            [config, &config["ACLResolverSettings"]].iter().any(|it| it["ACLDefaultPolicy"] == "deny")
-        }
+        None => DebugConfig::of(&client.get("/v1/agent/self").json::<Value>().await?).acls.denies_by_default,
     };
     Ok(if denies { DefaultPolicy::Deny } else { DefaultPolicy::Allow })
 }

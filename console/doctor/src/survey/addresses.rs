@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use futures_util::future::join_all;
 use shared_cluster::diagnosis::{AddressFault, BadAddress};
 use shared_cluster::health::{Health, SERVER_SERVICE};
+use shared_i18n::t;
 
 use super::agent::Contact;
 use super::census::catalog::{self, Node};
@@ -29,12 +30,7 @@ async fn closed_ports(here: &Contact<'_>, nodes: &[Node]) -> Vec<BadAddress> {
     let local = passing.map(|(instance, _)| instance).filter(|it| it.port > 0 && node.address_of(it).parse() == Ok(ip));
     let local: Vec<_> = local.collect();
     for instance in local.iter().skip(INSTANCES_MAX) {
-        here.api.run.gaps.borrow_mut().add(
-            "ports of instances",
-            "the sample leaves out",
-            &instance.id,
-            "give them checks",
-        );
+        here.api.run.gap("ports of instances", t!("the sample leaves out"), &instance.id, t!("give them checks"));
     }
     let attempts = local.iter().take(INSTANCES_MAX).map(async |instance| {
         let target = SocketAddr::new(ip, instance.port.try_into().ok()?);

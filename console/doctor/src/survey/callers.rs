@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use shared_api::top::{self, Caller, Rate, Top};
+use shared_i18n::t;
 
 use super::METRICS_INTERVAL;
 use super::agent::Contact;
@@ -15,14 +16,14 @@ pub(super) async fn listed(here: &Contact<'_>) -> Option<Top> {
     let api = &here.api;
     let top: Top = match api.wait_for(top::PATH).json().await {
         Err(error) if error.status() == Some(404) => {
-            let fix = "the requests at other agents show on their hosts";
-            api.run.gaps.borrow_mut().add(WHAT, "no list of them is kept by", &api.node, fix);
+            let fix = t!("the requests at other agents show on their hosts");
+            api.run.gap(WHAT, t!("no list of them is kept by"), &api.node, fix);
             return None;
         }
         response => api.or_gap(WHAT, "operator:read", response)?,
     };
     for server in &top.missing {
-        api.run.gaps.borrow_mut().add(WHAT, "no list of them came from", server, "only Quorate since 0.4.0 keeps one");
+        api.run.gap(WHAT, t!("no list of them came from"), server, t!("only Quorate since 0.4.0 keeps one"));
     }
     Some(top)
 }

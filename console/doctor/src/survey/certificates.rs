@@ -6,10 +6,12 @@ use console_platform::clock;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::Value;
-use shared_api::top::{self, Top};
+use shared_api::agent::AgentMember;
 use shared_client::input::read_file;
 use shared_cluster::diagnosis::AgentFacts;
 use shared_events::CertificateExpiry;
+use shared_events::consul_server::{ServerTags, is_quorate};
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::agent::Contact;
@@ -21,37 +23,35 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 pub(super) fn read(contact: &Contact<'_>, prometheus: &str, facts: &mut AgentFacts) {
     let api = &contact.api;
-    let config = contact.config();
-    let is_automatic = config["AutoEncryptTLS"] == true;
-    let measured = expiries(prometheus, &api.node, is_automatic);
+    let tls = &contact.config().tls;
+    let measured = expiries(prometheus, &api.node, tls.is_automatic);
     // HTTPS may show the automatic certificate, which always expires soon.
-    let has_https_file = [config, &config["TLS"]["HTTPS"]].iter().any(|it| names_certificate(it));
-    let serves_automatic = is_automatic && !has_https_file;
+    let serves_automatic = tls.is_automatic && !tls.has_https_certificate;
     let is_leaf_measured = measured.iter().any(|it| it.file != CertificateExpiry::CA_ROOT);
     if is_leaf_measured || serves_automatic {
         facts.certificates.clear();
     }
     facts.certificates.extend(measured);
     if facts.certificates.is_empty() {
-        facts.certificates.extend(in_file(contact, "CertFile").into_iter().next());
+        facts.certificates.extend(in_file(contact, tls.certificate_file.as_deref()).into_iter().next());
     }
-    let has_certificate = [config, &config["TLS"]["InternalRPC"]].iter().any(|it| names_certificate(it));
-    if has_certificate && facts.certificates.is_empty() {
-        let fix = "give the address of the HTTPS API, with `https://`";
-        api.run.gaps.borrow_mut().add("certificates", "no expiry is reported by", &api.node, fix);
+    if tls.certificate_file.is_some() && !facts.log.has_conditions && facts.certificates.is_empty() {
+        let fix = t!("give the address of the HTTPS API, with `https://`");
+        api.run.gap("certificates", t!("no expiry is reported by"), &api.node, fix);
     }
     // A bundle may keep an expired CA beside its successor.
-    facts.certificates.extend(in_file(contact, "CAFile").into_iter().max_by_key(|expiry| expiry.until));
+    facts.certificates.extend(in_file(contact, tls.ca_file.as_deref()).into_iter().max_by_key(|expiry| expiry.until));
 }
 
 /// The active root of the built-in CA of Consul servers. Quorate servers have its expiry in their metrics.
 pub(super) async fn ca_root(contact: &Contact<'_>) -> Option<CertificateExpiry> {
     let config = contact.config();
-    if config["ConnectEnabled"] != true && config["AutoEncryptTLS"] != true && contact.facts.is_server == Some(true) {
+    if !config.has_connect && !config.tls.is_automatic && contact.facts.is_server == Some(true) {
         return None;
     }
     // The first request for the roots makes Quorate servers create their CA.
-    if !may_have_consul_servers(contact).await {
+    let is_consul_server = |it: &AgentMember| ServerTags::parse(&it.tags).is_some() && !is_quorate(&it.tags);
+    if !contact.members.iter().flatten().any(is_consul_server) {
         return None;
     }
     let roots: Value = match contact.api.get("/v1/connect/ca/roots").query("stale", "").json().await {
@@ -64,18 +64,9 @@ pub(super) async fn ca_root(contact: &Contact<'_>) -> Option<CertificateExpiry> 
     Some(CertificateExpiry { file: CertificateExpiry::CA_ROOT.to_owned(), until })
 }
 
-/// Only Quorate agents have a list of callers, and it names the servers that contribute to it.
-async fn may_have_consul_servers(Contact { api, facts, .. }: &Contact<'_>) -> bool {
-    match api.get(top::PATH).json::<Top>().await {
-        Ok(top) => facts.is_server == Some(false) && top.agents.iter().all(|agent| *agent == api.node),
-        Err(error) => error.status() == Some(404),
-    }
-}
-
 /// The certificates in a file of the agent's settings, if the doctor runs on its host and may read the file.
-fn in_file(contact: &Contact<'_>, setting: &str) -> Vec<CertificateExpiry> {
-    let config = contact.config();
-    let file = config["TLS"]["InternalRPC"][setting].as_str().or(config[setting].as_str()).unwrap_or_default();
+fn in_file(contact: &Contact<'_>, file: Option<&str>) -> Vec<CertificateExpiry> {
+    let file = file.unwrap_or_default();
     let path = Path::new(file);
     if contact.local_address().is_none() || !path.is_absolute() || !path.is_file() {
         return Vec::new();
@@ -88,10 +79,6 @@ fn in_pem(pem: &[u8]) -> impl Iterator<Item = WallTime> {
     CertificateDer::pem_slice_iter(pem).map_while(Result::ok).filter_map(|der| shared_x509::valid_until(&der))
 }
 
-fn names_certificate(settings: &Value) -> bool {
-    settings["CertFile"].as_str().is_some_and(|file| !file.is_empty())
-}
-
 /// The certificates in an agent's metrics. That of `auto_encrypt` counts once it is overdue or has expired.
 fn expiries(prometheus: &str, node: &str, is_automatic: bool) -> Vec<CertificateExpiry> {
     // Consul: a gauge that was never set is 0.
@@ -99,7 +86,7 @@ fn expiries(prometheus: &str, node: &str, is_automatic: bool) -> Vec<Certificate
     let first = seconds("_agent_tls_cert_expiry");
     let is_overdue = is_automatic && seconds("_tls_auto_encrypt_renewal").or(first).is_some_and(|left| left < 0.0);
     let all = [
-        (format!("certificate of {node}"), if is_automatic { seconds("_tls_files_expiry") } else { first }),
+        (t!("certificate of {node}", node), if is_automatic { seconds("_tls_files_expiry") } else { first }),
         (CertificateExpiry::AUTOMATIC.to_owned(), first.filter(|_| is_overdue)),
         (CertificateExpiry::CA_ROOT.to_owned(), seconds("_mesh_active_root_ca_expiry")),
     ];

@@ -9,13 +9,14 @@ use serde_json::Value;
 use shared_api::acl::{Link, Token};
 use shared_api::address;
 use shared_api::changes::RecentChanges;
-use shared_api::login::BindingRule;
 use shared_client::Settings;
-use shared_cluster::diagnosis::{Binding, Datacenter, ExpiringToken, Keyring, Logins, Survey};
+use shared_cluster::datacenter::Datacenter;
+use shared_cluster::diagnosis::{ExpiringToken, Keyring, Logins, Survey};
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::agent::Contact;
-use super::{Depth, REQUEST_LIMIT, addresses, callers, census, demand, outages, queries, replay};
+use super::{Depth, REQUEST_LIMIT, addresses, callers, census, queries};
 
 /// The built-in policies that read everything.
 const READ_ALL: [&str; 2] = ["global-management", "builtin/global-read-only"];
@@ -23,27 +24,12 @@ const READ_ALL: [&str; 2] = ["global-management", "builtin/global-read-only"];
 pub(super) const ONLY_AT_SERVERS: &str = "against a server";
 
 pub(super) async fn examine(here: &Contact<'_>, settings: &Settings, discover: Discover, survey: &mut Survey) {
-    let whole = async {
-        if here.api.run.depth != Depth::Whole {
-            return;
+    let read = async {
+        if here.api.run.depth == Depth::Whole {
+            read_records(here, settings, discover, survey).await;
         }
-        let programs = async {
-            // That agent keeps its misses.
-            if here.self_test().await.is_some() {
-                return Default::default();
-            }
-            let demand = demand::watch(here, demand::LONG_WATCH_TIME).await;
-            (replay::find_empty(here, &demand).await, demand)
-        };
-        let ((empty_requests, demand), ()) = tokio::join!(programs, read_records(here, settings, discover, survey));
-        survey.empty_requests = empty_requests;
-        if survey.top.agents.is_empty() {
-            survey.top.rows.extend(demand.callers(&here.api.node));
-        }
-        survey.slow_requests.extend(demand.slowest_write);
     };
-    (survey.outages, survey.empty_queries, ()) =
-        tokio::join!(outages::find(&here.api), queries::find_empty(&here.api), whole);
+    (survey.empty_queries, ()) = tokio::join!(queries::find_empty(&here.api), read);
 }
 
 async fn read_records(here: &Contact<'_>, settings: &Settings, discover: Discover, survey: &mut Survey) {
@@ -100,13 +86,8 @@ async fn hidden_rows(here @ Contact { api, .. }: &Contact<'_>) {
         Ok(token) if reads_all(&token) => {}
         Err(error) if error.status() == Some(401) => {}
         _ => {
-            let fix = "only a token with `global-management` or `builtin/global-read-only` is known to see all";
-            api.run.gaps.borrow_mut().add(
-                "services, checks and keys that the token may not read",
-                "ACLs hide them",
-                "",
-                fix,
-            );
+            let fix = t!("only a token with `global-management` or `builtin/global-read-only` is known to see all");
+            api.run.gap("services, checks and keys that the token may not read", t!("ACLs hide them"), "", fix);
         }
     }
 }
@@ -117,12 +98,7 @@ async fn keyring(Contact { api, agent_self, .. }: &Contact<'_>) -> Option<Keyrin
     }
     let pools = json::keyring(api.get("/v1/operator/keyring").query("local-only", true)).await;
     if matches!(&pools, Err(shared_client::Error::Status { body, .. }) if body.contains(ONLY_AT_SERVERS)) {
-        api.run.gaps.borrow_mut().add(
-            "gossip keys",
-            "only servers list them",
-            "",
-            "the doctor checks them at a server",
-        );
+        api.run.gap("gossip keys", t!("only servers list them"), "", t!("the doctor checks them at a server"));
         return None;
     }
     let lan = api.or_gap("gossip keys", "keyring:read", pools)?.into_iter().find(|pool| !pool.wan)?;
@@ -154,17 +130,10 @@ async fn logins(here @ Contact { api, .. }: &Contact<'_>) -> Logins {
         Ok::<_, shared_client::Error>(links.into_iter().map(|link| link.name).collect())
     };
     let all = async {
-        let rules: Vec<BindingRule> = json::binding_rules(api.get("/v1/acl/binding-rules").query("stale", "")).await?;
+        let rules = json::binding_rules(api.get("/v1/acl/binding-rules").query("stale", "")).await?;
         if rules.is_empty() {
             return Ok(Logins::default());
         }
-        let binding = |BindingRule { id, auth_method, bind_type, bind_name, .. }| Binding {
-            id,
-            auth_method,
-            bind_type,
-            bind_name,
-        };
-        let rules = rules.into_iter().map(binding).collect();
         Ok::<_, shared_client::Error>(Logins {
             rules,
             roles: names("/v1/acl/roles").await?,
@@ -203,8 +172,8 @@ async fn federation(Contact { api, .. }: &Contact<'_>, settings: &Settings, disc
     for it in all.iter().filter(|it| it.name != *local_datacenter && it.reverse_error.is_none() && it.error.is_empty())
     {
         let what = "requests from other datacenters";
-        let fix = "run the doctor there too";
-        api.run.gaps.borrow_mut().add(what, "no server's HTTP API was reached in", &it.name, fix);
+        let fix = t!("run the doctor there too");
+        api.run.gap(what, t!("no server's HTTP API was reached in"), &it.name, fix);
     }
     all
 }

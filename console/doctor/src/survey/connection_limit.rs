@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use shared_client::{Error, Failure};
+use shared_i18n::t;
 use tokio::net::TcpSocket;
 use tokio::time::timeout;
 
@@ -32,7 +33,8 @@ pub(super) async fn evidence(address: &str, error: &Error) -> Option<String> {
     }
     let agent = loopback_socket(address).filter(|_| may_be_refusal(error))?;
     let (own, other) = tokio::join!(is_closed(Ipv4Addr::LOCALHOST, agent), is_closed(OTHER_LOOPBACK, agent));
-    (own? && !other?).then(|| format!("it closes connections from 127.0.0.1, and keeps one from {OTHER_LOOPBACK}"))
+    (own? && !other?)
+        .then(|| t!("it closes connections from 127.0.0.1, and keeps one from {other}", other = OTHER_LOOPBACK))
 }
 
 /// The same for an agent that had room for some of the connections. One that has stopped answers on none.
@@ -42,7 +44,7 @@ pub(super) async fn partial_evidence(api: &AgentApi<'_>) -> Option<String> {
         return None;
     }
     api.get("/v1/status/leader").within(REQUEST_LIMIT).send_any().await.ok()?;
-    Some(format!("it closed {count} connections of the doctor, and answers on another"))
+    Some(t!("it closed {count} connections of the doctor, and answers on another", count))
 }
 
 /// Opens a connection and sends nothing. `None` if this system cannot connect from `source`.

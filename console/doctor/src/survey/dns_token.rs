@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use shared_api::query::TOKEN;
-use shared_cluster::diagnosis::Dns;
+use shared_cluster::diagnosis::DnsToken;
 
 use super::agent::Contact;
 use super::resources::gauge;
 
 /// `None` if DNS or ACLs are off, or the agent does not answer.
-pub(super) async fn examine(contact: &Contact<'_>, prometheus: &str) -> Option<Dns> {
+pub(super) async fn examine(contact: &Contact<'_>, prometheus: &str) -> Option<DnsToken> {
     let config = contact.config();
-    if config["ACLsEnabled"] != true || !contact.serves_dns() {
+    if !config.has_acls() || !contact.serves_dns() {
         return None;
     }
     let get = |path| contact.api.get(path).query("stale", "").header(TOKEN, "");
@@ -32,10 +32,9 @@ pub(super) async fn examine(contact: &Contact<'_>, prometheus: &str) -> Option<D
         Err(error) if error.status() == Some(403) => true,
         response => contact.api.or_gap("DNS", "", response)?,
     };
-    // Consul: since 1.17 DNS may have a token of its own, which reads "hidden" whether it is set or not.
-    let can_have_token = prometheus.contains("\nquorate_") || !config["ACLTokens"]["ACLDNSToken"].is_null();
+    let can_have_token = prometheus.contains("\nquorate_") || config.acls.knows_dns_token;
     let reported = gauge(prometheus, "_dns_has_token").map(|value| value > 0.0);
-    Some(Dns { is_default_denied, has_own_token: if can_have_token { reported } else { Some(false) } })
+    Some(DnsToken { is_default_denied, has_own_token: if can_have_token { reported } else { Some(false) } })
 }
 
 pub(super) fn has_queries(metrics: &Value, prometheus: &str) -> bool {

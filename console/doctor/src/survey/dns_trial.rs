@@ -5,10 +5,11 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde_json::Value;
 use shared_api::self_test::{DNS_SERVICES_MAX, DnsAnswer};
+use shared_cluster::debug_config::DebugConfig;
 use shared_cluster::diagnosis::{DnsMismatch, DnsTrial, is_dns_label};
 use shared_cluster::health::Health;
+use shared_i18n::t;
 use tokio::time::{Instant, sleep};
 
 use super::agent::Contact;
@@ -58,8 +59,8 @@ async fn compare(contact: &Contact<'_>, here: &Contact<'_>, has_self_test: bool)
     wrong.truncate(MISMATCHES_MAX);
     let compared = right.len() + wrong.len();
     if compared < by_service.len() {
-        let why = format!("only {compared} of {} services were compared at", by_service.len());
-        api.run.gaps.borrow_mut().add(WHAT, why, &api.node, "`console dns NAME` asks for any other");
+        let why = t!("only {compared} of {count} services were compared at", compared, count = by_service.len());
+        api.run.gap(WHAT, why, &api.node, t!("`console dns NAME` asks for any other"));
     }
     let mismatches = join_all(wrong.iter().map(|answer| confirm(contact, here, &resolver, &answer.service))).await;
     let resolved = right.iter().filter(|answer| answer.addresses > 0).count();
@@ -82,8 +83,7 @@ async fn confirm(
     sleep(SETTLE).await;
     let answer = resolver.resolve(&[service]).await.pop()?;
     let is_confirmed = !before.matches(&answer, contact.config()) && read().await? == before;
-    let is_hidden_by_warnings =
-        before.instances > 0 && before.passing == 0 && contact.config()["DNSOnlyPassing"] == true;
+    let is_hidden_by_warnings = before.instances > 0 && before.passing == 0 && contact.config().dns.only_passing;
     is_confirmed.then_some(DnsMismatch { answer, healthy: before.instances, is_hidden_by_warnings })
 }
 
@@ -104,15 +104,15 @@ fn healthy(nodes: &[Node]) -> BTreeMap<String, Healthy> {
 }
 
 impl Healthy {
-    fn matches(&self, answer: &DnsAnswer, config: &Value) -> bool {
+    fn matches(&self, answer: &DnsAnswer, config: &DebugConfig) -> bool {
         if self.instances == 0 {
             return answer.addresses == 0;
         }
         // The self-test asks no recursor for the address of an alias.
-        if !answer.aliases.is_empty() && config["DNSRecursors"][0].is_string() {
+        if !answer.aliases.is_empty() && config.dns.has_recursors {
             return true;
         }
-        let limit = config["DNSARecordLimit"].as_u64().filter(|limit| *limit > 0).map_or(usize::MAX, |it| it as usize);
+        let limit = if config.dns.record_limit > 0 { config.dns.record_limit } else { usize::MAX };
         answer.addresses >= self.addresses.len().min(limit).clamp(1, WHOLE_ADDRESSES_MAX)
     }
 }

@@ -9,26 +9,30 @@ use console_ui::subjects::members::member::serf_status;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use shared_api::agent::AgentMember;
+use shared_api::conditions::{Conditions, Kind};
 use shared_api::top::Caller;
 use shared_client::{Error, Failure};
-use shared_cluster::diagnosis::{AgentFacts, EmptyRequest, Registrations, SlowRequest, Symptoms};
+use shared_cluster::diagnosis::{AgentFacts, Log, LogEntry, RaftView, Registrations};
 use shared_events::{Event, MemberStatus};
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::agent::Contact;
-use super::logs::Lines;
-use super::{Depth, METRICS_INTERVAL, REQUEST_LIMIT, callers, dns_trial, logs, misses, paths, resources, tokenless};
+use super::census::catalog::{Check, Node};
+use super::{
+    BUFFER_LIMIT, Depth, METRICS_INTERVAL, REQUEST_LIMIT, callers, conditions, demand, dns_trial, logs, misses, paths,
+    replay, resources, tokenless,
+};
 
 #[derive(Default)]
 pub(super) struct Examined {
     pub(super) facts: AgentFacts,
     /// Its buffered events.
     pub(super) events: Option<Vec<Event>>,
-    /// The requests that its metrics count.
+    /// The requests that its metrics and its log count.
     pub(super) callers: Vec<Caller>,
-    pub(super) empty_requests: Vec<EmptyRequest>,
-    pub(super) slow_request: Option<SlowRequest>,
-    pub(super) logs: Vec<Lines>,
+    pub(super) lines: Vec<LogEntry>,
+    pub(super) conditions: Option<Conditions>,
 }
 
 /// The catalog is read through `here`.
@@ -41,21 +45,19 @@ pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> Examin
         }
         let mut facts = contact.facts.clone();
         // The counters may explain a transient finding.
-        if !agent_self.is_null() {
-            read_counters(&api.get("/v1/agent/metrics").json().await.unwrap_or_default(), &mut facts.symptoms);
+        if !agent_self.is_null() && !facts.log.has_conditions {
+            read_counters(&api.get("/v1/agent/metrics").json().await.unwrap_or_default(), &mut facts.log);
         }
         Examined { facts, ..Examined::default() }
     };
-    let request = async { if is_whole { paths::request(api).await } else { None } };
-    let mut status = contact.facts.clone();
-    let (mut examined, request, registrations, ()) =
-        tokio::join!(details, request, registrations(contact, here), read_leader(contact, &mut status));
+    let may_have_conditions = std::ptr::eq(contact, here) || contact.facts.log.has_conditions;
+    let conditions = async { if may_have_conditions { conditions::read(api).await } else { None } };
+    let (mut examined, request, registrations, raft, conditions) =
+        tokio::join!(details, paths::request(api), registrations(contact, here), read_leader(contact), conditions);
     let listed = |member: &AgentMember| Some((member.name.clone(), serf_status(member.status)?));
-    let members = members.as_ref().map(|members| members.iter().filter_map(listed).collect());
-    let AgentFacts { leader, peers, is_forwarding_stuck, .. } = status;
-    examined.facts = AgentFacts { leader, peers, is_forwarding_stuck, members, registrations, ..examined.facts };
+    examined.facts.gossip.members = members.as_ref().map(|members| members.iter().filter_map(listed).collect());
     examined.facts.probes.extend(request);
-    examined
+    Examined { facts: AgentFacts { raft, registrations, ..examined.facts }, conditions, ..examined }
 }
 
 /// Reads all that needs `agent:read`.
@@ -65,43 +67,49 @@ async fn read_details(contact: &Contact<'_>, here: &Contact<'_>) -> Examined {
     let mut facts = contact.facts.clone();
     let denies = facts.protection.is_some_and(|protection| protection.access_control);
     if denies && !is_here {
-        let fix = "the doctor checks it at the first `--addr`";
-        api.run.gaps.borrow_mut().add("default tokens", "nothing was asked without a token at", &api.node, fix);
+        let fix = t!("the doctor checks it at the first `--addr`");
+        api.run.gap("default tokens", t!("nothing was asked without a token at"), &api.node, fix);
     }
     let tokenless = async { if denies && is_here { tokenless::examine(api).await } else { None } };
-    let asked = clock::now();
     let of_programs = async {
-        let kept = contact.self_test().await.map_or(&[][..], |test| &test.misses);
-        (misses::empty_requests(contact, is_here, kept).await, misses::slowest(&api.node, kept))
+        match contact.self_test().await {
+            Some(test) => (misses::describe(contact, is_here, &test.misses).await, Vec::new()),
+            None if is_here => {
+                let (requests, callers) = demand::watch(contact, demand::LONG_WATCH_TIME).await;
+                (replay::find_misses(contact, requests).await, callers)
+            }
+            None => Default::default(),
+        }
     };
-    let (metrics, log, events, failed_in_wan, tokenless, (empty_requests, slow_request)) = tokio::join!(
+    let (metrics, lines, events, failed_in_wan, tokenless, (requests, mut callers)) = tokio::join!(
         try_paths(contact, here, &mut facts),
-        logs::read(api, contact.clock_offset_us()),
+        logs::read(contact),
         past_events(contact, is_here),
         failed_in_wan(contact),
         tokenless,
         of_programs
     );
     facts.tokenless = tokenless;
-    facts.failed_in_wan = failed_in_wan;
-    let mut logs = Vec::new();
-    if let Some(result) = contact.self_test().await {
-        logs.push(logs::of_self_test(&result.log, asked));
-        facts.changed_files.clone_from(&result.changed_files);
-        facts.pending_restart.clone_from(&result.pending_restart);
+    facts.requests = requests;
+    facts.gossip.failed_in_wan = failed_in_wan;
+    facts.log.is_read = lines.is_some();
+    if !facts.log.has_conditions {
+        read_counters(&metrics, &mut facts.log);
+        if let Some(test) = contact.self_test().await {
+            let files = test.changed_files.iter().map(|file| (file, t!("changed since the agent has read it")));
+            let settings = test.pending_restart.iter().map(|setting| (setting, t!("not in effect before a restart")));
+            for (subject, text) in files.chain(settings) {
+                facts.log.add_symptom(Kind::ConfigurationNotApplied, subject, clock::now(), text);
+            }
+        }
     }
-    if let Some(log) = log {
-        facts.is_log_read = true;
-        facts.symptoms = log.symptoms;
-        logs.push(log.lines);
-    }
-    read_counters(&metrics, &mut facts.symptoms);
-    Examined { facts, events, callers: callers::from_metrics(&api.node, &metrics), empty_requests, slow_request, logs }
+    callers.extend(callers::from_metrics(&api.node, &metrics));
+    Examined { facts, events, callers, lines: lines.unwrap_or_default(), conditions: None }
 }
 
 /// Sessions have a request of their own, since they could crowd out the other kinds.
 async fn past_events(contact @ Contact { api, .. }: &Contact<'_>, is_here: bool) -> Option<Vec<Event>> {
-    let read = |kinds| past_events::read(api.get(past_events::PATH), kinds);
+    let read = |kinds| past_events::read(api.get(past_events::PATH).within(BUFFER_LIMIT), kinds);
     let mut events = read(if is_here { "agent,check,member" } else { "agent,check" }).await?;
     if contact.facts.is_server == Some(true) {
         events.extend(read("session,lock").await.unwrap_or_default());
@@ -124,12 +132,12 @@ async fn failed_in_wan(contact @ Contact { api, .. }: &Contact<'_>) -> Vec<Strin
 async fn try_paths(contact: &Contact<'_>, here: &Contact<'_>, facts: &mut AgentFacts) -> Value {
     let is_here = std::ptr::eq(contact, here);
     let (metrics, self_test) = tokio::join!(resources::read(contact, is_here, facts), contact.self_test());
-    let is_dns_denied = facts.dns.is_some_and(|dns| dns.is_default_denied && dns.has_own_token == Some(false));
+    let is_dns_denied = facts.dns.token.is_some_and(|it| it.is_default_denied && it.has_own_token == Some(false));
     // A query at the DNS port counts as that of a user, and would turn a later `dns-denied` into a warning.
     let may_query = !is_dns_denied && (is_here || self_test.is_some());
     let dns = async {
         if contact.serves_dns() && may_query {
-            facts.dns_trial = dns_trial::run(contact, here, self_test.is_some()).await;
+            facts.dns.trial = dns_trial::run(contact, here, self_test.is_some()).await;
         }
     };
     let probes = async {
@@ -141,21 +149,21 @@ async fn try_paths(contact: &Contact<'_>, here: &Contact<'_>, facts: &mut AgentF
     let (probes, of_wan, ()) = tokio::join!(probes, paths::wan_connections(contact), dns);
     facts.probes = [probes, of_wan].concat();
     // DNS has a token of its own if it resolves what the default token may not read.
-    facts.dns.take_if(|_| facts.dns_trial.resolved > 0);
+    facts.dns.token.take_if(|_| facts.dns.trial.resolved > 0);
     metrics
 }
 
-fn read_counters(metrics: &Value, symptoms: &mut Symptoms) {
+fn read_counters(metrics: &Value, log: &mut Log) {
     let began = WallTime::from_micros(clock::now().micros() - METRICS_INTERVAL.as_micros() as i64);
     for counter in metrics["Counters"].as_array().into_iter().flatten() {
         if let Some((name, increase)) = counter["Name"].as_str().zip(counter["Sum"].as_f64()) {
-            symptoms.read_counter(began, name, increase);
+            log.read_counter(began, name, increase);
         }
     }
 }
 
 /// `/v1/status` needs no token.
-async fn read_leader(Contact { api, is_prompt, .. }: &Contact<'_>, facts: &mut AgentFacts) {
+async fn read_leader(Contact { api, is_prompt, .. }: &Contact<'_>) -> RaftView {
     let began = tokio::time::Instant::now();
     let has_time = || api.run.end.saturating_duration_since(began) >= REQUEST_LIMIT;
     let is_late = |error: &Error| error.failure() == Some(&Failure::TimedOut) && *is_prompt && has_time();
@@ -163,17 +171,13 @@ async fn read_leader(Contact { api, is_prompt, .. }: &Contact<'_>, facts: &mut A
     let leader = api.get("/v1/status/leader").query("stale", "").json::<String>();
     let peers = api.get("/v1/status/peers").query("stale", "").json::<Vec<IgnoredAny>>();
     let (leader, peers) = tokio::join!(leader, peers);
-    facts.peers = peers.ok().map(|peers| peers.len());
-    facts.leader = match leader {
+    let leader = match leader {
         Ok(address) => Some(Ok(address)),
         Err(error) if error.status() == Some(500) => Some(Err(summary(&error))),
         Err(error) if is_late(&error) => Some(Err(classify(&error).to_string())),
         Err(error) => api.or_gap("contact with the leader", "", Err(error)),
     };
-    if facts.named_leader().is_some() && facts.is_server == Some(true) {
-        let forwarded = api.get(&format!("/v1/catalog/node/{}", facts.node)).send().await;
-        facts.is_forwarding_stuck = forwarded.is_err_and(|error| is_late(&error) || error.status() == Some(500));
-    }
+    RaftView { leader, peers: peers.ok().map(|peers| peers.len()) }
 }
 
 /// Reads the agent first: what it had by then has had the time to reach the catalog.
@@ -181,40 +185,25 @@ async fn registrations(contact: &Contact<'_>, here: &Contact<'_>) -> Option<Regi
     let Contact { api, agent_self, .. } = contact;
     let is_readable = here.members.iter().flatten().any(|member| member.name == api.node);
     // ACLs filter both lists, which compare only if one token reads them.
-    let may_have_acls = agent_self.is_null() || contact.facts.has_acls;
+    let may_have_acls = agent_self.is_null() || contact.config().has_acls();
     let lacks_token = api.is_anonymous && may_have_acls;
     if !is_readable || lacks_token {
         if !agent_self.is_null() && is_readable {
-            api.run.gaps.borrow_mut().add("registrations", "no token was sent to", &api.node, "add `--send-token`");
+            api.run.gap("registrations", t!("no token was sent to"), &api.node, t!("add `--send-token`"));
         }
         return None;
     }
     let services = api.get("/v1/agent/services").json::<BTreeMap<String, IgnoredAny>>().await;
     let at_agent = api.or_gap("registrations", "service:read", services)?.into_keys().collect();
-    let node = here.api.get(&format!("/v1/catalog/node/{}", api.node)).query("stale", "").json::<Value>().await;
-    let node = here.api.or_gap("registrations", "node:read", node)?;
-    let in_catalog: BTreeSet<String> =
-        node["Services"].as_object().into_iter().flatten().map(|(id, _)| id.clone()).collect();
-    let outdated_checks = outdated_checks(contact, here, &in_catalog).await.unwrap_or_default();
+    let checks = api.get("/v1/agent/checks").json::<BTreeMap<String, Check>>().await;
+    let checks = api.or_gap("registrations", "node:read", checks).unwrap_or_default();
+    let node = here.api.get(&format!("/v1/internal/ui/node/{}", api.node)).query("stale", "").json_if_found().await;
+    let node: Node = here.api.or_gap("registrations", "node:read", node)?.unwrap_or_default();
+    let in_catalog: BTreeSet<String> = node.instances().map(|instance| instance.id.clone()).collect();
+    let status: BTreeMap<&String, &String> = node.checks().map(|check| (&check.id, &check.status)).collect();
+    // The checks of a service that is missing as a whole are left out.
+    let has_owner = |check: &Check| check.service_id.is_empty() || in_catalog.contains(&check.service_id);
+    let outdated = checks.into_values().filter(|it| has_owner(it) && status.get(&it.id) != Some(&&it.status));
+    let outdated_checks = outdated.map(|check| check.id).collect();
     Some(Registrations { at_agent, in_catalog, outdated_checks })
-}
-
-/// Leaves out the checks of services that are missing as a whole.
-async fn outdated_checks(
-    contact: &Contact<'_>,
-    here: &Contact<'_>,
-    services: &BTreeSet<String>,
-) -> Option<BTreeSet<String>> {
-    let api = &contact.api;
-    let at_agent = api.get("/v1/agent/checks").json::<BTreeMap<String, Value>>().await;
-    let at_agent = api.or_gap("registrations", "node:read", at_agent)?;
-    let in_catalog = here.api.get(&format!("/v1/health/node/{}", api.node)).query("stale", "").json().await;
-    let in_catalog: Vec<Value> = here.api.or_gap("registrations", "node:read", in_catalog)?;
-    let status: BTreeMap<&str, &Value> =
-        in_catalog.iter().filter_map(|check| Some((check["CheckID"].as_str()?, &check["Status"]))).collect();
-    let is_outdated = |(id, check): &(String, Value)| {
-        let has_owner = check["ServiceID"].as_str().is_none_or(|owner| owner.is_empty() || services.contains(owner));
-        has_owner && status.get(id.as_str()) != Some(&&check["Status"])
-    };
-    Some(at_agent.into_iter().filter(is_outdated).map(|(id, _)| id).collect())
 }

@@ -1,17 +1,24 @@
 //! What a survey could not check, and why.
 
+use std::collections::HashSet;
+
 use console_ui::connection::ConnectionError;
 use shared_cluster::diagnosis::{Finding, Severity, names};
+use shared_i18n::{t, translate};
 
-/// The ID of a gap among the findings.
-pub const NOT_CHECKED: &str = "not-checked";
+pub(super) const OTHER_AGENTS: &str = "other agents";
 
 #[derive(Debug, Default)]
-pub struct Gaps(Vec<Gap>);
+pub struct Gaps {
+    all: Vec<Gap>,
+    /// ACLs have refused or hidden something.
+    pub(crate) is_token_weak: bool,
+}
 
 #[derive(Debug)]
 struct Gap {
     severity: Severity,
+    /// In English.
     what: &'static str,
     /// The names of `nodes` continue it.
     why: String,
@@ -24,50 +31,55 @@ impl Gaps {
     pub fn add(&mut self, what: &'static str, why: impl Into<String>, node: &str, fix: &'static str) {
         let why = why.into();
         let node = Some(node.to_owned()).filter(|node| !node.is_empty());
-        match self.0.iter_mut().find(|gap| gap.what == what && gap.why == why) {
+        match self.all.iter_mut().find(|gap| gap.what == what && gap.why == why) {
             Some(gap) => gap.nodes.extend(node),
-            None => self.0.push(Gap { severity: Severity::Advice, what, why, nodes: node.into_iter().collect(), fix }),
+            None => {
+                self.all.push(Gap { severity: Severity::Advice, what, why, nodes: node.into_iter().collect(), fix })
+            }
         }
     }
 
     /// Adds the gaps of a second look, which may have hidden a finding of the first.
     pub fn merge(&mut self, other: Self) {
-        for Gap { what, why, nodes, fix, .. } in other.0 {
+        for Gap { what, why, nodes, fix, .. } in other.all {
             self.add(what, &why, "", fix);
             nodes.iter().for_each(|node| self.add(what, &why, node, fix));
         }
     }
 
-    pub fn has(&self, what: &str) -> bool {
-        self.0.iter().any(|gap| gap.what == what)
+    /// Removes these nodes from the gaps in `what`.
+    pub(super) fn remove(&mut self, what: &str, nodes: &HashSet<&str>) {
+        self.all.retain_mut(|gap| {
+            gap.nodes.retain(|node| gap.what != what || !nodes.contains(node.as_str()));
+            gap.what != what || !gap.nodes.is_empty()
+        });
     }
 
     /// A gap so large that the other findings say little.
-    pub fn add_serious(&mut self, what: &'static str, why: String, fix: &'static str) {
-        self.0.push(Gap { severity: Severity::Warning, what, why, nodes: Vec::new(), fix });
+    pub fn add_serious(&mut self, what: &'static str, why: impl Into<String>, fix: &'static str) {
+        self.all.push(Gap { severity: Severity::Warning, what, why: why.into(), nodes: Vec::new(), fix });
     }
 
     pub(super) fn add_unreachable(&mut self, node: &str, error: &ConnectionError) {
-        let why = format!("the HTTP API {error} at");
-        self.add("other agents", why, node, "add `--addr` for each, or run the doctor on their hosts");
+        let why = t!("the HTTP API {error} at", error);
+        self.add(OTHER_AGENTS, why, node, t!("add `--addr` for each, or run the doctor on their hosts"));
     }
 
-    /// The usual state of a member: the HTTP API listens on loopback by default.
-    pub(super) fn add_closed(&mut self, node: &str) {
+    pub(crate) fn add_unread_events(&mut self, what: &'static str, node: &str) {
         self.add(
-            "other agents",
-            "the HTTP API is not open to this host at",
+            what,
+            t!("the events could not be read at"),
             node,
-            "the doctor sees more on their hosts",
+            t!("they need agent:read, and an agent that answers in time"),
         );
     }
 
     pub fn into_findings(self) -> impl Iterator<Item = Finding> {
-        self.0.into_iter().map(|Gap { severity, what, why, mut nodes, fix }| {
+        self.all.into_iter().map(|Gap { severity, what, why, mut nodes, fix }| {
             nodes.sort_unstable();
             nodes.dedup();
             let evidence = format!("{why} {}", names(nodes.iter().map(String::as_str)));
-            Finding { id: NOT_CHECKED, ..Finding::new(severity, what, evidence.trim_end(), fix) }
+            Finding::new(severity, translate(what), evidence.trim_end(), fix)
         })
     }
 }

@@ -3,8 +3,7 @@
 use color_eyre::eyre::{OptionExt, Result, eyre};
 use console_client::headless::Target;
 use console_platform::executor::Executor;
-use shared_api::top::{Caller, Top};
-use shared_cluster::diagnosis::{Churn, Record};
+use shared_api::top::Top;
 use tokio::time::Instant;
 
 use super::{AgentApi, Depth, Gaps, Run, agent, callers, census, demand, no_answer, reach};
@@ -27,17 +26,12 @@ pub fn load(target: &Target) -> Result<Load> {
         if top.agents.is_empty() {
             let metrics = here.api.or_gap("requests", "agent:read", here.api.get("/v1/agent/metrics").json().await);
             top.rows = callers::from_metrics(&here.api.node, &metrics.unwrap_or_default());
-            top.rows.extend(demand::watch(&here, demand::WATCH_TIME).await.callers(&here.api.node));
+            top.rows.extend(demand::watch(&here, demand::WATCH_TIME).await.1);
         }
         if top.agents.is_empty() || !top.missing.is_empty() {
-            top.rows.extend(census::churn(&here.api).await.into_iter().map(row));
+            top.rows.extend(census::churn(&here.api).await.into_iter().map(|(_, row)| row));
             top.rows.sort_by(|a, b| b.rate.requests_per_second.total_cmp(&a.rate.requests_per_second));
         }
         Ok(Load { top, gaps: run.gaps.take() })
     })
-}
-
-fn row(Churn { record, name, rate }: Churn) -> Caller {
-    let operation = if record == Record::Key { "changes of keys" } else { "changes in the catalog" };
-    Caller { is_write: true, operation: operation.to_owned(), subject: name, rate, ..Caller::default() }
 }

@@ -1,90 +1,97 @@
 //! Reads an agent's log. Quorate agents have a buffer of it; Consul agents are followed until the survey ends.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use console_client::past_events;
 use console_platform::clock;
 use shared_api::self_test::LogLine;
 use shared_client::Error;
-use shared_cluster::diagnosis::{LogErrors, Symptoms};
-use shared_events::{Body, Level, LogEvent};
+use shared_cluster::diagnosis::LogEntry;
+use shared_events::{Body, Event, Level, LogEvent};
+use shared_i18n::t;
 use shared_time::WallTime;
 use tokio::time::{Instant, timeout_at};
 
-use super::AgentApi;
+use super::agent::Contact;
+use super::{AgentApi, BUFFER_LIMIT, Surveyed};
 
-const BUFFER_LIMIT: Duration = Duration::from_secs(4);
 const LISTEN_MIN: Duration = Duration::from_secs(2);
 const BYTES_MAX: usize = 4 << 20;
 
-#[derive(Debug, Default)]
-pub(super) struct Log {
-    pub(super) symptoms: Symptoms,
-    pub(super) lines: Lines,
-}
-
-/// The lines of one source, oldest first. They are grouped at the end of a survey, when its own errors are known.
-#[derive(Debug, Default)]
-pub(super) struct Lines(Vec<(WallTime, Level, String)>);
-
-impl Lines {
-    pub(super) fn grouped(&self, own_errors: &BTreeSet<String>) -> LogErrors {
-        let mut errors = LogErrors::default();
-        for (at, level, line) in &self.0 {
-            if *level < Level::Warn {
-                errors.read_notice(*at, line);
-            } else if !is_own_error(line, own_errors) {
-                errors.read_line(*at, line, 1);
+impl Surveyed {
+    /// Runs after the survey, when its own errors are known.
+    pub(crate) fn group_lines(&mut self) {
+        for agent in &mut self.survey.agents {
+            for line in self.lines.remove(&agent.node).unwrap_or_default() {
+                let text = line.text.replace("\\\"", "\"");
+                let is_own = self.own.errors.iter().any(|error| text.contains(error));
+                agent.log.read(&line, line.level >= Level::Info && !is_own);
+            }
+            if agent.log.dropped > 0 {
+                self.gaps.add(
+                    "logs",
+                    t!("too many different errors to list them all at"),
+                    &agent.node,
+                    t!("read its log"),
+                );
             }
         }
-        errors
     }
 }
 
-pub(crate) fn is_own_error(line: &str, own_errors: &BTreeSet<String>) -> bool {
-    let line = line.replace("\\\"", "\"");
-    own_errors.iter().any(|error| line.contains(error))
+/// Adds the lines of a source that goes further back.
+pub(crate) fn prepend(older: Vec<LogEntry>, lines: &mut Vec<LogEntry>) {
+    let begin = lines.first().map(|line| line.at);
+    lines.splice(..0, older.into_iter().filter(|line| begin.is_none_or(|begin| line.at < begin)));
 }
 
-/// `offset_us` is the agent's clock minus that of the console.
-pub(super) async fn read(api: &AgentApi<'_>, offset_us: i64) -> Option<Log> {
-    let request = api.get(past_events::PATH).query("level", "info").within(BUFFER_LIMIT);
-    let Some(events) = past_events::read(request, "log").await else {
-        if api.run.time_left() < LISTEN_MIN {
-            api.run.gaps.borrow_mut().add("logs", "no time was left for", &api.node, "run it again");
-            return None;
-        }
-        let chunks = api.or_gap("logs", "agent:read", follow(api, "info", api.run.end).await)?;
-        if chunks.iter().map(|(_, chunk)| chunk.len()).sum::<usize>() >= BYTES_MAX {
-            api.run.gaps.borrow_mut().add("logs", "only 4 MiB were read at", &api.node, "find out what fills the log");
-        }
-        return Some(parse(&chunks));
-    };
-    let mut log = Log::default();
-    for event in events {
-        if let Body::Log(LogEvent::Line { level, logger, message }) = &event.body {
-            let at = WallTime::from_micros(event.time.micros().saturating_sub(offset_us));
-            log.add(at, *level, &format!("{logger}: {message}"));
-        }
-    }
-    Some(log)
-}
-
-/// The lines of a self-test go further back than the buffer of all levels.
-pub(super) fn of_self_test(lines: &[LogLine], asked: WallTime) -> Lines {
+/// Returns the lines oldest first. The warnings of a self-test go further back than the buffer of all levels.
+pub(super) async fn read(contact: &Contact<'_>) -> Option<Vec<LogEntry>> {
+    let asked = clock::now();
+    let (lines, self_test) = tokio::join!(read_all_levels(contact), contact.self_test());
     let dated = |line: &LogLine| {
-        let at = asked.micros().saturating_sub_unsigned(line.age_milliseconds.saturating_mul(1_000));
-        (WallTime::from_micros(at), Level::Warn, line.message.clone())
+        let at =
+            WallTime::from_micros(asked.micros().saturating_sub_unsigned(line.age_milliseconds.saturating_mul(1_000)));
+        LogEntry { at, level: Level::Warn, text: line.message.clone(), times: 1 }
     };
-    Lines(lines.iter().map(dated).collect())
+    let warnings =
+        self_test.map(|test| test.log.iter().filter(|line| !line.is_explained).map(dated).collect::<Vec<_>>());
+    if contact.facts.log.has_conditions {
+        let notices = lines.into_iter().flatten().filter(|line| line.level < Level::Warn);
+        return Some(notices.chain(warnings?).collect());
+    }
+    let mut lines = lines?;
+    prepend(warnings.unwrap_or_default(), &mut lines);
+    Some(lines)
 }
 
-impl Log {
-    fn add(&mut self, at: WallTime, level: Level, line: &str) {
-        self.symptoms.read_line(at, line);
-        self.lines.0.push((at, level, line.to_owned()));
+async fn read_all_levels(contact @ Contact { api, .. }: &Contact<'_>) -> Option<Vec<LogEntry>> {
+    let request = api.get(past_events::PATH).query("level", "info").within(BUFFER_LIMIT);
+    if let Some(events) = past_events::read(request, "log").await {
+        let entry = |event: Event| {
+            let Body::Log(LogEvent::Line { level, logger, message }) = event.body else { return None };
+            Some(LogEntry {
+                at: contact.by_own_clock(event.time),
+                level,
+                text: format!("{logger}: {message}"),
+                times: 1,
+            })
+        };
+        return Some(events.into_iter().filter_map(entry).collect());
     }
+    if contact.facts.log.has_conditions {
+        api.run.gaps.borrow_mut().add_unread_events("logs", &api.node);
+        return None;
+    }
+    if api.run.time_left() < LISTEN_MIN {
+        api.run.gap("logs", t!("no time was left for"), &api.node, t!("run it again"));
+        return None;
+    }
+    let chunks = api.or_gap("logs", "agent:read", follow(api, "info", api.run.end).await)?;
+    if chunks.iter().map(|(_, chunk)| chunk.len()).sum::<usize>() >= BYTES_MAX {
+        api.run.gap("logs", t!("only 4 MiB were read at"), &api.node, t!("find out what fills the log"));
+    }
+    Some(parse(&chunks))
 }
 
 /// Returns up to 4 MiB of the log in parts, each with the time of its arrival.
@@ -106,8 +113,8 @@ pub(super) async fn follow(api: &AgentApi<'_>, level: &str, until: Instant) -> R
 }
 
 /// An entry is `TIME [LEVEL]  logger: message`. Further lines of a message are indented.
-fn parse(chunks: &[(WallTime, Vec<u8>)]) -> Log {
-    let mut entries: Vec<(WallTime, Level, String)> = Vec::new();
+fn parse(chunks: &[(WallTime, Vec<u8>)]) -> Vec<LogEntry> {
+    let mut entries: Vec<LogEntry> = Vec::new();
     let mut unfinished = Vec::new();
     for (at, chunk) in chunks {
         for part in chunk.split_inclusive(|byte| *byte == b'\n') {
@@ -117,16 +124,16 @@ fn parse(chunks: &[(WallTime, Vec<u8>)]) -> Log {
             }
             let line = String::from_utf8_lossy(&unfinished);
             match (first_line(line.trim_end()), entries.last_mut()) {
-                (Some((level, message)), _) => entries.push((*at, level, message.to_owned())),
-                (None, Some((.., message))) => message.extend(["\n", line.trim_end()]),
+                (Some((level, message)), _) => {
+                    entries.push(LogEntry { at: *at, level, text: message.into(), times: 1 })
+                }
+                (None, Some(entry)) => entry.text.extend(["\n", line.trim_end()]),
                 (None, None) => {}
             }
             unfinished.clear();
         }
     }
-    let mut log = Log::default();
-    entries.iter().for_each(|(at, level, message)| log.add(*at, *level, message));
-    log
+    entries
 }
 
 fn first_line(line: &str) -> Option<(Level, &str)> {
@@ -136,21 +143,25 @@ fn first_line(line: &str) -> Option<(Level, &str)> {
 
 #[cfg(test)]
 mod tests {
-    use shared_cluster::diagnosis::Trouble;
+    use shared_api::conditions::Kind;
+    use shared_cluster::diagnosis::{AgentFacts, Log};
 
     use super::*;
 
     #[test]
     fn a_refusal_of_the_doctor_does_not_hide_that_of_a_program() {
-        let line = |accessor: &&str| {
+        let line = |accessor: &str| {
             let error = format!(r#"Permission denied: token with AccessorID '{accessor}' lacks 'key:list' on \"\""#);
-            (WallTime::default(), Level::Error, format!("agent.http: Request error: method=GET error=\"{error}\""))
+            let text = format!("agent.http: Request error: method=GET error=\"{error}\"");
+            LogEntry { at: WallTime::default(), level: Level::Error, text, times: 1 }
         };
-        let own_errors = [r#"AccessorID 'a1' lacks 'key:list' on """#.to_owned()].into();
-        let grouped =
-            |accessors: &[&str]| format!("{:?}", Lines(accessors.iter().map(line).collect()).grouped(&own_errors));
-        assert_eq!(grouped(&["b2", "a1"]), grouped(&["b2"]));
-        assert!(grouped(&["b2"]).contains("'b2'") && !grouped(&["a1"]).contains("'a1'"));
+        let mut surveyed = Surveyed::default();
+        surveyed.survey.agents.push(AgentFacts::default());
+        surveyed.own.errors.insert(r#"AccessorID 'a1' lacks 'key:list' on """#.to_owned());
+        surveyed.lines.insert(String::new(), vec![line("b2"), line("a1")]);
+        surveyed.group_lines();
+        let log = format!("{:?}", surveyed.survey.agents[0].log);
+        assert!(log.contains("'b2'") && !log.contains("'a1'"), "{log}");
     }
 
     #[test]
@@ -159,8 +170,9 @@ mod tests {
         for rest in [format!(" error=\"1 error occurred:\n\t* {error}\n\n\""), format!("\n  error=\n  | \t* {error}")] {
             let log = format!("2026-01-01T00:00:00Z [WARN]  agent: (LAN) couldn't join: number_of_nodes=0{rest}\n");
             let chunks: Vec<_> = log.as_bytes().chunks(7).map(|chunk| (WallTime::default(), chunk.to_vec())).collect();
-            let texts: Vec<_> = parse(&chunks).symptoms.of(Trouble::GossipKey).map(|it| it.text.clone()).collect();
-            assert_eq!(texts, [format!("(LAN) couldn't join: {error}")]);
+            let mut log = Log::default();
+            parse(&chunks).iter().for_each(|line| log.read(line, true));
+            assert!(log.shows(Kind::GossipKey) && format!("{log:?}").contains(&format!("join: {error}")), "{log:?}");
         }
     }
 }

@@ -8,6 +8,7 @@ mod callers;
 mod census;
 mod certificates;
 mod cluster;
+mod conditions;
 mod connection_limit;
 mod demand;
 mod dns_token;
@@ -18,7 +19,6 @@ mod listeners;
 mod load;
 mod logs;
 mod misses;
-pub(crate) mod outages;
 mod paths;
 mod queries;
 mod reach;
@@ -28,7 +28,7 @@ mod resources;
 mod tokenless;
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -42,16 +42,18 @@ use console_platform::clock;
 use console_platform::executor::Executor;
 use console_ui::model::discovery::Discover;
 use futures_util::future::{join_all, try_join_all};
-pub use gaps::{Gaps, NOT_CHECKED};
+pub use gaps::Gaps;
 pub use load::{Load, load};
-pub(crate) use logs::is_own_error;
+pub(crate) use logs::prepend;
 use shared_api::address;
 use shared_api::agent::AgentMember;
 use shared_api::catalog::Node;
+use shared_api::conditions::Kind;
 use shared_api::registration::AGENT_METADATA;
 use shared_client::{Client, Error, Request};
-use shared_cluster::diagnosis::{AgentFacts, CatalogNode, Survey, Trouble};
+use shared_cluster::diagnosis::{AgentFacts, CatalogNode, LogEntry, Survey};
 use shared_events::{Event, consul_server};
+use shared_i18n::t;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
@@ -61,6 +63,8 @@ const SERVERS_MAX: usize = 32;
 const CLIENTS_MAX: usize = 32;
 /// For each request. An agent that is slower than this is a finding or a gap.
 const REQUEST_LIMIT: Duration = Duration::from_millis(1_500);
+/// For the reads of an agent's buffers, and of conditions.
+const BUFFER_LIMIT: Duration = Duration::from_secs(4);
 /// For finding the agent behind an address, and for all requests of a second look.
 const LOOK_LIMIT: Duration = Duration::from_millis(2_500);
 /// For a whole survey, so that it and a second look take less than 15 seconds.
@@ -83,8 +87,17 @@ pub struct Surveyed {
     /// The buffered events of the agents; `None` if the agent in use keeps none.
     pub events: Option<Vec<Event>>,
     pub gaps: Gaps,
-    /// The errors of the doctor's own requests, which agents log as they do any other.
-    pub own_errors: BTreeSet<String>,
+    /// The lines of each agent's log, oldest first.
+    pub(crate) lines: BTreeMap<String, Vec<LogEntry>>,
+    own: OwnRequests,
+}
+
+/// The traces of the doctor's requests in the log of an agent that does not know the console by its `User-Agent`.
+#[derive(Debug, Default)]
+struct OwnRequests {
+    /// Paths, and names in DNS.
+    targets: BTreeSet<String>,
+    errors: BTreeSet<String>,
 }
 
 /// What all requests of a survey share.
@@ -95,9 +108,7 @@ struct Run {
     /// The doctor may connect to addresses of the member list.
     may_discover: bool,
     catalog: OnceCell<Option<Vec<census::catalog::Node>>>,
-    own_errors: RefCell<BTreeSet<String>>,
-    /// The paths of the doctor's requests, which agents log as they do those of programs.
-    own_paths: RefCell<BTreeSet<String>>,
+    own: RefCell<OwnRequests>,
     gaps: RefCell<Gaps>,
     /// The agent of each request that may have failed at a connection limit.
     refused_by: RefCell<Vec<String>>,
@@ -105,13 +116,13 @@ struct Run {
 
 impl Run {
     fn new(target: &Target, depth: Depth, began: Instant) -> Self {
+        let errors = [certificates::CA_IS_OFF, cluster::ONLY_AT_SERVERS].map(String::from).into();
         Self {
             depth,
             end: began + if depth == Depth::Whole { SURVEY_LIMIT } else { LOOK_LIMIT },
             may_discover: target.discover != Discover::Off,
             catalog: OnceCell::new(),
-            own_errors: RefCell::new([certificates::CA_IS_OFF, cluster::ONLY_AT_SERVERS].map(String::from).into()),
-            own_paths: RefCell::default(),
+            own: RefCell::new(OwnRequests { errors, ..OwnRequests::default() }),
             gaps: RefCell::default(),
             refused_by: RefCell::default(),
         }
@@ -119,13 +130,17 @@ impl Run {
 
     fn note_own_refusal(&self, refusal: &str) {
         if let Some(at) = refusal.find("AccessorID") {
-            self.own_errors.borrow_mut().insert(refusal[at..].to_owned());
+            self.own.borrow_mut().errors.insert(refusal[at..].to_owned());
         } else if refusal.ends_with(DENIED) {
             // Consul 1.8: a refusal names no token.
-            self.own_errors.borrow_mut().insert(DENIED.to_owned());
-            let why = "they cannot be told from the doctor's own";
-            self.gaps.borrow_mut().add("refused requests in logs", why, "", "give a token with all read permissions");
+            self.own.borrow_mut().errors.insert(DENIED.to_owned());
+            let why = t!("they cannot be told from the doctor's own");
+            self.gap("refused requests in logs", why, "", t!("give a token with all read permissions"));
         }
+    }
+
+    fn gap(&self, what: &'static str, why: impl Into<String>, name: &str, fix: &'static str) {
+        self.gaps.borrow_mut().add(what, why, name, fix);
     }
 
     fn time_left(&self) -> Duration {
@@ -151,7 +166,7 @@ impl AgentApi<'_> {
     /// A request that may take the rest of the survey.
     fn wait_for(&self, path: &str) -> Request<'_> {
         // An agent redirects a path with an empty segment.
-        self.run.own_paths.borrow_mut().extend([path.to_owned(), path.replace("//", "/")]);
+        self.run.own.borrow_mut().targets.extend([path.to_owned(), path.replace("//", "/")]);
         self.client.get(path).within(self.run.time_left())
     }
 
@@ -177,24 +192,30 @@ impl AgentApi<'_> {
             && !self.is_anonymous
         {
             self.run.note_own_refusal(body.trim());
+            self.run.gaps.borrow_mut().is_token_weak = true;
         }
         // Consul 1.8: the keyring's refusal has status 500.
         let is_denied = matches!(&error, Error::Status { body, .. } if body.contains("denied by ACLs"));
         let (why, fix) = match error.status().map(|code| if is_denied { 403 } else { code }) {
             _ if matches!(error, Error::NotForwarded { .. }) => {
-                ("`?dc=` does not reach them from".to_owned(), "the doctor checks them in that datacenter")
+                (t!("`?dc=` does not reach them from").to_owned(), t!("the doctor checks them in that datacenter"))
             }
-            Some(401 | 403) if self.is_anonymous => ("no token was sent to".to_owned(), "add `--send-token`"),
-            Some(403) if matches!(&error, Error::Status { body, .. } if body.contains(UNKNOWN_TOKEN)) => {
-                ("the token is unknown at".to_owned(), "check the token, and that agent's contact with the servers")
+            Some(401 | 403) if self.is_anonymous => (t!("no token was sent to").to_owned(), t!("add `--send-token`")),
+            Some(403) if matches!(&error, Error::Status { body, .. } if body.contains(UNKNOWN_TOKEN)) => (
+                t!("the token is unknown at").to_owned(),
+                t!("check the token, and that agent's contact with the servers"),
+            ),
+            Some(401 | 403) => (t!("the token lacks {permission} at", permission), t!("give a token that has it")),
+            Some(500) => (t!("the request failed ({error}) at", error = summary(&error)), t!("fix the findings first")),
+            Some(429) => {
+                (t!("a limit of connections or requests is reached at").to_owned(), t!("raise it in `limits`"))
             }
-            Some(401 | 403) => (format!("the token lacks {permission} at"), "give a token that has it"),
-            Some(500) => (format!("the request failed ({}) at", summary(&error)), "fix the findings first"),
-            Some(429) => ("a limit of connections or requests is reached at".to_owned(), "raise it in `limits`"),
-            Some(400..=499 | 501) => (format!("not offered ({}) by", summary(&error)), "ask that agent directly"),
-            _ => (format!("no usable answer ({}) from", classify(&error)), "run it again"),
+            Some(400..=499 | 501) => {
+                (t!("not offered ({error}) by", error = summary(&error)), t!("ask that agent directly"))
+            }
+            _ => (t!("no usable answer ({error}) from", error = classify(&error)), t!("run it again")),
         };
-        self.run.gaps.borrow_mut().add(what, why, &self.node, fix);
+        self.run.gap(what, why, &self.node, fix);
         None
     }
 }
@@ -207,12 +228,12 @@ pub fn take(target: &Target, depth: Depth) -> Result<Surveyed> {
         let vantages = try_join_all(target.agents.iter().map(reach::given)).await?;
         // A second look keeps its whole time, even if the address was slow to answer.
         let run = Run::new(target, depth, if depth == Depth::Whole { began } else { Instant::now() });
-        let (survey, events) = survey(&run, target, &vantages).await?;
-        Ok(Surveyed { survey, events, gaps: run.gaps.into_inner(), own_errors: run.own_errors.into_inner() })
+        let surveyed = survey(&run, target, &vantages).await?;
+        Ok(Surveyed { gaps: run.gaps.into_inner(), own: run.own.into_inner(), ..surveyed })
     })
 }
 
-async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<(Survey, Option<Vec<Event>>)> {
+async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<Surveyed> {
     let given = target.agents.iter().zip(vantages).map(|(settings, vantage)| async move {
         let api = AgentApi { run, client: vantage.client.clone(), node: settings.address.clone(), is_anonymous: false };
         let contact = match &vantage.intermediary {
@@ -230,7 +251,7 @@ async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<(Sur
             Err(error) => match connection_limit::evidence(&settings.address, &error).await {
                 Some(evidence) => {
                     let mut facts = AgentFacts { node: settings.address.clone(), ..AgentFacts::default() };
-                    facts.symptoms.add(Trouble::ConnectionLimit, clock::now(), &evidence);
+                    facts.log.add_symptom(Kind::ConnectionLimit, "", clock::now(), &evidence);
                     survey.agents.push(facts);
                 }
                 None => errors.push((&settings.address, error)),
@@ -239,7 +260,7 @@ async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<(Sur
     }
     let Some(((settings, vantage), here)) = contacts.first() else {
         if !survey.agents.is_empty() {
-            return Ok((survey, None));
+            return Ok(Surveyed { survey, ..Surveyed::default() });
         }
         bail!("{}", errors.iter().map(|(address, error)| no_answer(address, error)).collect::<Vec<_>>().join("\n"));
     };
@@ -263,28 +284,24 @@ async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<(Sur
     let (given, others, ()) =
         tokio::join!(join_all(given), join_all(others), cluster::examine(here, settings, target.discover, &mut survey));
     let mut events = given.first().and_then(|first| first.events.as_ref()).map(|_| Vec::new());
-    for mut examined in given.into_iter().chain(others.into_iter().flatten()) {
-        for lines in &examined.logs {
-            examined.facts.log_errors.merge(lines.grouped(&run.own_errors.borrow()));
-        }
-        if examined.facts.log_errors.dropped > 0 {
-            let why = "too many different errors to list them all at";
-            run.gaps.borrow_mut().add("logs", why, &examined.facts.node, "read its log");
-        }
+    let mut lines = BTreeMap::new();
+    let mut reports = Vec::new();
+    for examined in given.into_iter().chain(others.into_iter().flatten()) {
+        lines.insert(examined.facts.node.clone(), examined.lines);
+        reports.extend(examined.conditions.map(|report| (examined.facts.node.clone(), report)));
         if survey.top.agents.is_empty() {
             survey.top.rows.extend(examined.callers);
         }
-        survey.empty_requests.extend(examined.empty_requests);
-        survey.slow_requests.extend(examined.slow_request);
         survey.agents.push(examined.facts);
         events.iter_mut().zip(examined.events).for_each(|(all, own)| all.extend(own));
     }
     if let Some((evidence, facts)) = connection_limit::partial_evidence(&here.api).await.zip(survey.agents.first_mut())
     {
-        facts.symptoms.add(Trouble::ConnectionLimit, clock::now(), &evidence);
+        facts.log.add_symptom(Kind::ConnectionLimit, "", clock::now(), &evidence);
     }
     survey.agents.extend(at_limit);
-    Ok((survey, events))
+    survey.conditions = conditions::merge(here, reports);
+    Ok(Surveyed { survey, events, lines, ..Surveyed::default() })
 }
 
 /// The socket of an agent's address, if that is on loopback.
@@ -326,15 +343,14 @@ fn choose<'a>(
         .map(|it| it.node.as_str())
         .collect();
     let (sample, rest) = sample(clients, |client| !registered.contains(client.name.as_str()));
-    let mut gaps = run.gaps.borrow_mut();
     if discover == Discover::Off {
         for member in servers.iter().chain(&sample).chain(&rest).filter(|member| member.status != LEFT) {
-            gaps.add("other agents", "`--no-discover` leaves out", &member.name, "add `--addr` for each");
+            run.gap(gaps::OTHER_AGENTS, t!("`--no-discover` leaves out"), &member.name, t!("add `--addr` for each"));
         }
         return Vec::new();
     }
     for client in rest {
-        gaps.add("other agents", "the sample leaves out", &client.name, "add `--addr` for each");
+        run.gap(gaps::OTHER_AGENTS, t!("the sample leaves out"), &client.name, t!("add `--addr` for each"));
     }
     servers.into_iter().take(SERVERS_MAX).chain(sample).collect()
 }

@@ -13,6 +13,7 @@ use shared_api::self_test::{self, Path, Probe, SelfTest};
 use shared_client::{Error, Failure};
 use shared_cluster::diagnosis::ROUND_TRIP_MS_MAX;
 use shared_events::consul_server::ServerTags;
+use shared_i18n::t;
 use tokio::net::TcpSocket;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -33,7 +34,7 @@ pub(super) async fn self_test(api: &AgentApi<'_>) -> Option<SelfTest> {
         response => api.or_gap(WHAT, "agent:read", response)?,
     };
     if first.members_skipped > 0 {
-        api.run.gaps.borrow_mut().add(WHAT, "only a sample was tried by", &api.node, "each run draws another");
+        api.run.gap(WHAT, t!("only a sample was tried by"), &api.node, t!("each run draws another"));
     }
     if first.probes.iter().any(is_doubtful) {
         sleep(RETRY_PAUSE).await;
@@ -70,7 +71,7 @@ pub(super) async fn request(api: &AgentApi<'_>) -> Option<Probe> {
         Err(error) if is_unanswered(&error) => {
             // An agent that does not answer at all has no particular path at fault.
             api.client.get("/v1/").within(REQUEST_LIMIT).send_any().await.ok()?;
-            Some(format!("a read from the leader {}", classify(&error)))
+            Some(t!("a read from the leader {error}", error = classify(&error)))
         }
         Err(_) => return None,
     };
@@ -84,10 +85,14 @@ fn is_unanswered(error: &Error) -> bool {
 /// Connects to the gossip and RPC ports of live members, and sends nothing.
 pub(super) async fn connections(contact: &Contact<'_>) -> Vec<Probe> {
     let Contact { api, members, .. } = contact;
-    let gap = |what, why, fix| api.run.gaps.borrow_mut().add(what, why, &api.node, fix);
-    gap("probes over UDP", "no self-test is offered by", "the doctor reads logs and coordinates instead");
+    // The self-test has failed, which is a gap already.
+    if contact.facts.log.has_conditions {
+        return Vec::new();
+    }
+    let gap = |what, why, fix| api.run.gap(what, why, &api.node, fix);
+    gap("probes over UDP", t!("no self-test is offered by"), t!("the doctor reads logs and coordinates instead"));
     let Some(source) = contact.local_address().filter(|_| api.run.may_discover) else {
-        gap(WHAT, "they can be tried only on the host of", "run the doctor there, without `--no-discover`");
+        gap(WHAT, t!("they can be tried only on the host of"), t!("run the doctor there, without `--no-discover`"));
         return Vec::new();
     };
     let others = members.iter().flatten().filter(|member| member.status == ALIVE && member.name != api.node);
@@ -104,7 +109,7 @@ pub(super) async fn connections(contact: &Contact<'_>) -> Vec<Probe> {
 pub(super) async fn wan_connections(contact: &Contact<'_>) -> Vec<Probe> {
     let Contact { api, members, .. } = contact;
     // The tags have only the port, so the pool must use the address of the LAN.
-    let shares_address = contact.config()["AdvertiseAddrWAN"] == contact.facts.address;
+    let shares_address = contact.config().advertised_wan == contact.facts.address.parse().ok();
     let is_in_pool = contact.agent_self["Member"]["Tags"]["wan_join_port"].is_string() && shares_address;
     let Some(source) = contact.local_address().filter(|_| api.run.may_discover && is_in_pool) else {
         return Vec::new();

@@ -5,6 +5,7 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 use shared_client::Error;
 use shared_cluster::diagnosis::EmptyQuery;
+use shared_i18n::t;
 
 use super::AgentApi;
 
@@ -20,7 +21,7 @@ pub(super) async fn find_empty(api: &AgentApi<'_>) -> Vec<EmptyQuery> {
     let named = plain.filter_map(|it| it["Name"].as_str().zip(it["Service"]["Service"].as_str()));
     let named: Vec<(&str, &str)> = named.filter(|(name, _)| !name.is_empty()).collect();
     for (name, _) in named.iter().skip(QUERIES_MAX) {
-        api.run.gaps.borrow_mut().add(WHAT, "the sample leaves out", name, "`console dns NAME.query` tries one");
+        api.run.gap(WHAT, t!("the sample leaves out"), name, t!("`console dns NAME.query` tries one"));
     }
     let results = stream::iter(named).take(QUERIES_MAX).map(|(name, service)| execute(api, name, service));
     results.buffered(AT_ONCE).filter_map(std::future::ready).collect().await

@@ -9,6 +9,7 @@ use hickory_proto::op::Message;
 use hickory_proto::rr::{RData, Record, RecordType};
 use shared_api::self_test::{DNS_PATH, DnsAnswer};
 use shared_cluster::health::SERVER_SERVICE;
+use shared_i18n::t;
 use tokio::net::UdpSocket;
 use tokio::time::{timeout, timeout_at};
 
@@ -33,8 +34,8 @@ impl<'a> Resolver<'a> {
         let port = endpoint(contact).await;
         if port.is_none() {
             let Contact { api, .. } = contact;
-            let why = "the DNS port is out of reach at";
-            api.run.gaps.borrow_mut().add(WHAT, why, &api.node, "run the doctor on its host, or by `ssh://`");
+            let why = t!("the DNS port is out of reach at");
+            api.run.gap(WHAT, why, &api.node, t!("run the doctor on its host, or by `ssh://`"));
         }
         port.is_some().then_some(Self { contact, port })
     }
@@ -73,7 +74,7 @@ pub(super) async fn empty_answer(contact: &Contact<'_>, name: &str, kind: Record
     let packet = timeout_at(contact.api.run.end, port.exchange(&encode(name, kind).ok()?)).await.ok()?.ok()?;
     let response = Message::from_vec(&packet).ok()?;
     let has_no_port = |record: &Record| matches!(&record.data, RData::SRV(server) if server.port == 0);
-    response.answers.iter().all(has_no_port).then(|| format!("{} without a usable record", code(&response)))
+    response.answers.iter().all(has_no_port).then(|| t!("{code} without a usable record", code = code(&response)))
 }
 
 fn code(response: &Message) -> String {
@@ -81,8 +82,7 @@ fn code(response: &Message) -> String {
 }
 
 fn name(contact: &Contact<'_>, service: &str) -> String {
-    let domain = contact.config()["DNSDomain"].as_str().unwrap_or("consul");
-    format!("{service}.service.{}.", domain.trim_matches('.'))
+    format!("{service}.service.{}.", contact.config().dns.domain_or_default())
 }
 
 async fn endpoint(contact: &Contact<'_>) -> Option<Endpoint> {
@@ -101,7 +101,9 @@ pub(super) fn is_port_trial(contact: &Contact<'_>, method: &str, target: &str) -
 pub(super) async fn port_error(contact: &Contact<'_>) -> Option<String> {
     contact.local_address()?;
     let port @ Endpoint::Tcp(address) = endpoint(contact).await? else { return None };
-    let query = encode(&name(contact, SERVER_SERVICE), RecordType::A).ok()?;
+    let name = name(contact, SERVER_SERVICE);
+    let query = encode(&name, RecordType::A).ok()?;
+    contact.api.run.own.borrow_mut().targets.insert(name);
     let over_tcp = async { timeout(REQUEST_LIMIT * UDP_ATTEMPTS as u32, port.exchange(&query)).await? };
     match tokio::join!(over_udp(address, &query), over_tcp) {
         (Err(error), _) => Some(format!("{address}/UDP: {error}")),

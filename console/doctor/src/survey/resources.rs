@@ -3,6 +3,7 @@
 use console_client::metrics;
 use serde_json::Value;
 use shared_cluster::diagnosis::{AgentFacts, Audit, Backups, Disk};
+use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::agent::Contact;
@@ -17,41 +18,43 @@ pub(super) async fn read(contact: &Contact<'_>, is_here: bool, facts: &mut Agent
     let metrics = api.or_gap("counters and syncs of the Raft log", "agent:read", metrics).unwrap_or_default();
     let prometheus = match prometheus {
         Err(error) if error.status() == Some(415) => {
-            let why = "Prometheus metrics are off at";
-            let fix = "set `telemetry.prometheus_retention_time`";
-            api.run.gaps.borrow_mut().add("file descriptors", why, &api.node, fix);
+            let why = t!("Prometheus metrics are off at");
+            let fix = t!("set `telemetry.prometheus_retention_time`");
+            api.run.gap("file descriptors", why, &api.node, fix);
             None
         }
         text => api.or_gap("file descriptors, backups and the audit log", "agent:read", text),
     };
     let gauge = |name| gauge(prometheus.as_deref()?, name);
-    facts.descriptors =
+    facts.process.descriptors =
         gauge("process_open_fds").zip(gauge("process_max_fds")).map(|(open, limit)| (open as u64, limit as u64));
     let started_us = gauge("process_start_time_seconds").map(|seconds| (seconds * 1e6) as i64);
-    facts.started = started_us.map(|micros| contact.by_own_clock(WallTime::from_micros(micros)));
-    facts.goroutines = goroutines(&metrics);
+    facts.process.started = started_us.map(|micros| contact.by_own_clock(WallTime::from_micros(micros)));
+    facts.process.goroutines = goroutines(&metrics);
     let is_set = |name| gauge(name).is_some_and(|value| value > 0.0);
     let micros = |name| gauge(name).map(|seconds| (seconds * 1e6) as u64);
-    facts.has_mesh_settings = is_set("_mesh_ignored_settings");
-    facts.audit =
+    facts.process.has_mesh_settings = is_set("_mesh_ignored_settings");
+    facts.process.audit =
         Audit { dropped: gauge("_audit_dropped").unwrap_or(0.0) as u64, is_failing: is_set("_audit_failing") };
-    facts.backups = (is_server && prometheus.is_some()).then(|| Backups {
+    facts.process.backups = (is_server && prometheus.is_some()).then(|| Backups {
         interval_us: micros("_backup_interval"),
         age_us: micros("_backup_age"),
         is_failing: is_set("_backup_failing"),
     });
     let prometheus = prometheus.unwrap_or_default();
     certificates::read(contact, &prometheus, facts);
-    facts.has_dns_queries = dns_token::has_queries(&metrics, &prometheus);
+    facts.dns.has_queries = dns_token::has_queries(&metrics, &prometheus);
     if is_here {
         let (dns, root) = tokio::join!(dns_token::examine(contact, &prometheus), certificates::ca_root(contact));
-        facts.dns = dns;
+        facts.dns.token = dns;
         facts.certificates.extend(root);
     }
     if is_server {
-        facts.sync_ms = metrics::sample(&metrics).sync_ms;
+        facts.process.sync_ms = metrics::sample(&metrics).sync_ms;
+    }
+    if is_server && !facts.log.has_conditions {
         let host = api.get("/v1/agent/host").json::<Value>().await;
-        facts.disk = api.or_gap("disks", "operator:read", host).and_then(|host| {
+        facts.process.disk = api.or_gap("disks", "operator:read", host).and_then(|host| {
             let disk = &host["Disk"];
             let path = disk["path"].as_str()?.to_owned();
             Some(Disk { path, used_percent: disk["usedPercent"].as_f64()?, free_bytes: disk["free"].as_u64()? })

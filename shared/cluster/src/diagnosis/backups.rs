@@ -40,7 +40,7 @@ pub(super) fn not_on_all_servers(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 fn reports<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (&'a AgentFacts, Backups)> {
-    facts.survey.agents.iter().filter_map(|agent| Some((agent, agent.backups?)))
+    facts.survey.agents.iter().filter_map(|agent| Some((agent, agent.process.backups?)))
 }
 
 fn fix() -> &'static str {

@@ -1,4 +1,4 @@
-//! Rules about nodes, services, checks and keys.
+//! Rules about nodes, registrations and keys.
 
 use std::collections::HashMap;
 
@@ -7,31 +7,19 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::{Advice, Warning};
-use super::{AgentFacts, CatalogNode, CheckReport, FINDINGS_MAX, Facts, Finding, Outage, Severity, names, per_finding};
+use super::{AgentFacts, CatalogNode, FINDINGS_MAX, Facts, Finding, names, per_finding};
 use crate::change_request::quoted;
-use crate::health::{Health, SERF_HEALTH, SERVER_SERVICE, is_maintenance};
-use crate::mark::Mark;
-use crate::wording;
+use crate::health::SERVER_SERVICE;
 
-/// A check that is critical for this long is no passing disturbance.
-const LONG_CRITICAL_US: u64 = 600_000_000;
 /// The default of `kv_max_value_size`.
 const VALUE_BYTES_MAX: usize = 512 << 10;
 
 /// Why an agent does not write its registrations, and the fix.
 fn sync_obstacle(facts: &Facts<'_>, agent: &AgentFacts) -> (&'static str, String) {
     let program = facts.program();
-    let is_reserved = facts.survey.catalog.iter().flatten().any(|node| {
-        node.name == agent.node
-            && !node.id.is_empty()
-            && !agent.id.is_empty()
-            && !node.id.eq_ignore_ascii_case(&agent.id)
-    });
-    if agent.named_leader().is_none() || agent.is_forwarding_stuck {
+    if agent.named_leader().is_none() || agent.is_forwarding_stuck() {
         (t!("the agent does not reach the leader"), t!("restore its contact with the servers, at port 8300").to_owned())
-    } else if is_reserved {
-        (t!("the catalog has its name with another node ID"), t!("deregister the old node").to_owned())
-    } else if agent.has_acls {
+    } else if agent.config.has_acls() {
         let fix = t!(
             "register with a token that has service:write (`token` in the definition), and give the agent one with node:write: `{program} acl set-agent-token agent TOKEN`",
             program
@@ -86,11 +74,12 @@ pub(super) fn node_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
     vec![finding.about(only.map_or("", String::as_str))]
 }
 
+pub(super) fn deregister(body: &serde_json::Value) -> String {
+    format!("`curl -X PUT -d {} http://127.0.0.1:8500/v1/catalog/deregister`", quoted(&body.to_string()))
+}
+
 pub(super) fn orphans(facts: &Facts<'_>) -> Vec<Finding> {
     let Some(catalog) = facts.survey.catalog.as_ref().filter(|_| facts.is_view_current()) else { return Vec::new() };
-    let deregister = |body: serde_json::Value| {
-        format!("`curl -X PUT -d {} http://127.0.0.1:8500/v1/catalog/deregister`", quoted(&body.to_string()))
-    };
     let status: HashMap<&str, MemberStatus> =
         facts.members.iter().map(|it| (it.state.name.as_str(), it.state.status)).collect();
     // An agent that is no member may run without servers.
@@ -100,7 +89,7 @@ pub(super) fn orphans(facts: &Facts<'_>) -> Vec<Finding> {
     };
     let nodes = catalog.iter().filter(|node| !status.is_empty() && !node.is_external && is_agentless(node));
     let (deserted, unattended): (Vec<&CatalogNode>, _) = nodes.partition(|node| node.serf_health.is_some());
-    let remove = |node: &CatalogNode| deregister(serde_json::json!({ "Node": node.name }));
+    let remove = |node: &CatalogNode| deregister(&serde_json::json!({ "Node": node.name }));
     let of_deserted = |node: &&CatalogNode| {
         Finding::new(Warning, &node.name, t!("its agent is gone, and the catalog still has the node"), remove(node))
     };
@@ -117,85 +106,13 @@ pub(super) fn orphans(facts: &Facts<'_>) -> Vec<Finding> {
     for (AgentFacts { node, registrations, .. }, _) in facts.followers() {
         let ids = registrations.iter().flat_map(|services| services.in_catalog.difference(&services.at_agent));
         found.extend(ids.filter(|id| *id != SERVER_SERVICE).take(FINDINGS_MAX).map(|id| {
-            let remove = deregister(serde_json::json!({ "Node": node, "ServiceID": id }));
+            let remove = deregister(&serde_json::json!({ "Node": node, "ServiceID": id }));
             let evidence = t!("in the catalog, and unknown to the agent of {node}", node);
             let fix = t!("register it at that agent, which otherwise removes it if its token may; or {remove}", remove);
             Finding::new(Warning, &format!("{node}/{id}"), evidence, fix).about(node)
         }));
     }
     found
-}
-
-pub(super) fn services_down(facts: &Facts<'_>) -> Vec<Finding> {
-    let finding = |Outage { service, nodes, example }: &Outage| {
-        let evidence = t!("0 of {count} instances pass; {example}", count = nodes.len(), example);
-        let fix = t!("repair the instances or their checks; deregister them if the service is retired");
-        let only_node = nodes.first().filter(|first| nodes.iter().all(|node| node == *first));
-        Finding::new(Warning, service, evidence, fix).about(only_node.map_or("", String::as_str))
-    };
-    facts.survey.outages.iter().filter(|outage| outage.service != SERVER_SERVICE).map(finding).collect()
-}
-
-fn of_check(check: &CheckReport<'_>, severity: Severity, remark: &str, fix: String) -> Finding {
-    let subject = match check.service {
-        "" if is_maintenance(check.id) => check.node,
-        "" => check.id,
-        service => service,
-    };
-    let state = match check.output {
-        reason if is_maintenance(check.id) => wording::maintenance(reason),
-        "" => check.health.word().to_owned(),
-        output => output.to_owned(),
-    };
-    let evidence = format!("{}  {state}{remark}", check.node);
-    let finding = Finding::new(severity, subject, evidence, fix).since(check.since);
-    let finding = match wording::check_mark(check.id, check.health) {
-        mark if is_maintenance(check.id) => finding.marked(mark, "maint"),
-        Mark::Good => finding.listed("check"),
-        mark => finding.marked(mark, "check"),
-    };
-    if check.member.is_some() { finding.about(check.node) } else { finding }
-}
-
-/// A failed member implies its critical `serfHealth` check.
-fn own_checks<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a CheckReport<'a>> {
-    facts.checks.iter().filter(|check| check.id != SERF_HEALTH || check.member != Some(MemberStatus::Failed))
-}
-
-pub(super) fn flapping(facts: &Facts<'_>) -> Vec<Finding> {
-    let finding = |check: &CheckReport<'_>| {
-        let remark = t!(", flapped {count}x in 10m", count = check.flaps?);
-        let fix = t!("raise the `timeout` of the check {id}, or set `failures_before_critical`", id = check.id);
-        Some(of_check(check, Warning, &remark, fix))
-    };
-    own_checks(facts).filter_map(finding).take(FINDINGS_MAX).collect()
-}
-
-pub(super) fn failing(facts: &Facts<'_>) -> Vec<Finding> {
-    let program = facts.program();
-    let finding = |check: &CheckReport<'_>| {
-        let is_long = check.since.is_some_and(|since| facts.now.micros_since(since) >= LONG_CRITICAL_US);
-        let id = check.id;
-        let node = check.node;
-        let status = check.health.word();
-        if is_maintenance(id) {
-            let service = id.split_once(':').map_or(String::new(), |(_, id)| format!(" -service={}", quoted(id)));
-            return of_check(
-                check,
-                Advice,
-                "",
-                t!("on {node}: `{program} maint -disable{service}`", node, program, service),
-            );
-        }
-        let fix = t!(
-            "the check {id} is {status}: repair or deregister what it checks; `deregister_critical_service_after` removes dead instances",
-            id,
-            status
-        );
-        of_check(check, if is_long && check.health == Health::Critical { Warning } else { Advice }, "", fix)
-    };
-    let is_failing = |check: &&CheckReport<'_>| check.health <= Health::Warning && check.flaps.is_none();
-    own_checks(facts).filter(is_failing).map(finding).take(FINDINGS_MAX).collect()
 }
 
 pub(super) fn large_values(facts: &Facts<'_>) -> Vec<Finding> {

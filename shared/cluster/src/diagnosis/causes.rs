@@ -1,67 +1,103 @@
-//! Makes one finding of a cause and its effects.
+//! Makes one finding of a cause and its effects, and of one trouble in many places.
 
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use shared_api::conditions::Kind;
+use shared_events::MemberState;
 use shared_i18n::t;
 
-use super::{Facts, Finding, Severity, names};
+#[expect(clippy::enum_glob_use, reason = "the table names half of the rules")]
+use super::Rule::*;
+use super::{Facts, Finding, Rule, SECOND_US, Severity, joined, names, sort};
+use crate::mark::Mark;
+use crate::member::is_server;
+
+/// A restart leaves its traces within this time.
+const RESTART_US: u64 = 60 * SECOND_US;
+/// The failures of one service on this many nodes are one finding.
+const CHECKS_ALIKE_MIN: usize = 3;
 
 /// The finding of the cause that an effect belongs to.
 #[derive(Clone, Copy)]
 enum Link {
     /// Both are about one node or service.
     Subject,
+    /// The same, if the cause is a condition, and the effect is not the refusal of a token.
+    Condition,
+    /// The same, if the cause is a critical check.
+    Failure,
     /// The effect is about a server.
     Server,
     /// The cause is about a server.
     Cluster,
     /// Both are about members with one node ID.
     NodeId,
-    /// The effect is about the member of the cause, or has that member's name or address.
+    /// The effect is about the subject of the cause, or has its name or address.
     Mention,
+    /// The cause is a restart, and the effect is advice from that time.
+    Restart,
     /// The cause concerns everything.
     Any,
 }
 
-const CANNOT_JOIN: &[&str] = &["gossip-key-mismatch", "wrong-datacenter", "duplicate-identity", "join-failed"];
-const NO_ADDRESS: &[&str] = &["loopback-advertised", "advertised-address-unreachable"];
-const SERVER_LOST: &[&str] = &["server-unreachable", "dead-raft-peer", "follower-lagging", "member-failed"];
-const NOT_SYNCED: &[&str] = &["node-not-synced", "service-not-synced"];
-const CUT_OFF: &[&str] = &["member-failed", "server-unreachable", "dead-raft-peer", "no-known-servers", "tls-mismatch"];
-const WITHOUT_CAUSE: &[&str] = &["path-failed", "dns-mismatch", "log-error"];
+const CANNOT_JOIN: &[Rule] = &[GossipKeyMismatch, WrongDatacenter, DuplicateIdentity, JoinFailed];
+const NO_ADDRESS: &[Rule] = &[LoopbackAdvertised, AdvertisedAddressUnreachable];
+const SERVER_LOST: &[Rule] = &[ServerUnreachable, DeadRaftPeer, FollowerLagging, MemberFailed];
+const NOT_SYNCED: &[Rule] = &[NodeNotSynced, ServiceNotSynced];
+const CUT_OFF: &[Rule] = &[MemberFailed, ServerUnreachable, DeadRaftPeer, NoKnownServers, TlsMismatch];
+const WITHOUT_CAUSE: &[Rule] = &[PathFailed, DnsMismatch, LogError, AgentSilent];
+const EXHAUSTED: &[Rule] = &[DescriptorsNearLimit, DiskNearlyFull];
+const NO_LEADER: &[Rule] = &[NoLeader, BootstrapWaiting];
+/// At a server, these can keep a cluster from having a leader.
+const BLOCKS_RAFT: &[Rule] =
+    &[DescriptorsNearLimit, GossipKeyMismatch, WrongDatacenter, DuplicateIdentity, TlsMismatch];
 
 /// Causes, their effects, and what links them. A finding takes in its effects before it becomes one.
-const EFFECTS: &[(&[&str], &[&str], Link)] = &[
+const EFFECTS: &[(&[Rule], &[Rule], Link)] = &[
+    (&[RecentInterruption], &[RecentInterruption, LogError], Link::Restart),
+    (&[PathFailed, ServiceNotSynced, RateLimit], NOT_SYNCED, Link::Condition),
+    (&[PathFailed], &[AgentSilent], Link::Subject),
     (CUT_OFF, WITHOUT_CAUSE, Link::Mention),
-    (&["no-leader", "bootstrap-waiting"], WITHOUT_CAUSE, Link::Any),
-    (&["gossip-udp-blocked", "agent-token-refused", "advertised-address-unreachable"], &["path-failed"], Link::Subject),
-    (&["datacenter-unreachable"], &["log-error"], Link::Mention),
-    (&["dns-denied", "service-address-unusable"], &["dns-mismatch"], Link::Subject),
-    (&["service-down"], &["check-failing"], Link::Subject),
-    (&["member-failed"], &["service-down", "check-failing", "membership-mismatch", "wrong-suspicions"], Link::Subject),
-    (&["server-unreachable"], &["member-failed", "dead-raft-peer", "membership-mismatch"], Link::Subject),
-    (&["follower-lagging"], &["member-failed"], Link::Subject),
-    (SERVER_LOST, &["no-failure-tolerance", "even-voters"], Link::Cluster),
-    (&["no-leader"], &["server-unreachable", "member-failed"], Link::Server),
-    (&["two-leaders"], &["server-of-another-cluster"], Link::Server),
-    (&["slow-disk"], &["follower-lagging"], Link::Subject),
-    (&["agent-token-refused"], &["node-not-synced"], Link::Subject),
-    (&["no-known-servers", "tls-mismatch"], NOT_SYNCED, Link::Subject),
-    (&["tls-mismatch"], &["no-known-servers", "server-unreachable"], Link::Subject),
-    (&["duplicate-identity"], &["membership-mismatch", "node-not-synced"], Link::NodeId),
-    (CANNOT_JOIN, &["no-known-servers", "member-failed", "server-unreachable"], Link::Subject),
-    (&["gossip-udp-blocked"], &["wrong-suspicions"], Link::Subject),
-    (NO_ADDRESS, &["member-failed", "gossip-udp-blocked", "wrong-suspicions", "check-failing"], Link::Subject),
-    (&["loopback-advertised"], &["advertised-address-unreachable"], Link::Subject),
+    (&[DescriptorsNearLimit], &[PathFailed, AgentSilent, NoKnownServers, GossipUdpBlocked], Link::Subject),
+    (NO_LEADER, WITHOUT_CAUSE, Link::Any),
+    (NO_LEADER, &[ServiceNotSynced], Link::Any),
+    (&[GossipUdpBlocked, AgentTokenRefused, AdvertisedAddressUnreachable], &[PathFailed], Link::Subject),
+    (&[DatacenterUnreachable], &[LogError], Link::Mention),
+    (&[DnsDenied, ServiceAddressUnusable], &[DnsMismatch], Link::Subject),
+    (&[ServiceDown, DnsMismatch], &[RequestFindsNothing], Link::Mention),
+    (&[ServiceDown], &[CheckFailing], Link::Subject),
+    (&[MemberFailed], &[ServiceDown, CheckFailing, MembershipMismatch, WrongSuspicions], Link::Subject),
+    (&[CheckFailing], &[ServiceDown], Link::Failure),
+    (&[ServerUnreachable], &[MemberFailed, DeadRaftPeer, MembershipMismatch], Link::Subject),
+    (&[FollowerLagging], &[MemberFailed], Link::Subject),
+    (SERVER_LOST, &[NoFailureTolerance, EvenVoters], Link::Cluster),
+    (&[NoLeader], &[ServerUnreachable, MemberFailed], Link::Server),
+    (&[TwoLeaders], &[ServerOfAnotherCluster], Link::Server),
+    (&[SlowDisk], &[FollowerLagging], Link::Subject),
+    (EXHAUSTED, &[ServerUnreachable, FollowerLagging, ServiceNotSynced, LogError], Link::Subject),
+    (&[AgentTokenRefused], &[NodeNotSynced], Link::Subject),
+    (&[NoKnownServers, TlsMismatch, DuplicateIdentity], NOT_SYNCED, Link::Subject),
+    (&[TlsMismatch], &[NoKnownServers, ServerUnreachable], Link::Subject),
+    (&[DuplicateIdentity], &[MembershipMismatch, NodeNotSynced], Link::NodeId),
+    (&[CertificateExpiring], &[TlsMismatch, PathFailed, NoKnownServers, ServerUnreachable], Link::Subject),
+    (CANNOT_JOIN, &[NoKnownServers, MemberFailed, ServerUnreachable, AgentSilent], Link::Subject),
+    (&[GossipUdpBlocked], &[WrongSuspicions, AgentSilent], Link::Subject),
+    (NO_ADDRESS, &[MemberFailed, GossipUdpBlocked, WrongSuspicions, CheckFailing, AgentSilent], Link::Subject),
+    (&[LoopbackAdvertised], &[AdvertisedAddressUnreachable], Link::Subject),
 ];
 
-/// Removes the findings that another one explains, and lists them there. Advice explains nothing.
+type Members<'a> = HashMap<&'a str, &'a MemberState>;
+
+/// Removes the findings that another one explains, and lists them there.
 pub fn merge_effects(facts: &Facts<'_>, mut findings: Vec<Finding>) -> Vec<Finding> {
+    let members: Members<'_> = facts.members.iter().map(|member| (member.state.name.as_str(), member.state)).collect();
     for (causes, effects, link) in EFFECTS {
         let mut at = 0;
         while let Some(effect) = findings.get(at) {
-            let explains = |cause: &Finding| {
-                causes.contains(&cause.id) && cause.severity != Severity::Advice && link.holds(facts, cause, effect)
+            let explains = |(index, cause): (usize, &Finding)| {
+                index != at && causes.contains(&cause.id) && link.holds(facts, &members, cause, effect)
             };
-            match effects.contains(&effect.id).then(|| findings.iter().position(explains)).flatten() {
+            match effects.contains(&effect.id).then(|| findings.iter().enumerate().position(explains)).flatten() {
                 Some(cause) => {
                     let effect = findings.remove(at);
                     include(&mut findings[cause - usize::from(cause > at)], effect);
@@ -70,22 +106,37 @@ pub fn merge_effects(facts: &Facts<'_>, mut findings: Vec<Finding>) -> Vec<Findi
             }
         }
     }
-    findings.iter_mut().for_each(add_consequences);
-    findings.sort_by_key(|finding| finding.severity);
+    let has_no_leader = findings.iter().any(|finding| NO_LEADER.contains(&finding.id));
+    for finding in &mut findings {
+        let may_be_server = members.get(finding.subject.as_str()).is_none_or(|state| is_server(state));
+        if has_no_leader && may_be_server && BLOCKS_RAFT.contains(&finding.id) && finding.is_present_harm() {
+            finding.severity = Severity::Critical;
+        }
+        add_consequences(finding);
+    }
+    let mut findings = join_alike(findings);
+    sort(&mut findings);
     findings
 }
 
 impl Link {
-    fn holds(self, facts: &Facts<'_>, cause: &Finding, effect: &Finding) -> bool {
-        let is_server = |finding: &Finding| {
-            facts.servers.iter().any(|row| row.name() == finding.subject)
-                || facts.member(&finding.subject).is_some_and(crate::member::is_server)
+    fn holds(self, facts: &Facts<'_>, members: &Members<'_>, cause: &Finding, effect: &Finding) -> bool {
+        let member = |finding: &Finding| members.get(finding.subject.as_str()).copied();
+        let is_server = |it: &Finding| {
+            facts.servers.iter().any(|row| row.name() == it.subject) || member(it).is_some_and(is_server)
         };
-        let id = |finding: &Finding| facts.member(&finding.subject)?.tags.get("id");
+        let id = |finding: &Finding| member(finding)?.tags.get("id");
+        let shares_subject = cause.subject == effect.subject || effect.member.as_ref() == Some(&cause.subject);
         match self {
+            Self::Restart => is_trace_of_restart(cause, effect),
+            _ if !cause.is_present_harm() => false,
             Self::NodeId => id(cause).is_some() && id(cause) == id(effect),
-            Self::Subject => cause.subject == effect.subject || effect.member.as_ref() == Some(&cause.subject),
-            Self::Mention => Self::Subject.holds(facts, cause, effect) || mentions(facts, effect, &cause.subject),
+            Self::Subject => shares_subject,
+            Self::Condition => {
+                shares_subject && cause.condition.is_some() && effect.condition != Some(Kind::RegistrationToken)
+            }
+            Self::Failure => shares_subject && cause.row.is_some_and(|(mark, _)| mark == Mark::Failed),
+            Self::Mention => shares_subject || mentions(effect, &cause.subject, member(cause)),
             Self::Any => true,
             Self::Server => is_server(effect),
             Self::Cluster => is_server(cause),
@@ -93,29 +144,69 @@ impl Link {
     }
 }
 
-/// Compares whole words. The WAN pool adds the datacenter to a name.
-fn mentions(facts: &Facts<'_>, finding: &Finding, member: &str) -> bool {
-    let address = facts.member(member).map(|state| state.address.as_str());
-    let is_name = |word: &str| word.strip_prefix(member).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+fn is_trace_of_restart(cause: &Finding, effect: &Finding) -> bool {
+    let Some(((begin, end), (_, last))) = cause.period.zip(effect.period) else { return false };
+    let is_near = begin.micros_since(last) <= RESTART_US && last.micros_since(end) <= RESTART_US;
+    cause.is_restart && effect.severity == Severity::Advice && is_near
+}
+
+/// Compares whole words. The WAN pool adds the datacenter to a name, and DNS its domain.
+fn mentions(finding: &Finding, name: &str, member: Option<&MemberState>) -> bool {
+    let is_name = |word: &str| word.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
     // The evidence of a path also lists the ends that are not at fault.
-    let text = if finding.id == "log-error" { &finding.evidence } else { &finding.subject };
+    let text = if finding.id == LogError { &finding.evidence } else { &finding.subject };
     let mut words = text.split(|c: char| !c.is_alphanumeric() && !"-_.".contains(c));
-    words.any(|word| is_name(word) || Some(word) == address)
+    words.any(|word| is_name(word) || member.is_some_and(|state| state.address == word))
 }
 
 fn include(cause: &mut Finding, mut effect: Finding) {
     cause.severity = cause.severity.min(effect.severity);
+    cause.row = cause.row.or(effect.row);
     cause.effects.append(&mut effect.effects);
     cause.effects.push(effect);
 }
 
 /// Adds what an operator must know of the effects.
 fn add_consequences(cause: &mut Finding) {
-    let of = |id: &'static str| cause.effects.iter().filter(move |effect| effect.id == id);
-    let down = names(of("service-down").map(|effect| effect.subject.as_str()));
-    let down = (!down.is_empty()).then(|| t!("no instance passes of {down}", down));
-    let tolerance = of("no-failure-tolerance").next().map(|effect| effect.evidence.clone());
-    let removal = of("dead-raft-peer").next().map(|effect| effect.fix.clone());
-    cause.evidence = super::joined([Some(cause.evidence.clone()), tolerance, down]);
-    cause.fix = super::joined([Some(cause.fix.clone()), removal]);
+    let of = |id: Rule| cause.effects.iter().filter(move |effect| effect.id == id);
+    let down = names(of(ServiceDown).map(|effect| effect.subject.as_str()));
+    let down = (!down.is_empty()).then(|| t!("DNS omits {down}", down));
+    let tolerance = of(NoFailureTolerance).next().map(|effect| effect.evidence.clone());
+    // A server that lacks room or descriptors will return.
+    let removal = of(DeadRaftPeer).find(|_| !EXHAUSTED.contains(&cause.id)).map(|effect| effect.fix.clone());
+    cause.evidence = joined([Some(cause.evidence.clone()), tolerance, down]);
+    cause.fix = joined([Some(cause.fix.clone()), removal]);
+}
+
+/// Joins one condition of several agents, and the failures of one service on several nodes. The first stands for all.
+fn join_alike(findings: Vec<Finding>) -> Vec<Finding> {
+    let mut result = Vec::new();
+    let mut groups: BTreeMap<_, Vec<Finding>> = BTreeMap::new();
+    for finding in findings {
+        let subject = match finding.condition {
+            Some(Kind::RepeatedError | Kind::Other) => None,
+            Some(_) => Some(String::new()),
+            None => finding.check.is_some().then(|| finding.subject.clone()),
+        };
+        match subject {
+            Some(subject) => groups.entry((finding.id, finding.condition, subject)).or_default().push(finding),
+            None => result.push(finding),
+        }
+    }
+    for ((_, condition, _), mut group) in groups {
+        sort(&mut group);
+        if group.len() < if condition.is_some() { 2 } else { CHECKS_ALIKE_MIN } {
+            result.append(&mut group);
+            continue;
+        }
+        let first = &group[0];
+        let place = first.check.as_ref().map_or(&first.subject, |(node, _)| node);
+        let evidence =
+            t!("{evidence}; {count} alike, this at {place}", evidence = first.evidence, count = group.len(), place);
+        let subject = names(group.iter().map(|it| it.subject.as_str()).collect::<BTreeSet<_>>());
+        let mut all = Finding { subject, evidence, effects: Vec::new(), member: None, check: None, ..first.clone() };
+        group.into_iter().for_each(|finding| include(&mut all, finding));
+        result.push(all);
+    }
+    result
 }

@@ -8,8 +8,7 @@ use shared_text::format;
 
 use super::Severity::Advice;
 use super::repetitions::origin;
-use super::troubles::REMEMBERED_US;
-use super::{Facts, Finding, joined, masked, names, per_finding};
+use super::{Facts, Finding, REMEMBERED_US, joined, masked, names, per_finding};
 
 /// Only advice: most deletions are meant.
 pub(super) fn find(facts: &Facts<'_>) -> Vec<Finding> {

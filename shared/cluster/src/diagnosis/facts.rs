@@ -1,17 +1,20 @@
 //! The input of the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 
 use shared_api::changes::RecentChanges;
-use shared_api::self_test::Probe;
+use shared_api::conditions::{Condition, Conditions, Kind};
+use shared_api::login::BindingRule;
+use shared_api::self_test::{Path, Probe};
 use shared_api::top::Top;
 use shared_events::consul_server::is_quorate;
 use shared_events::{CertificateExpiry, MemberState, MemberStatus, Protection};
 use shared_time::WallTime;
 
+use crate::datacenter::Datacenter;
+use crate::debug_config::DebugConfig;
 use crate::election::ElectionLog;
-use crate::health::Health;
+use crate::health::{Health, SERVER_SERVICE};
 use crate::quorum::Verdict;
 use crate::raft::ObservedRaft;
 use crate::registration::Unregistered;
@@ -43,6 +46,20 @@ impl Facts<'_> {
 
     pub(super) fn agent(&self, node: &str) -> Option<&AgentFacts> {
         self.survey.agents.iter().find(|agent| agent.node == node)
+    }
+
+    pub(super) fn reported(&self) -> impl Iterator<Item = &Condition> {
+        self.survey.conditions.iter().flat_map(|all| &all.conditions)
+    }
+
+    /// Whether the node has a condition of one of these kinds.
+    pub(super) fn reports(&self, node: &str, kinds: &[Kind]) -> bool {
+        self.reported().any(|condition| condition.node == node && kinds.contains(&condition.kind))
+    }
+
+    /// Leaves out the service of the servers.
+    pub(super) fn services(&self) -> impl Iterator<Item = (&String, &super::Instances)> {
+        self.survey.services.iter().flatten().filter(|(name, _)| *name != SERVER_SERVICE)
     }
 
     /// The program that has Consul's commands on these hosts.
@@ -105,19 +122,19 @@ pub enum Culprit {
 pub struct Survey {
     /// The agents that answered, the one in use first.
     pub agents: Vec<AgentFacts>,
+    /// `None` if no agent in reach keeps them.
+    pub conditions: Option<Conditions>,
     pub catalog: Option<Vec<CatalogNode>>,
     pub keyring: Option<Keyring>,
     pub tokens: Vec<ExpiringToken>,
     pub logins: Logins,
     /// Empty without a federation.
-    pub datacenters: Vec<super::Datacenter>,
+    pub datacenters: Vec<Datacenter>,
     pub values: Vec<ValueSize>,
-    pub conflicts: Vec<NameConflict>,
     /// The time of the last join of each member, by its name and by its address.
     pub joins: BTreeMap<String, WallTime>,
     /// The nodes that have sent the servers a network coordinate without any measured round trip.
     pub unmeasured: BTreeSet<String>,
-    pub outages: Vec<Outage>,
     /// The number of all checks.
     pub checks: Option<usize>,
     pub census: super::Census,
@@ -129,8 +146,6 @@ pub struct Survey {
     pub services: Option<BTreeMap<String, super::Instances>>,
     pub bad_addresses: Vec<super::BadAddress>,
     pub empty_queries: Vec<super::EmptyQuery>,
-    pub empty_requests: Vec<super::EmptyRequest>,
-    pub slow_requests: Vec<super::SlowRequest>,
 }
 
 /// The answers of one agent. `None` is unknown.
@@ -141,76 +156,84 @@ pub struct AgentFacts {
     /// The IP address that it advertises.
     pub address: String,
     pub is_server: Option<bool>,
+    pub raft: RaftView,
+    pub gossip: GossipView,
+    pub process: Process,
+    pub config: DebugConfig,
+    /// The settings that are [compared](crate::debug_config::comparable) between agents.
+    pub settings: BTreeMap<String, String>,
+    pub protection: Option<Protection>,
+    /// Known only under ACLs that deny by default.
+    pub tokenless: Option<Tokenless>,
+    pub certificates: Vec<CertificateExpiry>,
+    pub registrations: Option<Registrations>,
+    pub dns: Dns,
+    pub probes: Vec<Probe>,
+    pub requests: Vec<super::MissedRequest>,
+    pub log: super::Log,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct RaftView {
     /// The Raft address of its leader, which is empty without one; or why it could not tell.
     pub leader: Option<Result<String, String>>,
     /// The number of servers in the Raft configuration that it reports.
     pub peers: Option<usize>,
-    pub bootstrap_expect: Option<usize>,
-    /// A read that only the leader answers got no response through this agent.
-    pub is_forwarding_stuck: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct GossipView {
     /// The status of each member, as this agent sees it.
     pub members: Option<BTreeMap<String, MemberStatus>>,
     /// The members that have failed in its WAN pool.
     pub failed_in_wan: Vec<String>,
-    /// The start of its process, by the console's clock.
-    pub started: Option<WallTime>,
-    /// The TCP addresses of its plain HTTP API.
-    pub http_addresses: Vec<SocketAddr>,
-    pub registrations: Option<Registrations>,
-    pub has_acls: bool,
-    pub protection: Option<Protection>,
-    /// It has a gossip key, and also takes or sends messages without it.
-    pub allows_plain_gossip: bool,
-    /// It is a server with TLS that also takes RPC without a client certificate.
-    pub allows_unverified_rpc: bool,
-    /// The values of `DebugConfig` as JSON, by their paths, such as `Logging.LogLevel`.
-    pub settings: BTreeMap<String, String>,
-    /// Its configuration files and certificates that have changed since it has read them.
-    pub changed_files: Vec<String>,
-    /// The settings that a reload has read, and that take effect after a restart.
-    pub pending_restart: Vec<String>,
-    /// Its HTTP API takes script checks.
-    pub has_remote_script_checks: bool,
-    /// Its HTTP API takes writes from any host, without a client certificate.
-    pub is_exposed: bool,
-    /// Known only under ACLs that deny by default.
-    pub tokenless: Option<Tokenless>,
-    /// A Quorate agent ignores settings of the service mesh.
-    pub has_mesh_settings: bool,
-    pub certificates: Vec<CertificateExpiry>,
-    /// Its clock minus that of the console.
-    pub clock_offset_ms: Option<i64>,
     /// Lifeguard's local health: 0 is healthy, and each probe without an answer adds to it.
     pub health_score: Option<u64>,
+}
+
+/// The measurements of an agent's process and host.
+#[derive(Clone, Debug, Default)]
+pub struct Process {
+    /// By the console's clock.
+    pub started: Option<WallTime>,
+    /// Its clock minus that of the console.
+    pub clock_offset_ms: Option<i64>,
     /// The mean time of recent syncs of the Raft log.
     pub sync_ms: Option<f64>,
     /// Open file descriptors, and their limit.
     pub descriptors: Option<(u64, u64)>,
     /// Its goroutines, which are tasks at a Quorate agent.
     pub goroutines: Option<u64>,
+    /// The root file system of a server that keeps no conditions.
     pub disk: Option<Disk>,
     /// Of servers only.
     pub backups: Option<Backups>,
     pub audit: Audit,
-    pub leaves_on_terminate: Option<bool>,
-    pub dns: Option<Dns>,
-    /// Its metrics count DNS queries.
-    pub has_dns_queries: bool,
-    pub dns_trial: super::DnsTrial,
-    pub probes: Vec<Probe>,
-    pub is_log_read: bool,
-    pub log_errors: super::LogErrors,
-    pub symptoms: super::Symptoms,
+    /// A Quorate agent ignores settings of the service mesh.
+    pub has_mesh_settings: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Dns {
+    pub token: Option<DnsToken>,
+    /// Its metrics count queries.
+    pub has_queries: bool,
+    pub trial: super::DnsTrial,
 }
 
 impl AgentFacts {
     pub fn named_leader(&self) -> Option<&str> {
-        self.leader.as_ref()?.as_deref().ok().filter(|address| !address.is_empty())
+        self.raft.leader.as_ref()?.as_deref().ok().filter(|address| !address.is_empty())
+    }
+
+    /// A read that only the leader answers got no response through this agent.
+    pub fn is_forwarding_stuck(&self) -> bool {
+        self.probes.iter().any(|probe| probe.path == Path::Rpc && probe.node.is_empty() && probe.error.is_some())
     }
 
     /// It answers, and names no leader.
     pub(super) fn has_no_leader(&self) -> bool {
-        matches!(&self.leader, Some(Ok(address)) if address.is_empty())
+        matches!(&self.raft.leader, Some(Ok(address)) if address.is_empty())
     }
 }
 
@@ -291,18 +314,9 @@ pub struct Keyring {
 /// The binding rules, and the names of what they may bind.
 #[derive(Clone, Debug, Default)]
 pub struct Logins {
-    pub rules: Vec<Binding>,
+    pub rules: Vec<BindingRule>,
     pub roles: Vec<String>,
     pub policies: Vec<String>,
-}
-
-/// A binding rule.
-#[derive(Clone, Debug, Default)]
-pub struct Binding {
-    pub id: String,
-    pub auth_method: String,
-    pub bind_type: String,
-    pub bind_name: String,
 }
 
 #[derive(Clone, Debug)]
@@ -318,35 +332,17 @@ pub struct ValueSize {
     pub bytes: usize,
 }
 
-/// An agent that claimed the name of a member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NameConflict {
-    pub name: String,
-    pub claimant: String,
-    pub holder: String,
-}
-
 /// The permissions of an agent's DNS interface under ACLs.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Dns {
+pub struct DnsToken {
     /// A request without a token finds no instances.
     pub is_default_denied: bool,
     /// `acl.tokens.dns` is set, which replaces the default token.
     pub has_own_token: Option<bool>,
 }
 
-impl Dns {
+impl DnsToken {
     pub(super) fn may_be_denied(self) -> bool {
         self.is_default_denied && self.has_own_token != Some(true)
     }
-}
-
-/// A service whose instances are all critical.
-#[derive(Clone, Debug)]
-pub struct Outage {
-    pub service: String,
-    /// The node of each instance.
-    pub nodes: Vec<String>,
-    /// One of the failing checks, with its output.
-    pub example: String,
 }

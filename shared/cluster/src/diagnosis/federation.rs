@@ -2,97 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use serde::Serialize;
 use shared_i18n::t;
-use shared_text::format;
 
 use super::Severity::{Advice, Critical, Warning};
 use super::{Facts, Finding, names};
 use crate::change_request::quoted;
-use crate::mark::Mark;
-
-/// A datacenter, as the agent in use reaches it.
-#[derive(Clone, Debug, Default, Serialize)]
-pub struct Datacenter {
-    pub name: String,
-    /// The Raft address of its leader; empty without one.
-    pub leader: String,
-    /// Why it did not answer; empty if it did.
-    pub error: String,
-    /// The error of a request from its servers to the datacenter of the agent; empty after a success.
-    /// Only the doctor asks them.
-    #[serde(skip)]
-    pub reverse_error: Option<String>,
-    pub round_trip_us: Option<u64>,
-    /// How many more of its servers may fail.
-    pub failure_tolerance: Option<u64>,
-    /// Its living servers in the WAN pool. Only servers know them.
-    pub servers_alive: Option<usize>,
-    pub acls: Option<Acls>,
-    /// The numbers of passing and of all instances of the service that was asked for.
-    pub instances: Option<(usize, usize)>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Acls {
-    Primary,
-    /// `lag` counts entries of the primary's log; it takes acl:read there.
-    Replicated {
-        primary: String,
-        lag: Option<u64>,
-    },
-    Stalled {
-        primary: String,
-        cause: String,
-    },
-}
-
-impl Acls {
-    /// `primary` is empty in the primary itself.
-    pub fn new(is_stalled: bool, primary: String, cause: String, lag: Option<u64>) -> Self {
-        if primary.is_empty() {
-            Self::Primary
-        } else if !is_stalled {
-            Self::Replicated { primary, lag }
-        } else if cause.is_empty() {
-            Self::Stalled { primary, cause: t!("the log of its leader has the cause").to_owned() }
-        } else {
-            Self::Stalled { primary, cause }
-        }
-    }
-}
-
-impl Datacenter {
-    /// Whether requests work in exactly one direction.
-    pub fn is_one_way(&self) -> bool {
-        self.reverse_error.as_ref().is_some_and(|reverse| reverse.is_empty() != self.error.is_empty())
-    }
-
-    /// All that is known of it, in one line.
-    pub fn summary(&self) -> (Mark, String) {
-        let (mut mark, verdict) = if !self.error.is_empty() {
-            (Mark::Warning, self.error.clone())
-        } else if self.leader.is_empty() {
-            (Mark::Warning, t!("no leader").to_owned())
-        } else {
-            (Mark::Good, t!("leader {address}", address = self.leader))
-        };
-        let acls = self.acls.as_ref().map(|acls| match acls {
-            Acls::Primary => t!("primary").to_owned(),
-            Acls::Replicated { primary, lag: None } => t!("replicates {primary}", primary),
-            Acls::Replicated { primary, lag: Some(lag) } => t!("replicates {primary}, lag {lag}", primary, lag),
-            Acls::Stalled { cause, .. } => {
-                mark = Mark::Warning;
-                t!("replication stalled: {cause}", cause)
-            }
-        });
-        let instances = self.instances.map(|(passing, all)| t!("{passing} of {all} instances pass", passing, all));
-        let tolerance = self.failure_tolerance.map(|count| t!("tolerates {count}", count));
-        let parts = [instances, Some(verdict), self.round_trip_us.map(format::rtt), tolerance, acls];
-        (mark, parts.into_iter().flatten().collect::<Vec<_>>().join(" · "))
-    }
-}
+use crate::datacenter::{Acls, Datacenter};
 
 pub(super) fn unreachable(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |it: &Datacenter| {
@@ -124,10 +39,11 @@ pub(super) fn failed_servers(facts: &Facts<'_>) -> Vec<Finding> {
         let local = facts.member(node).filter(|it| it.tags.get("dc").is_some_and(|it| it == datacenter));
         is_lost || local.is_some_and(|it| !crate::member::is_up(it.status))
     };
-    let failed = facts.survey.agents.iter().flat_map(|agent| &agent.failed_in_wan).map(String::as_str);
+    let failed = facts.survey.agents.iter().flat_map(|agent| &agent.gossip.failed_in_wan).map(String::as_str);
     let failed: BTreeSet<&str> = failed.filter(|member| !is_explained(member)).collect();
     let finding = |member: &&str| {
-        let witnesses = facts.survey.agents.iter().filter(|it| it.failed_in_wan.iter().any(|failed| failed == member));
+        let witnesses =
+            facts.survey.agents.iter().filter(|it| it.gossip.failed_in_wan.iter().any(|failed| failed == member));
         let servers = names(witnesses.map(|agent| agent.node.as_str()));
         let evidence = t!("it has failed in the WAN pool of {servers}", servers);
         let fix = t!(

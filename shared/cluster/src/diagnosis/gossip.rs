@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::IpAddr;
 
+use shared_api::conditions::Kind;
 use shared_events::consul_server::{is_quorate, program};
 use shared_events::{MemberState, MemberStatus};
 use shared_i18n::t;
 
 use super::Severity::{Advice, Warning};
-use super::{AgentFacts, Culprit, FINDINGS_MAX, Facts, Finding, MemberReport, Trouble, joined, names, troubles};
+use super::{AgentFacts, Culprit, FINDINGS_MAX, Facts, Finding, MemberReport, joined, names, remedies};
 use crate::change_request::quoted;
 use crate::health::Health;
 use crate::mark::Mark;
@@ -113,7 +114,7 @@ fn outside_pool(facts: &Facts<'_>) -> Option<Finding> {
 
 fn against_other_view(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Finding> {
     // An agent without a leader has a finding of its own.
-    let view = agent.members.as_ref().filter(|view| !view.is_empty() && agent.named_leader().is_some())?;
+    let view = agent.gossip.members.as_ref().filter(|view| !view.is_empty() && agent.named_leader().is_some())?;
     let is_lost = |state: &&MemberState| view.get(&state.name).is_none_or(|status| !is_up(*status));
     let lost = names(running(facts).filter(is_lost).map(|state| state.name.as_str()));
     let evidence = t!("it does not list as alive what {here} does: {lost}", here = facts.here, lost);
@@ -122,8 +123,8 @@ fn against_other_view(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Finding> 
 }
 
 pub(super) fn duplicates(facts: &Facts<'_>) -> Vec<Finding> {
-    let new_id = t!("on the copy, stop the agent and move aside its data directory, which holds `node-id`");
-    let new_name = t!("give one of them another `node_name`");
+    let new_id = &remedies::fix(facts, Kind::NodeIdConflict);
+    let new_name = &remedies::fix(facts, Kind::NodeNameConflict);
     let mut found = Vec::new();
     // Agents that the pool refused are known only if they were asked.
     let members =
@@ -141,18 +142,10 @@ pub(super) fn duplicates(facts: &Facts<'_>) -> Vec<Finding> {
             found.push(Finding::new(Warning, name, evidence, new_name));
         }
     }
-    for conflict in &facts.survey.conflicts {
-        let evidence = t!(
-            "two agents have this name: {address} and {other}",
-            address = conflict.claimant,
-            other = conflict.holder
-        );
-        found.push(Finding::new(Warning, &conflict.name, evidence, new_name));
-    }
     found.extend(reserved_names(facts));
     found.sort_by(|a, b| a.subject.cmp(&b.subject));
     found.dedup_by(|a, b| a.subject == b.subject);
-    troubles::besides(facts, Trouble::NodeId, troubles::besides(facts, Trouble::NodeName, found))
+    found
 }
 
 /// Members whose name the catalog holds for another node ID.
@@ -163,11 +156,42 @@ fn reserved_names(facts: &Facts<'_>) -> Vec<Finding> {
         let id = state.tags.get("id")?;
         let old = ids.get(state.name.as_str()).filter(|old| !old.is_empty())?;
         let evidence = t!("its node ID is {id}, and the catalog reserves its name for {old}", id, old);
-        let body = quoted(&serde_json::json!({ "Node": state.name }).to_string());
-        let fix = format!("`curl -X PUT -d {body} http://127.0.0.1:8500/v1/catalog/deregister`");
+        let fix = super::catalog::deregister(&serde_json::json!({ "Node": state.name }));
         (!id.eq_ignore_ascii_case(old)).then(|| Finding::new(Warning, &state.name, evidence, fix))
     };
     running(facts).filter_map(finding).collect()
+}
+
+/// The clients that have measured no round trip. A server also reports that while it is alone.
+fn unanswered<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a MemberState> {
+    let members = || facts.members.iter().map(|member| member.state);
+    // Our agents take coordinates from the answers to their probes, where the first one is at the origin too.
+    let is_from_probes =
+        members().any(|state| is_quorate(&state.tags) && (is_server(state) || state.name == facts.here));
+    let is_evidence = facts.is_view_current() && !is_from_probes;
+    members().filter(move |state| is_evidence && facts.survey.unmeasured.contains(&state.name) && !is_server(state))
+}
+
+pub(super) fn udp_blocked(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |state: &MemberState| {
+        let evidence = t!("it is alive by TCP alone: none of its UDP probes was ever answered");
+        Finding::new(Warning, &state.name, evidence, remedies::fix(facts, Kind::UdpBlocked)).about(&state.name)
+    };
+    unanswered(facts).filter(|state| state.status == MemberStatus::Alive).map(finding).collect()
+}
+
+pub(super) fn wrong_address(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |MemberState { name, address, .. }: &MemberState| {
+        let evidence = t!(
+            "it has reached the servers, but nobody reaches it at {address}, and none of its probes was ever answered",
+            address
+        );
+        Finding::new(Warning, name, evidence, remedies::fix(facts, Kind::WrongAddress)).about(name)
+    };
+    unanswered(facts)
+        .filter(|it| matches!(it.status, MemberStatus::Failed | MemberStatus::Suspect))
+        .map(finding)
+        .collect()
 }
 
 pub(super) fn wrong_suspicions(facts: &Facts<'_>) -> Vec<Finding> {
@@ -183,7 +207,7 @@ pub(super) fn wrong_suspicions(facts: &Facts<'_>) -> Vec<Finding> {
     });
     // An agent that is cut off has a finding of its own.
     let scores = facts.followers().filter_map(|(agent, _)| {
-        let score = agent.health_score.filter(|score| *score >= HEALTH_SCORE_MIN)?;
+        let score = agent.gossip.health_score.filter(|score| *score >= HEALTH_SCORE_MIN)?;
         Some((&agent.node, t!("its own probes fail, so it suspects others: its health score is {score}, not 0", score)))
     });
     let by_node: BTreeMap<&String, String> = scores.chain(culprit).collect();

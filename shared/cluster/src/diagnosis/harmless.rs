@@ -1,4 +1,4 @@
-//! The warnings and errors that a healthy cluster logs.
+//! The warnings and errors that a healthy agent logs. One that keeps conditions marks them itself.
 
 /// The start of a harmless message, and a further part of it.
 const HARMLESS: &[(&str, &str)] = &[

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use shared_api::conditions::Kind;
 use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::{Advice, Critical, Warning};
-use super::{AgentFacts, Facts, Finding, Trouble, troubles};
+use super::{AgentFacts, Facts, Finding, remedies};
 
 /// A mean sync that takes half of autopilot's limit for the contact with a server.
 const SLOW_SYNC_MS: f64 = 100.0;
@@ -20,7 +21,7 @@ const CLOCK_SKEW_MS: i64 = 3_000;
 
 pub(super) fn slow_disk(facts: &Facts<'_>) -> Vec<Finding> {
     let measured = facts.survey.agents.iter().filter_map(|agent| {
-        let ms = agent.sync_ms.filter(|ms| *ms >= SLOW_SYNC_MS)?;
+        let ms = agent.process.sync_ms.filter(|ms| *ms >= SLOW_SYNC_MS)?;
         Some((&agent.node, t!("a sync of the Raft log takes {time} on average", time = format::millis(ms as u64))))
     });
     // A client passes on the state of a server.
@@ -37,6 +38,7 @@ pub(super) fn slow_disk(facts: &Facts<'_>) -> Vec<Finding> {
 pub(super) fn disk_nearly_full(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |agent: &AgentFacts| {
         let disk = agent
+            .process
             .disk
             .as_ref()
             .filter(|it| it.used_percent >= DISK_PERCENT_MAX && it.free_bytes < DISK_BYTES_ENOUGH)?;
@@ -48,37 +50,36 @@ pub(super) fn disk_nearly_full(facts: &Facts<'_>) -> Vec<Finding> {
         let fix = t!("make room: a server that cannot write its Raft log drops out");
         Some(Finding::new(if is_urgent { Critical } else { Warning }, &agent.node, evidence, fix))
     };
-    troubles::besides(facts, Trouble::DiskFull, facts.survey.agents.iter().filter_map(finding).collect())
+    facts.survey.agents.iter().filter_map(finding).collect()
 }
 
 pub(super) fn descriptors_near_limit(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |agent: &AgentFacts| {
-        let (open, limit) = agent.descriptors.filter(|(open, limit)| *open >= limit - limit / 5)?;
+        let (open, limit) = agent.process.descriptors.filter(|(open, limit)| *open >= limit - limit / 5)?;
         let evidence = t!("{open} of {limit} file descriptors are open", open, limit);
-        let fix = t!("raise `LimitNOFILE` in its systemd unit, or find the program that keeps so many connections");
-        Some(Finding::new(Warning, &agent.node, evidence, fix))
+        Some(Finding::new(Warning, &agent.node, evidence, remedies::fix(facts, Kind::Descriptors)))
     };
-    troubles::besides(facts, Trouble::Descriptors, facts.survey.agents.iter().filter_map(finding).collect())
+    facts.survey.agents.iter().filter_map(finding).collect()
 }
 
 /// A past loss is advice: the count stays until a restart, and nothing mends it.
 pub(super) fn audit_events_lost(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |agent: &AgentFacts| {
-        let count = format::count(agent.audit.dropped);
+        let count = format::count(agent.process.audit.dropped);
         let fix = t!("check the space, the speed and the permissions at the `path` of each audit sink");
-        if agent.audit.is_failing {
+        if agent.process.audit.is_failing {
             let evidence = t!("it cannot write its audit log; events lost since its start: {count}", count);
             return Some(Finding::new(Warning, &agent.node, evidence, fix));
         }
         let evidence = t!("its audit log has gaps; events lost since its start: {count}", count);
-        (agent.audit.dropped > 0).then(|| Finding::new(Advice, &agent.node, evidence, fix))
+        (agent.process.audit.dropped > 0).then(|| Finding::new(Advice, &agent.node, evidence, fix))
     };
     facts.survey.agents.iter().filter_map(finding).collect()
 }
 
 /// Compares the agents with each other: the console's own clock may be the wrong one.
 pub(super) fn clock_skew(facts: &Facts<'_>) -> Vec<Finding> {
-    let offsets = || facts.survey.agents.iter().filter_map(|agent| Some((&agent.node, agent.clock_offset_ms?)));
+    let offsets = || facts.survey.agents.iter().filter_map(|agent| Some((&agent.node, agent.process.clock_offset_ms?)));
     let mut sorted: Vec<i64> = offsets().map(|(_, offset)| offset).collect();
     sorted.sort_unstable();
     // Of the two in the middle, the console's clock chooses.
@@ -91,8 +92,7 @@ pub(super) fn clock_skew(facts: &Facts<'_>) -> Vec<Finding> {
         } else {
             t!("its clock is {time} behind the other agents'", time)
         };
-        let fix = t!("run NTP on this host (`timedatectl set-ntp true`): certificates and tokens expire by the clock");
-        Finding::new(Warning, node, evidence, fix)
+        Finding::new(Warning, node, evidence, remedies::fix(facts, Kind::ClockSkew))
     };
     offsets().filter(|(_, offset)| (offset - median).abs() >= CLOCK_SKEW_MS).map(finding).collect()
 }

@@ -7,7 +7,6 @@ use shared_i18n::t;
 use super::Severity::Advice;
 use super::shape::masked_line;
 use super::{Facts, Finding, OUTPUT_CHARS_MAX, joined, names};
-use crate::health::SERVER_SERVICE;
 
 /// The verdicts of health endpoints and monitoring plugins, and the traces of a script that has failed.
 const FAILURE_WORDS: [&str; 9] = [
@@ -43,7 +42,10 @@ pub struct DoubtfulCheck {
 /// The instances of one service, by the properties that they usually share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Instances {
-    pub count: usize,
+    /// The node of each instance.
+    pub nodes: Vec<String>,
+    /// Each instance has a critical check, or is on a node with one.
+    pub is_down: bool,
     /// The nodes of the instances that have each peculiarity, once for each instance.
     pub peculiar: BTreeMap<Peculiarity, Vec<String>>,
     /// The first passing check whose output tells of a failure.
@@ -71,28 +73,25 @@ impl Peculiarity {
     }
 }
 
-fn services<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (&'a String, &'a Instances)> {
-    facts.survey.services.iter().flatten().filter(|(name, _)| *name != SERVER_SERVICE)
-}
-
 pub(super) fn differing(facts: &Facts<'_>) -> Vec<Finding> {
     let fix = t!("if that is not meant, register all instances with one definition");
-    let of_service = |(service, Instances { count, peculiar, .. }): (&String, &Instances)| {
+    let of_service = |(service, Instances { nodes, peculiar, .. }): (&String, &Instances)| {
+        let count = nodes.len();
         let describe = |(peculiarity, nodes): (&Peculiarity, &Vec<String>)| {
             let some = nodes.len();
             let nodes = names(nodes.iter().map(String::as_str).collect::<BTreeSet<_>>());
             let what = peculiarity.text();
-            (some < *count).then(|| t!("{some} of {count} instances have {what}, on {nodes}", some, count, what, nodes))
+            (some < count).then(|| t!("{some} of {count} instances have {what}, on {nodes}", some, count, what, nodes))
         };
         let evidence = joined(peculiar.iter().map(describe));
         (!evidence.is_empty()).then(|| Finding::new(Advice, service, evidence, fix))
     };
     let mut spellings: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    services(facts).for_each(|(name, _)| spellings.entry(name.to_lowercase()).or_default().push(name));
+    facts.services().for_each(|(name, _)| spellings.entry(name.to_lowercase()).or_default().push(name));
     let evidence = t!("these names differ only in case, so DNS and the catalog take them for one service");
     let of_spellings = spellings.into_values().filter(|all| all.len() > 1);
     let of_spellings = of_spellings.map(|all| Finding::new(Advice, &names(all), evidence, fix));
-    of_spellings.chain(services(facts).filter_map(of_service)).collect()
+    of_spellings.chain(facts.services().filter_map(of_service)).collect()
 }
 
 /// Only advice: an endpoint may report a failed part that the service can do without.
@@ -105,13 +104,13 @@ pub(super) fn doubtful_checks(facts: &Facts<'_>) -> Vec<Finding> {
             t!("only the HTTP status or the exit code counts: let the endpoint answer 503, or the script exit with 2");
         Some(Finding::new(Advice, service, evidence, fix))
     };
-    services(facts).filter_map(finding).collect()
+    facts.services().filter_map(finding).collect()
 }
 
 /// Only advice: the health of its node may be all that a service needs.
 pub(super) fn unchecked(facts: &Facts<'_>) -> Vec<Finding> {
-    let has_no_check = |it: &Instances| it.peculiar.get(&Peculiarity::Unchecked).map(Vec::len) == Some(it.count);
-    let unchecked = names(services(facts).filter(|(_, it)| has_no_check(it)).map(|(name, _)| name.as_str()));
+    let has_no_check = |it: &Instances| it.peculiar.get(&Peculiarity::Unchecked).map(Vec::len) == Some(it.nodes.len());
+    let unchecked = names(facts.services().filter(|(_, it)| has_no_check(it)).map(|(name, _)| name.as_str()));
     let evidence = t!("no instance has a check of its own, so a dead one stays in DNS and passes");
     let fix =
         t!("add a check to the definition of the service; a check that is registered separately needs `ServiceID`");

@@ -14,8 +14,7 @@ use shared_time::WallTime;
 
 use super::Severity::Advice;
 use super::shape::masked_line;
-use super::troubles::{REMEMBERED_US, SECOND_US};
-use super::{AgentFacts, Facts, Finding, OUTPUT_CHARS_MAX, names, per_finding};
+use super::{AgentFacts, Facts, Finding, OUTPUT_CHARS_MAX, REMEMBERED_US, SECOND_US, names, per_finding};
 use crate::election::Outcome;
 use crate::health::is_maintenance;
 
@@ -156,7 +155,7 @@ fn of_sessions(events: &[&Event]) -> Vec<Interruption> {
 
 /// A quick restart is no failure for the pool. At a first start, the servers list the creation of the node.
 fn restart(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Interruption> {
-    let started = agent.started.filter(|_| facts.member(&agent.node).is_some_and(|it| is_quorate(&it.tags)))?;
+    let started = agent.process.started.filter(|_| facts.member(&agent.node).is_some_and(|it| is_quorate(&it.tags)))?;
     let covers_start = |it: &&RecentChanges| it.since < started && it.dropped_until < Some(started);
     let is_new = facts.survey.recent.as_ref().filter(covers_start)?.changes.iter().any(|change| {
         let is_own = change.object.kind == Kind::Node && change.object.id == agent.node;
@@ -188,11 +187,13 @@ pub(super) fn find(facts: &Facts<'_>) -> Vec<Finding> {
     for it in all.filter(|it| facts.now.micros_since(it.at) <= REMEMBERED_US) {
         by_kind.entry(it.of).or_default().entry(&it.subject).or_default().push(it);
     }
-    let of_kind = |by_subject: BTreeMap<&str, Vec<&Interruption>>| {
+    let of_kind = |(of, by_subject): (Interrupted, BTreeMap<&str, Vec<&Interruption>>)| {
         let groups: Vec<Vec<&Interruption>> = by_subject.into_values().collect();
-        per_finding(&groups).filter_map(|groups| finding(facts, groups)).collect::<Vec<_>>()
+        // A rolling restart is one finding.
+        let parts = if of == Interrupted::Agent { vec![&groups[..]] } else { per_finding(&groups).collect() };
+        parts.into_iter().filter_map(|groups| finding(facts, groups)).collect::<Vec<_>>()
     };
-    by_kind.into_values().flat_map(of_kind).collect()
+    by_kind.into_iter().flat_map(of_kind).collect()
 }
 
 /// Each group has the interruptions of one subject.
@@ -206,5 +207,8 @@ fn finding(facts: &Facts<'_>, groups: &[Vec<&Interruption>]) -> Option<Finding> 
         count => t!("{count} times, last {age} ago: {what}", count, age, what),
     };
     let subjects = names(groups.iter().filter_map(|group| Some(group.first()?.subject.as_str())));
-    Some(Finding::new(Advice, &subjects, evidence, last.of.fix()))
+    let first = all.iter().map(|it| it.at).min()?;
+    let period = (!matches!(last.of, Interrupted::Reload | Interrupted::Lock)).then_some((first, last.at));
+    let is_restart = last.of == Interrupted::Agent;
+    Some(Finding { period, is_restart, ..Finding::new(Advice, &subjects, evidence, last.of.fix()) })
 }

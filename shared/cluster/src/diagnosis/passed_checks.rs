@@ -5,13 +5,32 @@ use shared_events::{MemberStatus, Protection};
 use shared_i18n::t;
 use shared_text::format;
 
-use super::{AgentFacts, Facts, Finding, Record, names};
+use super::Rule::{
+    AccessWithoutToken, AgentSilent, AgentTokenRefused, CertificateExpiring, CheckFlapping, DnsDenied, DnsMismatch,
+    FollowerLagging, FrequentElections, GossipUdpBlocked, MembershipMismatch, NoKnownServers, NodeNotSynced,
+    PathFailed, RateLimit, ScriptChecksOpen, ServerOfAnotherCluster, ServerUnreachable, ServiceNotSynced, StateDiffers,
+    TlsMismatch, TooManyRecords, TwoLeaders, WrongSuspicions,
+};
+use super::security::{allows_plain_gossip, allows_unverified_rpc};
+use super::{AgentFacts, Facts, Finding, Record, Rule, Severity, names};
 use crate::quorum::Verdict;
+
+/// With one of these, the catalog may have old results of checks.
+const OUTDATE_CHECKS: [Rule; 8] = [
+    AgentSilent,
+    AgentTokenRefused,
+    NoKnownServers,
+    NodeNotSynced,
+    PathFailed,
+    RateLimit,
+    ServiceNotSynced,
+    TlsMismatch,
+];
 
 /// A few lines about what was checked and found well.
 pub fn passed_checks(facts: &Facts<'_>, findings: &[Finding]) -> Vec<String> {
     let all = || findings.iter().flat_map(|finding| finding.effects.iter().chain([finding]));
-    let unless = |ids: &[&str], line: Option<String>| line.filter(|_| !all().any(|it| ids.contains(&it.id)));
+    let unless = |ids: &[Rule], line: Option<String>| line.filter(|_| !all().any(|it| ids.contains(&it.id)));
     let at = |is_checked: &dyn Fn(&AgentFacts) -> bool| {
         let agents = facts.survey.agents.iter().filter(|agent| is_checked(agent));
         let well = agents.filter(|agent| all().all(|it| it.subject != agent.node));
@@ -28,32 +47,40 @@ pub fn passed_checks(facts: &Facts<'_>, findings: &[Finding]) -> Vec<String> {
     let secured = at(&|it| {
         it.protection == Some(Protection { access_control: true, gossip_key: true, tls: true })
             && it.tokenless.is_some()
-            && !it.allows_plain_gossip
-            && !it.allows_unverified_rpc
+            && !allows_plain_gossip(it)
+            && !allows_unverified_rpc(it)
     });
-    let disks = at(&|it| it.disk.is_some());
-    let logs = at(&|it| it.is_log_read && it.symptoms.is_empty() && it.log_errors.is_quiet(facts.now));
+    let logs = at(&|it| it.log.is_quiet(facts.now));
     let checks = facts.survey.checks.filter(|count| *count > 0 && facts.checks.is_empty() && facts.is_view_current());
     let lines = [
         unless(
-            &["two-leaders", "state-differs", "server-unreachable", "follower-lagging", "frequent-elections"],
+            &[TwoLeaders, StateDiffers, ServerUnreachable, FollowerLagging, FrequentElections, ServerOfAnotherCluster],
             raft(facts),
         ),
-        unless(&["gossip-udp-blocked", "wrong-suspicions", "membership-mismatch", "path-failed"], gossip(facts)),
+        unless(&[GossipUdpBlocked, WrongSuspicions, MembershipMismatch, PathFailed], gossip(facts)),
         probes.map(|agents| t!("probes: members answer {agents} over UDP and TCP", agents)),
         requests.map(|agents| t!("requests: the servers answer {agents}", agents)),
-        unless(&["service-not-synced"], synced.map(|agents| t!("catalog: in sync with {agents}", agents))),
-        unless(&["service-down"], checks.map(|count| t!("checks: {count} of {count} pass", count))),
-        unless(&["dns-mismatch", "dns-denied"], dns(facts)),
-        unless(&["too-many-records"], records(facts)),
+        unless(&[ServiceNotSynced], synced.map(|agents| t!("catalog: in sync with {agents}", agents))),
         unless(
-            &["access-without-token", "script-checks-open", "certificate-expiring", "tls-mismatch"],
+            &OUTDATE_CHECKS,
+            unless(&[CheckFlapping], checks.map(|count| t!("checks: {count} of {count} pass", count))),
+        ),
+        unless(&[DnsMismatch, DnsDenied], dns(facts)),
+        unless(&[TooManyRecords], records(facts)),
+        unless(
+            &[AccessWithoutToken, ScriptChecksOpen, CertificateExpiring, TlsMismatch],
             secured.map(|agents| t!("security: ACLs deny, gossip and RPC are encrypted at {agents}", agents)),
         ),
-        disks.map(|agents| t!("disks: there is room at {agents}", agents)),
+        conditions(facts),
         logs.map(|agents| t!("logs: no error in the lines that were read at {agents}", agents)),
     ];
     lines.into_iter().flatten().collect()
+}
+
+fn conditions(facts: &Facts<'_>) -> Option<String> {
+    let all = facts.survey.conditions.as_ref().filter(|all| !all.filtered && all.omitted == 0 && all.reporting > 0)?;
+    let line = t!("agents: {count} report no trouble, and room in their data directories", count = all.reporting);
+    all.conditions.iter().all(|it| it.severity == Severity::Advice).then_some(line)
 }
 
 fn raft(facts: &Facts<'_>) -> Option<String> {
@@ -75,8 +102,8 @@ fn gossip(facts: &Facts<'_>) -> Option<String> {
 }
 
 fn dns(facts: &Facts<'_>) -> Option<String> {
-    let agent = facts.survey.agents.iter().find(|agent| agent.dns_trial.resolved > 0)?;
-    Some(t!("DNS: services that resolve at {node}: {count}", node = agent.node, count = agent.dns_trial.resolved))
+    let agent = facts.survey.agents.iter().find(|agent| agent.dns.trial.resolved > 0)?;
+    Some(t!("DNS: services that resolve at {node}: {count}", node = agent.node, count = agent.dns.trial.resolved))
 }
 
 fn records(facts: &Facts<'_>) -> Option<String> {

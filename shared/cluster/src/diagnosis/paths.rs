@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use shared_api::conditions::Kind;
 use shared_api::self_test::{DnsAnswer, Path, Probe};
 use shared_events::MemberStatus;
 use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::{Advice, Warning};
-use super::{AgentFacts, Dns, Facts, Finding, Severity, joined, names, per_finding, requests};
+use super::{AgentFacts, DnsToken, Facts, Finding, Severity, joined, names, per_finding, remedies, requests};
 use crate::change_request::quoted;
 
 /// The longest label of a DNS name.
@@ -82,7 +83,10 @@ pub(super) fn failed(facts: &Facts<'_>) -> Vec<Finding> {
         let is_gone = |probe: &Probe| {
             facts.member(&probe.node).is_some_and(|it| matches!(it.status, MemberStatus::Leaving | MemberStatus::Left))
         };
-        for probe in agent.probes.iter().filter(|probe| probe.error.is_some() && !is_gone(probe)) {
+        let has_sync_cause =
+            facts.reports(&agent.node, &[Kind::AgentToken, Kind::RegistrationToken, Kind::CatalogSync]);
+        let is_explained = |probe: &Probe| is_gone(probe) || probe.path == Path::CatalogSync && has_sync_cause;
+        for probe in agent.probes.iter().filter(|probe| probe.error.is_some() && !is_explained(probe)) {
             by_subject.entry((faulty_end(agent, probe), probe.path)).or_default().push((&agent.node, probe));
         }
     }
@@ -99,23 +103,16 @@ fn faulty_end<'a>(agent: &'a AgentFacts, probe: &'a Probe) -> &'a str {
 
 fn failed_path(facts: &Facts<'_>, subject: &str, failures: &[(&str, &Probe)]) -> Option<Finding> {
     let (_, sample) = failures.first()?;
+    let like = |kind| (remedies::cause(kind), remedies::fix(facts, kind));
     let (path, fix) = match sample.path {
-        Path::Rpc => (
-            t!("requests to the servers fail"),
-            t!(
-                "open the servers' RPC port (8300/TCP, or their `ports.server`) between these hosts, and compare their TLS settings"
-            ),
-        ),
-        Path::GossipUdp => (t!("gossip over UDP fails"), t!("open this port for UDP between these hosts, both ways")),
+        Path::Rpc => like(Kind::ServerUnreachable),
+        Path::GossipUdp => (t!("gossip over UDP fails"), remedies::fix(facts, Kind::UdpBlocked)),
         Path::GossipTcp => (
             t!("gossip over TCP fails"),
-            t!("open this port for TCP between these hosts: joins and the exchange of member lists need it"),
+            t!("open this port for TCP between these hosts: joins and the exchange of member lists need it").to_owned(),
         ),
-        Path::CatalogSync => (
-            t!("the sync with the catalog fails"),
-            t!("remove the cause in this error; until then the catalog has old services and checks of this node"),
-        ),
-        Path::Other => (t!("a self-test fails"), t!("a newer console explains it")),
+        Path::CatalogSync => like(Kind::CatalogSync),
+        Path::Other => (t!("a self-test fails"), remedies::fix(facts, Kind::Other)),
     };
     let from = names(failures.iter().map(|(from, _)| *from).collect::<BTreeSet<_>>());
     let named = failures.iter().filter(|(_, probe)| !probe.node.is_empty());
@@ -150,11 +147,29 @@ pub(super) fn slow(facts: &Facts<'_>) -> Vec<Finding> {
     facts.survey.agents.iter().filter_map(finding).chain(requests::slow(facts)).collect()
 }
 
+pub(super) fn dns_denied(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |agent: &AgentFacts| {
+        let token = agent.dns.token.filter(|token| token.may_be_denied())?;
+        let (severity, evidence) = if token.has_own_token.is_none() {
+            (
+                Advice,
+                t!("its default token may not read the catalog: DNS answers NXDOMAIN unless `acl.tokens.dns` is set"),
+            )
+        } else if agent.dns.has_queries {
+            (Warning, t!("it gets DNS queries and answers NXDOMAIN: DNS has no token that reads the catalog"))
+        } else {
+            (Advice, t!("DNS has no token that reads the catalog, and would answer NXDOMAIN; no query was seen"))
+        };
+        Some(Finding::new(severity, &agent.node, evidence, remedies::fix(facts, Kind::DnsDenied)).about(&agent.node))
+    };
+    facts.survey.agents.iter().filter_map(finding).collect()
+}
+
 pub(super) fn dns_mismatch(facts: &Facts<'_>) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut by_service: BTreeMap<&str, Vec<(&str, &DnsMismatch, Severity)>> = BTreeMap::new();
     for agent in &facts.survey.agents {
-        let trial = &agent.dns_trial;
+        let trial = &agent.dns.trial;
         if let Some(error) = &trial.port_error {
             let evidence = t!("its DNS port does not answer: {error}", error);
             let fix = t!("open that port for UDP and TCP; DNS also needs the agent's contact with the servers");
@@ -165,10 +180,11 @@ pub(super) fn dns_mismatch(facts: &Facts<'_>) -> Vec<Finding> {
             continue;
         }
         // A DNS token may be meant for a few services.
-        let is_restricted = agent.has_acls && trial.mismatches.len() > trial.resolved;
+        let is_restricted = agent.config.has_acls() && trial.mismatches.len() > trial.resolved;
         for mismatch in &trial.mismatches {
             let is_hidden = is_restricted && is_dns_label(&mismatch.answer.service) && !mismatch.is_hidden_by_warnings;
-            let severity = if is_hidden { Advice } else { Warning };
+            let is_alias = !mismatch.answer.aliases.is_empty();
+            let severity = if (is_hidden || is_alias) && !agent.dns.has_queries { Advice } else { Warning };
             by_service.entry(&mismatch.answer.service).or_default().push((&agent.node, mismatch, severity));
         }
     }
@@ -178,16 +194,22 @@ pub(super) fn dns_mismatch(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// Only advice without queries: the DNS of many agents has no users, and so no token. `dns-denied` has its own cases.
 fn resolves_nothing(agent: &AgentFacts) -> Option<Finding> {
-    if agent.dns.is_some_and(Dns::may_be_denied) {
+    if agent.dns.token.is_some_and(DnsToken::may_be_denied) {
         return None;
     }
-    let mismatches = &agent.dns_trial.mismatches;
+    let mismatches = &agent.dns.trial.mismatches;
     let code = &mismatches.first()?.answer.code;
     let services = names(mismatches.iter().map(|it| it.answer.service.as_str()));
     let evidence = t!("its DNS answers no service as the catalog has it: {code} for {services}", code, services);
-    let fix = t!("check its contact with the servers, and that its DNS token has node:read and service:read");
-    let severity = if agent.has_dns_queries { Warning } else { Advice };
+    let is_by_warnings = mismatches.iter().all(|it| it.is_hidden_by_warnings);
+    let of_token = t!("check its contact with the servers, and that its DNS token has node:read and service:read");
+    let fix = if is_by_warnings { only_passing() } else { of_token };
+    let severity = if agent.dns.has_queries || is_by_warnings { Warning } else { Advice };
     Some(Finding::new(severity, &agent.node, evidence, fix).about(&agent.node))
+}
+
+fn only_passing() -> &'static str {
+    t!("all instances warn, and `dns_config.only_passing` leaves them out: repair them, or unset it")
 }
 
 fn wrong_answer(at_agents: &[(&str, &DnsMismatch, Severity)]) -> Option<Finding> {
@@ -197,7 +219,7 @@ fn wrong_answer(at_agents: &[(&str, &DnsMismatch, Severity)]) -> Option<Finding>
     let service = &answer.service;
     if let Some(alias) = answer.aliases.first().filter(|_| answer.addresses == 0 && *healthy > 0) {
         let evidence = t!("DNS at {agents} answers with the alias {alias} and no address", agents, alias);
-        return Some(Finding::new(Advice, service, evidence, t!("register an IP address, or set `recursors`")));
+        return Some(Finding::new(*severity, service, evidence, t!("register an IP address, or set `recursors`")));
     }
     let evidence = t!(
         "DNS at {agents} answers {code} with {count} addresses; healthy instances in the catalog: {healthy}",
@@ -209,7 +231,7 @@ fn wrong_answer(at_agents: &[(&str, &DnsMismatch, Severity)]) -> Option<Finding>
     let fix = if !is_dns_label(service) {
         t!("name it with up to 63 letters, digits and `-`: DNS takes the part before a dot for a tag").to_owned()
     } else if *is_hidden_by_warnings {
-        t!("all instances warn, and `dns_config.only_passing` leaves them out: repair them, or unset it").to_owned()
+        only_passing().to_owned()
     } else {
         t!(
             "`console dns {service}` explains each instance; often the DNS token may not read it",

@@ -91,16 +91,6 @@ pub struct RecordGroup {
     pub bytes: usize,
 }
 
-/// A key, a prefix or an instance that was seen to change again and again.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Churn {
-    pub record: Record,
-    /// A prefix ends with `*`.
-    pub name: String,
-    /// A lower bound: changes between two reads count as one.
-    pub rate: Rate,
-}
-
 /// The numbers of records, and their changes.
 #[derive(Clone, Debug, Default)]
 pub struct Census {
@@ -109,7 +99,8 @@ pub struct Census {
     pub groups: Vec<RecordGroup>,
     /// The time between the two looks.
     pub seconds: usize,
-    pub churn: Vec<Churn>,
+    /// The keys, prefixes (with `*`) and instances that change again and again. A rate is a lower bound.
+    pub churn: Vec<(Record, Caller)>,
 }
 
 impl Census {
@@ -224,7 +215,7 @@ pub(super) fn heavy_load(facts: &Facts<'_>) -> Vec<Finding> {
 /// A request that waits has no rate, and shows only in what the agent holds for it.
 fn of_open_requests(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Finding> {
     let served = if agent.is_server == Some(true) { facts.members.len() as u64 } else { 0 };
-    let count = agent.goroutines.filter(|count| *count > GOROUTINES_MAX + GOROUTINES_PER_MEMBER * served)?;
+    let count = agent.process.goroutines.filter(|count| *count > GOROUTINES_MAX + GOROUTINES_PER_MEMBER * served)?;
     let evidence = t!(
         "it runs {count} goroutines or tasks: blocking queries, open connections or checks have piled up",
         count = format::count(count)
@@ -252,7 +243,7 @@ fn of_caller(top: &Top, caller: &Caller) -> Option<Finding> {
     Some(Finding::new(severity, if subject.is_empty() { operation } else { subject }, evidence, fix))
 }
 
-fn of_churn(Churn { record, name, rate }: &Churn) -> Option<Finding> {
+fn of_churn((record, Caller { subject: name, rate, .. }): &(Record, Caller)) -> Option<Finding> {
     let [advice, warning] = INSTANCE_CHANGES;
     let severity = match record {
         Record::Key => load_severity(name.ends_with('*'), *rate, Rate::default(), WRITES)?,

@@ -22,7 +22,7 @@ const ELECTIONS_MIN: usize = 6;
 
 /// No server has a Raft configuration yet. `/v1/status` tells this without a token, which nobody has at that time.
 fn is_unformed(facts: &Facts<'_>) -> bool {
-    let is_empty = |agent: &AgentFacts| agent.has_no_leader() && agent.peers == Some(0);
+    let is_empty = |agent: &AgentFacts| agent.has_no_leader() && agent.raft.peers == Some(0);
     let is_observed = facts.raft.peers_known && facts.raft.peers.is_empty() && !facts.servers.is_empty();
     let has_formed = facts.raft.has_leader() || facts.followers().next().is_some() || !facts.raft.peers.is_empty();
     !has_formed && (is_observed || facts.survey.agents.first().is_some_and(is_empty))
@@ -33,7 +33,7 @@ pub(super) fn bootstrap_waiting(facts: &Facts<'_>) -> Vec<Finding> {
         return Vec::new();
     }
     let here: Vec<&ServerRow> = facts.servers.iter().filter(|row| row.up == Some(true)).collect();
-    let own = facts.survey.agents.first().and_then(|agent| agent.bootstrap_expect);
+    let own = facts.survey.agents.first().and_then(|agent| agent.config.bootstrap_expect);
     let expected: BTreeSet<usize> = here.iter().filter_map(|row| row.expects).chain(own).filter(|n| *n > 0).collect();
     let program = facts.program();
     let present = names(here.iter().map(|row| row.name()));
@@ -76,7 +76,7 @@ pub(super) fn no_leader(facts: &Facts<'_>) -> Vec<Finding> {
     let is_unled = facts.survey.agents.iter().any(AgentFacts::has_no_leader) && facts.followers().next().is_none();
     let finding = match facts.verdict {
         _ if is_unformed(facts) => return Vec::new(),
-        Verdict::NoQuorum { quorum, since } if quorum.unseen > 0 => {
+        Verdict::NoQuorum { quorum, since } => {
             let evidence = t!(
                 "no quorum: {down} of {voters} voters are down, and it takes {need} that run; missing: {missing}",
                 down = quorum.down(),
@@ -88,20 +88,6 @@ pub(super) fn no_leader(facts: &Facts<'_>) -> Vec<Finding> {
         }
         Verdict::NoLeader { quorum, since } if !quorum.is_met() => {
             Finding::new(Critical, CLUSTER, t!("no agent in reach has a leader"), start).since(since)
-        }
-        Verdict::NoQuorum { quorum, since } => {
-            let up = quorum.up;
-            let voters = quorum.voters;
-            let need = quorum.need();
-            let missing = missing();
-            let evidence = t!(
-                "no quorum: {up} of {voters} voters are up, {need} are needed; missing: {missing}",
-                up,
-                voters,
-                need,
-                missing
-            );
-            Finding::new(Critical, CLUSTER, evidence, start).since(since)
         }
         Verdict::NoLeader { since, .. } => Finding::new(
             Critical,

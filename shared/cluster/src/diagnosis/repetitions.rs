@@ -7,8 +7,7 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::Advice;
-use super::troubles::SECOND_US;
-use super::{Facts, Finding, joined, masked, name_shape, names};
+use super::{Facts, Finding, SECOND_US, joined, masked, name_shape, names};
 
 /// A repetition has stopped after this time.
 const RECENT_US: u64 = 300 * SECOND_US;

@@ -4,75 +4,64 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use shared_api::self_test::RPC_METHOD;
+use shared_api::self_test::{Miss, Outcome, RPC_METHOD};
 use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::Advice;
-use super::{Facts, Finding, joined, names, per_finding};
+use super::{AgentFacts, Facts, Finding, joined, names, per_finding};
 
-/// A request that a program sends to an agent, and that gets it nothing, or only a part.
+/// A miss that an agent has kept or logged, with its words.
 #[derive(Clone, Debug, Default)]
-pub struct EmptyRequest {
-    /// The HTTP method, or `DNS` and the record type.
-    pub method: String,
+pub struct MissedRequest {
+    pub miss: Miss,
     /// Such as `/v1/health/service/web tag=v2` or `web.service.consul.`
     pub subject: String,
-    pub agent: String,
-    pub address: String,
-    /// The description and the accessor of its token, if they are known.
-    pub token: String,
-    pub count: u64,
-    /// The age of the last one; `None` if it came while the doctor watched.
-    pub age_ms: Option<u64>,
-    /// Such as `NXDOMAIN`.
+    /// Such as `NXDOMAIN`, with its cause if that is known.
     pub outcome: String,
 }
 
-/// The slowest of the slow requests that programs sent to an agent.
-#[derive(Clone, Debug)]
-pub struct SlowRequest {
-    pub agent: String,
-    /// Such as `PUT /v1/kv/app/state`.
-    pub request: String,
-    pub milliseconds: u64,
-    /// The number of slow requests.
-    pub count: u64,
-}
+/// A request and the name of its agent.
+type AtAgent<'a> = (&'a str, &'a MissedRequest);
 
 pub(super) fn slow(facts: &Facts<'_>) -> Vec<Finding> {
-    let finding = |SlowRequest { agent, request, milliseconds, count }: &SlowRequest| {
-        let time = format::millis(*milliseconds);
-        let evidence = t!("{request} took {time}; slow requests at this agent: {count}", request, time, count);
+    let finding = |agent: &AgentFacts| {
+        let slow = || agent.requests.iter().filter(|request| request.miss.outcome == Outcome::Slow);
+        let MissedRequest { miss, subject, .. } = slow().max_by_key(|request| request.miss.milliseconds)?;
+        let request = format!("{} {subject}", miss.method);
+        let time = format::millis(miss.milliseconds);
+        let evidence =
+            t!("{request} took {time}; slow requests at this agent: {count}", request, time, count = count(slow()));
         let fix = t!("check the disks and CPUs of this agent and of the servers, and the link between them");
-        Finding::new(Advice, agent, evidence, fix)
+        Some(Finding::new(Advice, &agent.node, evidence, fix))
     };
-    facts.survey.slow_requests.iter().map(finding).collect()
+    facts.survey.agents.iter().filter_map(finding).collect()
 }
 
 /// Only advice: programs also look for optional keys, and resolvers try their search domains.
 ///
 /// Many requests of one kind make one finding, which names the most frequent ones.
 pub(super) fn empty(facts: &Facts<'_>) -> Vec<Finding> {
-    let mut by_kind: BTreeMap<(&str, &str), BTreeMap<&str, Vec<&EmptyRequest>>> = BTreeMap::new();
+    let mut by_kind: BTreeMap<(&str, &str), BTreeMap<&str, Vec<AtAgent<'_>>>> = BTreeMap::new();
     // The log of a client has more about its refused calls than a server knows.
-    let clients = || facts.survey.agents.iter().filter(|it| it.is_log_read && it.is_server != Some(true));
-    let is_logged =
-        |request: &EmptyRequest| request.method == RPC_METHOD && clients().any(|it| it.address == request.address);
-    for request in facts.survey.empty_requests.iter().filter(|request| !is_logged(request)) {
-        let by_subject = by_kind.entry((&request.method, &request.outcome)).or_default();
-        by_subject.entry(&request.subject).or_default().push(request);
+    let clients = || facts.survey.agents.iter().filter(|it| it.log.is_read && it.is_server != Some(true));
+    let is_logged = |miss: &Miss| miss.method == RPC_METHOD && clients().any(|it| it.address == miss.address);
+    for agent in &facts.survey.agents {
+        for request in agent.requests.iter().filter(|it| it.miss.outcome != Outcome::Slow && !is_logged(&it.miss)) {
+            let by_subject = by_kind.entry((&request.miss.method, &request.outcome)).or_default();
+            by_subject.entry(&request.subject).or_default().push((&agent.node, request));
+        }
     }
-    let of_kind = |by_subject: BTreeMap<&str, Vec<&EmptyRequest>>| {
-        let mut groups: Vec<Vec<&EmptyRequest>> = by_subject.into_values().collect();
-        groups.sort_by_key(|group| Reverse(count(group)));
+    let of_kind = |by_subject: BTreeMap<&str, Vec<AtAgent<'_>>>| {
+        let mut groups: Vec<Vec<AtAgent<'_>>> = by_subject.into_values().collect();
+        groups.sort_by_key(|group| Reverse(count(group.iter().map(|(_, request)| *request))));
         per_finding(&groups).filter_map(|groups| finding(facts, groups)).collect::<Vec<_>>()
     };
     by_kind.into_values().flat_map(of_kind).collect()
 }
 
-fn count(requests: &[&EmptyRequest]) -> u64 {
-    requests.iter().fold(0, |sum, request| request.count.saturating_add(sum))
+fn count<'a>(requests: impl Iterator<Item = &'a MissedRequest>) -> u64 {
+    requests.fold(0, |sum, request| request.miss.count.saturating_add(sum))
 }
 
 /// Adds the name of the member on that host. Every host has a loopback address.
@@ -86,25 +75,26 @@ fn caller(facts: &Facts<'_>, address: &str) -> String {
 }
 
 /// Each group has the requests for one subject. All have the same method and outcome.
-fn finding(facts: &Facts<'_>, groups: &[Vec<&EmptyRequest>]) -> Option<Finding> {
-    let all = groups.concat();
-    let EmptyRequest { method, outcome, .. } = all.first()?;
-    let distinct = |field: fn(&EmptyRequest) -> &str| {
-        names(all.iter().map(|request| field(request)).filter(|text| !text.is_empty()).collect::<BTreeSet<_>>())
+fn finding(facts: &Facts<'_>, groups: &[Vec<AtAgent<'_>>]) -> Option<Finding> {
+    let (agents, all): (BTreeSet<&str>, Vec<&MissedRequest>) = groups.concat().into_iter().unzip();
+    let MissedRequest { miss: Miss { method, .. }, outcome, .. } = all.first()?;
+    let distinct = |field: &dyn Fn(&Miss) -> String| {
+        let texts: BTreeSet<String> = all.iter().map(|request| field(&request.miss)).collect();
+        names(texts.iter().map(|text| text.trim()).filter(|text| !text.is_empty()))
     };
-    let addresses: BTreeSet<&str> = all.iter().map(|request| request.address.as_str()).collect();
-    let callers: Vec<String> = addresses.into_iter().map(|address| caller(facts, address)).collect();
     let sent = t!(
         "{count}x from {address} at {agents}: {outcome}",
-        count = format::count(count(&all)),
-        address = names(callers.iter().map(String::as_str)),
-        agents = distinct(|it| &it.agent),
+        count = format::count(count(all.iter().copied())),
+        address = distinct(&|miss| caller(facts, &miss.address)),
+        agents = names(agents),
         outcome
     );
-    let age = all.iter().map(|request| request.age_ms).min()?;
+    // A request that came while the doctor watched has no age.
+    let age = all.iter().map(|request| request.miss.age_milliseconds).min().filter(|ms| *ms > 0);
     let age = age.map(|ms| t!("the last one {age} ago", age = format::age_whole(ms.saturating_mul(1_000))));
-    let token = Some(distinct(|it| &it.token)).filter(|it| !it.is_empty()).map(|token| t!("token {token}", token));
-    let subjects = names(groups.iter().filter_map(|group| Some(group.first()?.subject.as_str())));
+    let token = distinct(&|miss| format!("{} {}", miss.token_description, miss.accessor_id));
+    let token = (!token.is_empty()).then(|| t!("token {token}", token));
+    let subjects = names(groups.iter().filter_map(|group| Some(group.first()?.1.subject.as_str())));
     let fix = t!("if that program needs it, correct its request or its token, or provide what it asks for");
     Some(Finding::new(Advice, &format!("{method} {subjects}"), joined([Some(sent), age, token]), fix))
 }

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use shared_api::conditions::Kind;
+use shared_api::login::BindingRule;
 use shared_events::{CertificateExpiry, Protection};
 use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::{Advice, Critical, Warning};
-use super::{AgentFacts, Binding, ExpiringToken, Facts, Finding, joined, names};
+use super::{AgentFacts, ExpiringToken, Facts, Finding, joined, names};
 use crate::change_request::quoted;
 use crate::dependents::can_bind;
 
@@ -41,7 +43,9 @@ pub(super) fn certificates(facts: &Facts<'_>) -> Vec<Finding> {
     let all = facts.survey.agents.iter().flat_map(|agent| agent.certificates.iter().map(move |it| (agent, it)));
     // Each server reports the same root.
     let (roots, own): (Vec<_>, Vec<_>) = all.partition(|(_, it)| it.file == CertificateExpiry::CA_ROOT);
-    own.iter().chain(roots.first()).filter_map(|(agent, expiry)| certificate(facts, &agent.node, expiry)).collect()
+    let kinds = [Kind::CertificateInvalid, Kind::CertificateExpiring];
+    let own = own.iter().filter(|(agent, _)| !facts.reports(&agent.node, &kinds));
+    own.chain(roots.first()).filter_map(|(agent, expiry)| certificate(facts, &agent.node, expiry)).collect()
 }
 
 fn certificate(
@@ -99,7 +103,7 @@ pub(super) fn tokens(facts: &Facts<'_>) -> Vec<Finding> {
 pub(super) fn binding_rules(facts: &Facts<'_>) -> Vec<Finding> {
     let logins = &facts.survey.logins;
     let program = facts.program();
-    let finding = |rule: &Binding| {
+    let finding = |rule: &BindingRule| {
         let existing = match &*rule.bind_type {
             "role" => &logins.roles,
             "policy" => &logins.policies,
@@ -145,10 +149,10 @@ pub(super) fn script_checks(facts: &Facts<'_>) -> Vec<Finding> {
     let may_anybody_register = agents().flat_map(|agent| &agent.tokenless).any(|it| registers(&it.of_anonymous));
     let severity = |agent: &AgentFacts| {
         let has_hole = may_anybody_register || agent.tokenless.as_ref().is_some_and(|it| registers(&it.of_default));
-        let is_unguarded = agent.is_exposed && agent.protection.is_some_and(|it| !it.access_control);
+        let is_unguarded = agent.config.http.is_exposed && agent.protection.is_some_and(|it| !it.access_control);
         let in_private_network = if has_hole { Warning } else { Advice };
-        let severity = if agent.is_exposed && is_public(agent) { Critical } else { in_private_network };
-        (agent.has_remote_script_checks && (has_hole || is_unguarded)).then_some(severity)
+        let severity = if agent.config.http.is_exposed && is_public(agent) { Critical } else { in_private_network };
+        (agent.config.has_remote_script_checks && (has_hole || is_unguarded)).then_some(severity)
     };
     let nodes = names(agents().filter(|agent| severity(agent).is_some()).map(|agent| agent.node.as_str()));
     let evidence = t!("whoever reaches the HTTP API can register a script check, and so run any command there");
@@ -174,13 +178,22 @@ pub(super) fn tokenless_access(facts: &Facts<'_>) -> Vec<Finding> {
             found.push(Finding::new(Warning, &agent.node, evidence, fix).about(&agent.node));
         } else if !granted.is_empty() {
             // A default token for the programs of one host is a common set-up.
-            let is_serious = agent.is_exposed || tokenless.of_default.contains("acl:write");
+            let is_serious = agent.config.http.is_exposed || tokenless.of_default.contains("acl:write");
             let evidence = t!("its default token gives every caller {granted}", granted);
             let severity = if is_serious { Warning } else { Advice };
             found.push(Finding::new(severity, &agent.node, evidence, fix).about(&agent.node));
         }
     }
     found
+}
+
+pub(super) fn allows_plain_gossip(agent: &AgentFacts) -> bool {
+    agent.protection.is_some_and(|it| it.gossip_key) && agent.config.allows_plain_gossip
+}
+
+pub(super) fn allows_unverified_rpc(agent: &AgentFacts) -> bool {
+    let tls = &agent.config.tls;
+    agent.is_server == Some(true) && (tls.verifies_outgoing || tls.is_automatic) && !tls.verifies_incoming_rpc
 }
 
 pub(super) fn unprotected(facts: &Facts<'_>) -> Vec<Finding> {
@@ -192,15 +205,11 @@ pub(super) fn unprotected(facts: &Facts<'_>) -> Vec<Finding> {
         (lacks(|it| it.gossip_key), t!("no gossip key"), "`encrypt`"),
         (lacks(|it| it.tls), t!("no TLS between agents"), "`verify_outgoing`, `verify_incoming`"),
         (
-            exposed().any(|agent| agent.allows_plain_gossip),
+            exposed().any(allows_plain_gossip),
             t!("gossip also works without the key"),
             "`encrypt_verify_incoming`, `encrypt_verify_outgoing`",
         ),
-        (
-            exposed().any(|agent| agent.allows_unverified_rpc),
-            t!("servers take RPC without a certificate"),
-            "`verify_incoming`",
-        ),
+        (exposed().any(allows_unverified_rpc), t!("servers take RPC without a certificate"), "`verify_incoming`"),
     ];
     let (open, settings): (Vec<&str>, Vec<&str>) = parts.iter().filter(|it| it.0).map(|it| (it.1, it.2)).unzip();
     if open.is_empty() {

@@ -1,10 +1,11 @@
 //! Rules about single servers, and the way to them.
 
+use shared_api::conditions::Kind;
 use shared_events::{MemberState, MemberStatus};
 use shared_i18n::t;
 
 use super::Severity::{Advice, Critical, Warning};
-use super::{AgentFacts, Facts, Finding, MemberReport, Trouble, joined, names};
+use super::{AgentFacts, Facts, Finding, MemberReport, joined, names};
 use crate::change_request::quoted;
 use crate::mark::Mark;
 use crate::member::{is_server, is_up, status_word};
@@ -14,7 +15,7 @@ use crate::server::{ServerRole, ServerRow};
 pub(super) fn no_known_servers(facts: &Facts<'_>) -> Vec<Finding> {
     let is_led = facts.raft.has_leader() || facts.followers().next().is_some();
     let finding = |agent: &AgentFacts| {
-        let error = agent.leader.as_ref()?.as_ref().err().filter(|_| agent.is_server != Some(true))?;
+        let error = agent.raft.leader.as_ref()?.as_ref().err().filter(|_| agent.is_server != Some(true))?;
         let has_joined = facts.servers.iter().any(|row| row.status.is_some_and(is_up));
         let fix = if has_joined {
             t!("open port 8300 from it to the servers, and compare its TLS settings with theirs").to_owned()
@@ -81,14 +82,15 @@ fn without_contact(facts: &Facts<'_>, row: &ServerRow) -> Option<Finding> {
 
 /// How `observer` lists `member`, if both are known.
 fn status_at(facts: &Facts<'_>, observer: &str, member: &str) -> Option<MemberStatus> {
-    facts.agent(observer)?.members.as_ref()?.get(member).copied()
+    facts.agent(observer)?.gossip.members.as_ref()?.get(member).copied()
 }
 
 /// Nobody suspects this server, and its own probes are answered.
 fn is_gossip_whole(facts: &Facts<'_>, row: &ServerRow) -> bool {
     let leader = facts.raft.leader_name().unwrap_or_default();
     let status = row.status.or_else(|| status_at(facts, leader, &row.node));
-    status == Some(MemberStatus::Alive) && facts.agent(&row.node).and_then(|it| it.health_score).unwrap_or(0) == 0
+    status == Some(MemberStatus::Alive)
+        && facts.agent(&row.node).and_then(|it| it.gossip.health_score).unwrap_or(0) == 0
 }
 
 /// Evidence that packets between this server and the leader pass in one direction only.
@@ -113,15 +115,15 @@ fn without_leader(facts: &Facts<'_>) -> Vec<Finding> {
         let evidence = t!("it has no leader, and the other servers are out of reach; they may have one");
         let fix = t!("run the doctor with `--addr` of another server; if none runs, start them");
         // An agent at its rate limit also refuses to name the leader.
-        let is_limited =
-            |agent: &AgentFacts| agent.leader.is_none() && agent.symptoms.of(Trouble::RateLimit).count() > 0;
-        let is_unseen =
-            matches!(facts.verdict, Verdict::Unseen { .. }) && !facts.agent(facts.here).is_some_and(is_limited);
+        let has_limit =
+            |agent: &AgentFacts| agent.log.shows(Kind::RateLimit) || facts.reports(&agent.node, &[Kind::RateLimit]);
+        let is_limited = facts.agent(facts.here).is_some_and(|agent| agent.raft.leader.is_none() && has_limit(agent));
+        let is_unseen = matches!(facts.verdict, Verdict::Unseen { .. }) && !is_limited;
         return is_unseen.then(|| Finding::new(Critical, facts.here, evidence, fix)).into_iter().collect();
     };
     // A server without a configuration has never been added.
     let is_cut_off =
-        |agent: &&AgentFacts| agent.is_server != Some(false) && agent.has_no_leader() && agent.peers != Some(0);
+        |agent: &&AgentFacts| agent.is_server != Some(false) && agent.has_no_leader() && agent.raft.peers != Some(0);
     let finding = |agent: &AgentFacts| {
         let follower = &follower.node;
         let leader = facts.server_at(leader);
@@ -135,10 +137,13 @@ fn without_leader(facts: &Facts<'_>) -> Vec<Finding> {
 fn without_requests(facts: &Facts<'_>) -> Option<Finding> {
     // A server that is cut off names its leader for some more seconds.
     let is_cut_off = |agent: &AgentFacts| {
-        agent.health_score > Some(0) || facts.servers.iter().any(|row| row.node == agent.node && row.up == Some(false))
+        agent.gossip.health_score > Some(0)
+            || facts.servers.iter().any(|row| row.node == agent.node && row.up == Some(false))
     };
-    let stuck: Vec<_> =
-        facts.followers().filter(|(agent, _)| agent.is_forwarding_stuck && !is_cut_off(agent)).collect();
+    let stuck: Vec<_> = facts
+        .followers()
+        .filter(|(agent, _)| agent.is_server == Some(true) && agent.is_forwarding_stuck() && !is_cut_off(agent))
+        .collect();
     let (_, address) = stuck.first()?;
     let agents = names(stuck.iter().map(|(agent, _)| agent.node.as_str()));
     let evidence = t!("one way only: it leads, but requests through {agents} get no answer from it", agents);
@@ -208,7 +213,7 @@ pub(super) fn lagging(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 pub(super) fn leave_on_stop(facts: &Facts<'_>) -> Vec<Finding> {
-    let leaves = |agent: &&AgentFacts| agent.is_server == Some(true) && agent.leaves_on_terminate == Some(true);
+    let leaves = |agent: &&AgentFacts| agent.is_server == Some(true) && agent.config.leaves_on_terminate;
     let servers = names(facts.survey.agents.iter().filter(leaves).map(|agent| agent.node.as_str()));
     let evidence =
         t!("each stop removes it from the Raft configuration: after a stop of all, only the last one can lead");

@@ -1,13 +1,14 @@
-//! Rules about settings: those that differ from the peers' or from what programs expect, or are not in effect yet.
+//! Rules about settings: those that differ from the peers' or from what programs expect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
+use shared_api::conditions::Kind;
 use shared_events::MemberStatus;
 use shared_i18n::t;
 
 use super::Severity::Advice;
-use super::{AgentFacts, Facts, Finding, joined, names};
+use super::{AgentFacts, Facts, Finding, names, remedies};
 use crate::member::is_server;
 
 /// The starts of the names of settings that servers and clients have in common. Others are compared within a role.
@@ -99,10 +100,10 @@ pub(super) fn http_not_on_loopback(facts: &Facts<'_>) -> Vec<Finding> {
         |it: &SocketAddr| *it == DEFAULT_HTTP || it.ip().is_unspecified() && it.port() == DEFAULT_HTTP.port();
     let is_elsewhere = |agent: &&AgentFacts| {
         let has_own_host = agent.address.parse::<IpAddr>().is_ok_and(|ip| !ip.is_loopback());
-        has_own_host && !agent.http_addresses.is_empty() && !agent.http_addresses.iter().any(is_default)
+        has_own_host && !agent.config.http.plain.is_empty() && !agent.config.http.plain.iter().any(is_default)
     };
     let agents: Vec<&AgentFacts> = facts.survey.agents.iter().filter(is_elsewhere).collect();
-    let Some(address) = agents.first().and_then(|agent| agent.http_addresses.first()) else { return Vec::new() };
+    let Some(address) = agents.first().and_then(|agent| agent.config.http.plain.first()) else { return Vec::new() };
     let evidence = t!(
         "the HTTP API is at {address}, and commands and libraries there try {default}",
         address,
@@ -112,20 +113,12 @@ pub(super) fn http_not_on_loopback(facts: &Facts<'_>) -> Vec<Finding> {
     vec![Finding::new(Advice, &names(agents.iter().map(|agent| agent.node.as_str())), evidence, fix)]
 }
 
-pub(super) fn not_applied(facts: &Facts<'_>) -> Vec<Finding> {
+pub(super) fn mesh_requested(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |agent: &AgentFacts| {
-        let listed = |all: &[String]| (!all.is_empty()).then(|| names(all.iter().map(String::as_str)));
-        let files = listed(&agent.changed_files);
-        let settings = listed(&agent.pending_restart);
-        let program = facts.program();
-        let fix = match (&files, &settings) {
-            (None, None) => return None,
-            (Some(_), _) => t!("`{program} reload` there reads the files again, or says what is wrong", program),
-            (None, Some(_)) => t!("restart the agent").to_owned(),
-        };
-        let files = files.map(|files| t!("changed since the agent has read its configuration: {files}", files));
-        let settings = settings.map(|settings| t!("not in effect before a restart: {settings}", settings));
-        Some(Finding::new(Advice, &agent.node, joined([files, settings]), fix).about(&agent.node))
+        let evidence = t!(
+            "its configuration asks for the service mesh, which Quorate does not serve: jobs with a sidecar stay pending"
+        );
+        Finding::new(Advice, &agent.node, evidence, remedies::fix(facts, Kind::MeshRequested)).about(&agent.node)
     };
-    facts.survey.agents.iter().filter_map(finding).collect()
+    facts.survey.agents.iter().filter(|agent| agent.process.has_mesh_settings).map(finding).collect()
 }

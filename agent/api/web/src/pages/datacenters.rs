@@ -11,7 +11,7 @@ use agent_store::query::InstanceHealth;
 use futures_util::future::{join_all, try_join3};
 use maud::html;
 use shared_api::acl::Replication;
-use shared_cluster::diagnosis::{Acls, Datacenter};
+use shared_cluster::datacenter::{Acls, Datacenter};
 use shared_i18n::t;
 use tokio::time::timeout;
 use uuid::Uuid;

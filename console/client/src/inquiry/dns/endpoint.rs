@@ -1,14 +1,14 @@
 //! Finds the DNS port of an agent, and queries it over TCP, where responses are whole.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
-use serde_json::Value;
 use shared_client::Client;
+use shared_cluster::debug_config::DebugConfig;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -37,9 +37,13 @@ pub enum Unreachable {
 }
 
 impl Endpoint {
-    /// Takes the `DebugConfig` of the agent, and the other end of the connection that has read it.
-    pub async fn of_agent(client: &Client, config: &Value, peer: Option<SocketAddr>) -> Result<Self, Unreachable> {
-        let listener = listeners(&config["DNSAddrs"]).next().ok_or(Unreachable::Off)?;
+    /// Takes the settings of the agent, and the other end of the connection that has read them.
+    pub async fn of_agent(
+        client: &Client,
+        config: &DebugConfig,
+        peer: Option<SocketAddr>,
+    ) -> Result<Self, Unreachable> {
+        let listener = *config.dns.addresses.first().ok_or(Unreachable::Off)?;
         match client.forward(listener.port()).await? {
             Some(socket) => Ok(Self::Tunnel(socket)),
             None => address(config, peer).map(Self::Tcp).ok_or(Unreachable::Elsewhere(listener)),
@@ -77,19 +81,14 @@ pub fn encode(name: &str, kind: RecordType) -> io::Result<Vec<u8>> {
 
 /// The agent's DNS address for a console whose HTTP connection goes to `peer`, or else to a Unix socket.
 /// None behind a proxy or a tunnel, whose host may have another DNS server.
-fn address(config: &Value, peer: Option<SocketAddr>) -> Option<SocketAddr> {
+fn address(config: &DebugConfig, peer: Option<SocketAddr>) -> Option<SocketAddr> {
     let ip = peer.map_or(Ipv4Addr::LOCALHOST.into(), |peer| peer.ip());
-    let is_own_ip =
-        ip.is_loopback() || config["AdvertiseAddrLAN"].as_str().unwrap_or_default().parse::<IpAddr>() == Ok(ip);
+    let is_own_ip = ip.is_loopback() || config.advertised_lan == Some(ip);
     let resolve = |it: SocketAddr| if it.ip().is_unspecified() && is_own_ip { (ip, it.port()).into() } else { it };
-    let mut http = listeners(&config["HTTPAddrs"]).chain(listeners(&config["HTTPSAddrs"])).map(resolve);
+    let mut http = config.http.tcp_listeners().map(resolve);
     let is_direct = peer.is_none_or(|peer| http.any(|listener| listener == peer));
-    let mut dns = listeners(&config["DNSAddrs"]).map(resolve);
+    let mut dns = config.dns.addresses.iter().copied().map(resolve);
     dns.find(|listener| is_direct && (listener.ip() == ip || ip.is_loopback()))
-}
-
-fn listeners(addresses: &Value) -> impl Iterator<Item = SocketAddr> {
-    addresses.as_array().into_iter().flatten().filter_map(|it| it.as_str()?.strip_prefix("tcp://")?.parse().ok())
 }
 
 #[cfg(test)]
@@ -112,6 +111,7 @@ mod tests {
             let config = json!({
                 "AdvertiseAddrLAN": "10.0.0.1", "HTTPAddrs": ["tcp://0.0.0.0:8500"], "DNSAddrs": [format!("tcp://{dns}")],
             });
+            let config = DebugConfig::of(&json!({ "DebugConfig": config }));
             assert_eq!(address(&config, peer.parse().ok()), expected.parse().ok(), "{dns} from {peer}");
         }
     }

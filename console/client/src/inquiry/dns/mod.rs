@@ -18,6 +18,7 @@ use shared_api::catalog::NodeServices;
 use shared_api::health::ServiceEntry;
 use shared_api::query::TOKEN;
 use shared_client::{Client, Error, Request};
+use shared_cluster::debug_config::DebugConfig;
 use shared_cluster::diagnosis::names;
 use shared_cluster::inquiry::{Answer, AnswerRow, Subject};
 use shared_cluster::mark::Mark;
@@ -58,9 +59,9 @@ pub(super) async fn ask(client: &Client, argument: &str) -> Result<Answer, Inqui
         Ok(response) => vec![verdict(&asked, response)],
         Err(cause) if lists_instances(&query) => vec![
             (Mark::Unknown, t!("{asked}: derived from the catalog, not answered by DNS", asked)),
-            (Mark::Unknown, t!("DNS is out of reach: {cause}", cause)),
+            (Mark::Unknown, t!("DNS is unreachable: {cause}", cause)),
         ],
-        Err(cause) => vec![(Mark::Unknown, t!("DNS is out of reach: {cause}", cause))],
+        Err(cause) => vec![(Mark::Unknown, t!("DNS is unreachable: {cause}", cause))],
     };
     answer.summary.splice(..0, head);
     Ok(answer)
@@ -69,35 +70,30 @@ pub(super) async fn ask(client: &Client, argument: &str) -> Result<Answer, Inqui
 /// The agent whose DNS is asked.
 struct Agent {
     client: Client,
-    /// Its `DebugConfig`. Null if the token may not read it.
-    config: Value,
+    config: DebugConfig,
     peer: Option<SocketAddr>,
 }
 
 impl Agent {
     async fn read(client: Client) -> Result<Self, Error> {
         let answer = match client.get("/v1/agent/self").send().await {
-            Err(Error::Status { code: 403, .. }) => return Ok(Self { client, config: Value::Null, peer: None }),
+            Err(Error::Status { code: 403, .. }) => {
+                return Ok(Self { client, config: DebugConfig::default(), peer: None });
+            }
             answer => answer?,
         };
         let peer = answer.peer_address();
-        let config = answer.json::<Value>().await?["DebugConfig"].clone();
+        let config = DebugConfig::of(&answer.json::<Value>().await?);
         Ok(Self { client, config, peer })
     }
 
     /// The domain, and the alternative one if that is set.
     fn domains(&self) -> Vec<&str> {
-        let domain = |name: &str| self.config[name].as_str().map(|it| it.trim_matches('.')).filter(|it| !it.is_empty());
-        std::iter::once(domain("DNSDomain").unwrap_or("consul")).chain(domain("DNSAltDomain")).collect()
-    }
-
-    /// 0 if there is none, or if it is unknown.
-    fn limit(&self, name: &str) -> usize {
-        self.config[name].as_u64().and_then(|limit| limit.try_into().ok()).unwrap_or(0)
+        std::iter::once(self.config.dns.domain_or_default()).chain(self.config.dns.alt_domain.as_deref()).collect()
     }
 
     async fn resolve(&self, query: &Query) -> Result<Message, Unreachable> {
-        if self.config.is_null() {
+        if !self.config.is_known {
             return Err(Unreachable::Hidden);
         }
         let endpoint = Endpoint::of_agent(&self.client, &self.config, self.peer).await?;
@@ -144,8 +140,8 @@ async fn explain(agent: &Agent, query: &Query, response: Option<&Message>) -> Re
     let criteria = Criteria {
         kind: query.kind,
         tag: if let Lookup::Service { tag, .. } = &query.lookup { tag.clone() } else { None },
-        only_passing: agent.config["DNSOnlyPassing"] == true,
-        record_limit: agent.limit("DNSARecordLimit"),
+        only_passing: agent.config.dns.only_passing,
+        record_limit: agent.config.dns.record_limit,
         selected: is_prepared.then(|| found.identities()),
         readable: readable_by_default(agent, query).await?,
     };
@@ -160,7 +156,7 @@ async fn explain(agent: &Agent, query: &Query, response: Option<&Message>) -> Re
     let count = rows.iter().filter(|row| row.mark == Mark::Good).count();
     let all = rows.len();
     let share = match response {
-        _ if all == 0 => t!("the catalog has nothing of this name").to_owned(),
+        _ if all == 0 => t!("the catalog has nothing with this name").to_owned(),
         Some(_) => t!("in the answer: {count} of {all}", count, all),
         None => t!("expected in the answer: {count} of {all}", count, all),
     };
@@ -169,7 +165,7 @@ async fn explain(agent: &Agent, query: &Query, response: Option<&Message>) -> Re
     if query.kind != RecordType::SRV && (1..count).contains(&limit) {
         summary.push((Mark::Quiet, t!("each answer has {limit} addresses, at random (a_record_limit)", limit)));
     }
-    let limit = agent.limit("DNSUDPAnswerLimit").min(PLAIN_UDP_ANSWERS_MAX);
+    let limit = agent.config.dns.udp_answer_limit.min(PLAIN_UDP_ANSWERS_MAX);
     if (1..response.map_or(count, |it| it.answers.len())).contains(&limit) {
         summary.push((Mark::Quiet, t!("UDP without EDNS gets {limit} of them, at random (udp_answer_limit)", limit)));
     }
@@ -179,7 +175,7 @@ async fn explain(agent: &Agent, query: &Query, response: Option<&Message>) -> Re
 
 /// An HTTP request without a token gets the agent's default token, as DNS does unless it has one of its own.
 async fn readable_by_default(agent: &Agent, query: &Query) -> Result<Option<InstanceSet>, Error> {
-    if agent.config["ACLsEnabled"] == false {
+    if agent.config.acls.is_enabled == Some(false) {
         return Ok(None);
     }
     let reader = Reader::new(&agent.client).in_datacenter(query.datacenter.as_deref());

@@ -38,9 +38,9 @@ pub(crate) struct Check {
     #[serde(rename = "CheckID")]
     pub(crate) id: String,
     #[serde(rename = "ServiceID")]
-    service_id: String,
+    pub(crate) service_id: String,
     pub(crate) service_name: String,
-    status: String,
+    pub(crate) status: String,
     output: String,
     pub(crate) modify_index: u64,
 }
@@ -100,7 +100,7 @@ pub(crate) fn services(nodes: &[Node]) -> BTreeMap<String, Instances> {
     for node in nodes {
         let checks = node.checks().filter(|check| !is_maintenance(&check.id));
         let checked: HashSet<&String> = checks.map(|check| &check.service_id).collect();
-        for instance in node.instances() {
+        for (instance, health) in node.health() {
             let ip = node.address_of(instance).parse::<IpAddr>();
             let peculiarities = [
                 (Peculiarity::Unchecked, !checked.contains(&instance.id)),
@@ -109,7 +109,8 @@ pub(crate) fn services(nodes: &[Node]) -> BTreeMap<String, Instances> {
                 (Peculiarity::Ipv6, ip.is_ok_and(|ip| ip.is_ipv6())),
             ];
             let service = services.entry(instance.service.clone()).or_default();
-            service.count += 1;
+            service.is_down = health == Health::Critical && (service.is_down || service.nodes.is_empty());
+            service.nodes.push(node.name.clone());
             for (peculiarity, _) in peculiarities.into_iter().filter(|(_, applies)| *applies) {
                 service.peculiar.entry(peculiarity).or_default().push(node.name.clone());
             }

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use shared_api::top::Rate;
-use shared_cluster::diagnosis::{Churn, Record};
+use shared_cluster::diagnosis::Record;
 use tokio::time::{Instant, sleep};
 
 use super::catalog::Node;
-use super::{PAUSE, read_if_found};
+use super::{Churn, PAUSE, churn_of, read_if_found};
 use crate::survey::AgentApi;
 
 const NODES_MAX: usize = 4;
@@ -57,12 +57,11 @@ async fn follow_node(api: &AgentApi<'_>, node: &str) -> Vec<Churn> {
         let most = by_service.entry(if service.is_empty() { id } else { service }).or_default();
         *most = count.max(*most);
     }
-    let churn = |(name, count): (String, u32)| Churn {
-        record: Record::Instance,
-        name: format!("{node}/{name}"),
-        rate: Rate { requests_per_second: f64::from(count) / PAUSE.as_secs_f64(), bytes_per_second: 0.0 },
-    };
-    by_service.into_iter().map(churn).collect()
+    let rate = |count| Rate { requests_per_second: f64::from(count) / PAUSE.as_secs_f64(), bytes_per_second: 0.0 };
+    by_service
+        .into_iter()
+        .map(|(name, count)| churn_of(Record::Instance, format!("{node}/{name}"), rate(count)))
+        .collect()
 }
 
 /// Returns the size of the response too.

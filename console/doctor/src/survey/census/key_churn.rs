@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use shared_api::top::Rate;
-use shared_cluster::diagnosis::{Churn, Record};
+use shared_cluster::diagnosis::Record;
+use shared_i18n::t;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::keys::KeyList;
-use super::{RATES, read_if_found};
+use super::{Churn, RATES, churn_of, read_if_found};
 use crate::survey::AgentApi;
 
 /// A key that is not written within this time is of no interest.
@@ -70,7 +71,7 @@ async fn search<'a>(api: &AgentApi<'_>, first: &'a KeyList) -> Vec<Branch<'a>> {
         }
     }
     for branch in found.split_off(FOLLOWED_MAX.min(found.len())) {
-        api.run.gaps.borrow_mut().add(RATES, "too much changes to follow", branch.prefix, "run it again");
+        api.run.gap(RATES, t!("too much changes to follow"), branch.prefix, t!("run it again"));
     }
     found
 }
@@ -124,7 +125,7 @@ async fn measure(api: &AgentApi<'_>, branch: Branch<'_>) -> Option<Churn> {
     let seconds = if changes < responses_max { FOLLOW_TIME } else { began.elapsed() }.as_secs_f64();
     let rate = Rate { requests_per_second: changes as f64 / seconds, bytes_per_second: bytes as f64 / seconds };
     let name = format!("{}{}", branch.prefix, if branch.is_key() { "" } else { "*" });
-    (changes > 0).then_some(Churn { record: Record::Key, name, rate })
+    (changes > 0).then(|| churn_of(Record::Key, name, rate))
 }
 
 #[cfg(test)]

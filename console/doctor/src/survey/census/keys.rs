@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use shared_client::{Answer, Error};
 use shared_cluster::diagnosis::{Census, Record, ValueSize, name_shape};
+use shared_i18n::t;
 use tokio::time::Instant;
 
 use super::WHAT;
@@ -48,8 +49,8 @@ async fn names(api: &AgentApi<'_>, mut answer: Answer) -> Result<Vec<String>, Er
     while let Some(chunk) = answer.chunk().await? {
         body.extend_from_slice(&chunk);
         if body.len() > BYTES_MAX {
-            let fix = "`consul snapshot inspect -kvdetails` counts all";
-            api.run.gaps.borrow_mut().add(WHAT, "only the first 32 MiB of the names of keys were read", "", fix);
+            let fix = t!("`consul snapshot inspect -kvdetails` counts all");
+            api.run.gap(WHAT, t!("only the first 32 MiB of the names of keys were read"), "", fix);
             let last_whole = body.windows(3).rposition(|three| three[0] != b'\\' && three.ends_with(b"\","));
             body.truncate(last_whole.map_or(0, |at| at + 2));
             body.push(b']');
@@ -98,8 +99,8 @@ pub(super) async fn sizes(api: &AgentApi<'_>, names: &[String]) -> Vec<ValueSize
         sizes.extend(read);
     }
     if sizes.len() < names.len() {
-        let why = format!("only {} of {} keys were read", sizes.len(), names.len());
-        api.run.gaps.borrow_mut().add("sizes of values", why, "", "`consul snapshot inspect -kvdetails` has all sizes");
+        let why = t!("only {read} of {count} keys were read", read = sizes.len(), count = names.len());
+        api.run.gap("sizes of values", why, "", t!("`consul snapshot inspect -kvdetails` has all sizes"));
     }
     sizes
 }

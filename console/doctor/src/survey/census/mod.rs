@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde::Deserialize;
+use shared_api::top::{Caller, Rate};
 use shared_client::{Error, Request};
-use shared_cluster::diagnosis::{Census, Churn, Record, ValueSize};
+use shared_cluster::diagnosis::{Census, Record, ValueSize};
+use shared_i18n::t;
 use tokio::time::{Instant, sleep_until};
 
 use self::tally::Tally;
@@ -25,6 +27,8 @@ const SECOND_LOOK_ROWS_MAX: usize = 20_000;
 const SECOND_LOOK_KEYS_MAX: usize = 300_000;
 const WHAT: &str = "numbers of records";
 const RATES: &str = "rates of changes";
+
+type Churn = (Record, Caller);
 
 /// The lists whose rows have a name, with their permissions.
 const LISTS: [(Record, &str, &str); 5] = [
@@ -92,6 +96,11 @@ pub(super) async fn churn(api: &AgentApi<'_>) -> Vec<Churn> {
     keys.into_iter().chain(instances).flatten().collect()
 }
 
+fn churn_of(record: Record, subject: String, rate: Rate) -> Churn {
+    let operation = if record == Record::Key { "changes of keys" } else { "changes in the catalog" };
+    (record, Caller { is_write: true, operation: operation.to_owned(), subject, rate, ..Caller::default() })
+}
+
 /// Looks again after the pause, unless the list is long or the time is short.
 async fn with_growth(
     api: &AgentApi<'_>,
@@ -101,8 +110,8 @@ async fn with_growth(
 ) -> Tally {
     let again = Instant::now() + PAUSE;
     if first.rows() > rows_max || again >= api.run.end {
-        let fix = "compare the numbers of two runs";
-        api.run.gaps.borrow_mut().add("growth of records", "long or slow lists are read only once", "", fix);
+        let fix = t!("compare the numbers of two runs");
+        api.run.gap("growth of records", t!("long or slow lists are read only once"), "", fix);
         return first;
     }
     sleep_until(again).await;

@@ -1,6 +1,6 @@
 //! The definition of the doctor's findings.
 
-use shared_cluster::diagnosis::Finding;
+use shared_cluster::diagnosis::{Finding, Rule};
 use shared_cluster::mark::Mark;
 use shared_events::Pool;
 use shared_i18n::t;
@@ -29,7 +29,7 @@ pub static FINDINGS: ObjectKind = ObjectKind {
     }),
     row: |model| {
         let row = model.cluster.doctor.selected()?;
-        Some(vec![row.id.to_owned(), row.subject.clone(), row.evidence.clone(), row.fix.clone()])
+        Some(vec![row.id.to_string(), row.subject.clone(), row.evidence.clone(), row.fix.clone()])
     },
     pane: PaneSpec {
         draw: view::findings,
@@ -50,9 +50,9 @@ impl Rows for FindingRows {
 
     const COLUMNS: &'static [Column<Finding>] = &[
         Column::<Finding>::new("SEVERITY", &["severity"], (8, 8), |_, row| row.severity.word().into())
-            .mark(|_, row| Some(row.severity.mark()))
+            .mark(|_, row| Some(row.severity.into()))
             .searched(),
-        Column::<Finding>::new("RULE", &["id", "rule"], (12, 28), |_, row| row.id.into()).searched(),
+        Column::<Finding>::new("RULE", &["id", "rule"], (12, 28), |_, row| row.id.id().into()).searched(),
         Column::<Finding>::new("SUBJECT", &["subject"], (12, 32), |_, row| row.subject.as_str().into())
             .strong()
             .searched(),
@@ -81,11 +81,11 @@ impl Rows for FindingRows {
 
     fn key(row: &Finding) -> Self::Key {
         // One rule can have several findings about a subject.
-        (row.id.to_owned(), format!("{} {}", row.subject, row.evidence))
+        (row.id.to_string(), format!("{} {}", row.subject, row.evidence))
     }
 
     fn mark(_: &Model, row: &Finding) -> Option<Mark> {
-        Some(row.severity.mark())
+        Some(row.severity.into())
     }
 }
 
@@ -102,7 +102,7 @@ fn subject(model: &Model, finding: &Finding) -> Option<ObjectRef> {
     let is_member = |name: &&str| model.cluster.members.find(Pool::Lan, name).is_some();
     let node = finding.member.as_deref().into_iter().chain(subject.split([',', '/', ' '])).find(is_member);
     match node {
-        _ if finding.id == "large-value" => Some(key_ref(subject)),
+        _ if finding.id == Rule::LargeValue => Some(key_ref(subject)),
         _ if node != Some(subject) && model.cluster.services.find(subject).is_some() => Some(SERVICES.object(subject)),
         node => node.map(|node| MEMBERS.object(node)),
     }

@@ -2,7 +2,7 @@
 
 use shared_api::changes::{Action, Change, Kind, Object};
 use shared_api::kv_history::Author;
-use shared_api::self_test::{DnsAnswer, Path, Probe};
+use shared_api::self_test::{DnsAnswer, Miss, Outcome};
 use shared_api::top::{Caller, Rate};
 
 use super::*;
@@ -10,7 +10,7 @@ use super::*;
 const UNKNOWN: &str = "agent.watch: handler failed: id=7 error=\"exit status 3\"";
 
 fn logged(line: &'static str, seconds_ago: &'static [i64]) -> impl FnOnce(&mut Cluster) {
-    move |it| seconds_ago.iter().for_each(|ago| it.agent(0).log_errors.read_line(at(-ago * 1_000_000), line, 1))
+    move |it| seconds_ago.iter().for_each(|ago| it.log_at(at(-ago * 1_000_000), Level::Warn, line))
 }
 
 fn probe(node: &str, error: Option<&str>) -> Probe {
@@ -37,8 +37,7 @@ fn a_known_line_that_repeats_is_reported_exactly_once() {
     let line = "agent.anti_entropy: failed to sync remote state: error=\"ACL not found\"";
     let mut cluster = healthy();
     logged(line, &[60, 40, 20])(&mut cluster);
-    cluster.agent(0).symptoms.read_line(at(-MINUTE_US), line);
-    assert_eq!(cluster.merged().iter().map(|it| it.id).collect::<Vec<_>>(), ["agent-token-refused"]);
+    assert_eq!(cluster.merged().iter().map(|it| it.id).collect::<Vec<_>>(), [Rule::AgentTokenRefused]);
 }
 
 #[test]
@@ -50,7 +49,7 @@ fn a_sample_has_no_secret_of_a_url() {
 #[test]
 fn a_log_with_an_error_is_not_well() {
     let mut cluster = healthy();
-    cluster.agent(0).is_log_read = true;
+    cluster.agent(0).log.is_read = true;
     logged(UNKNOWN, &[5])(&mut cluster);
     let well = passed_checks(&cluster.facts(), &cluster.merged());
     assert!(!well.iter().any(|line| line.starts_with("logs")), "{well:?}");
@@ -78,7 +77,7 @@ fn a_service_that_dns_does_not_resolve_is_named() {
     let trial = |resolved| {
         let answer = DnsAnswer { service: "go.micro".into(), code: "NXDOMAIN".into(), ..DnsAnswer::default() };
         let mismatches = vec![DnsMismatch { answer, healthy: 2, is_hidden_by_warnings: false }];
-        move |it: &mut Cluster| it.agent(0).dns_trial = DnsTrial { resolved, mismatches, port_error: None }
+        move |it: &mut Cluster| it.agent(0).dns.trial = DnsTrial { resolved, mismatches, port_error: None }
     };
     check("dns-mismatch", trial(5), &[(Warning, "the part before a dot")]);
     check("dns-mismatch", trial(0), &[(Advice, "srv-1: its DNS answers no service")]);
@@ -137,13 +136,13 @@ fn a_heavy_writer_is_a_warning_if_it_dominates_on_one_subject() {
 #[test]
 fn script_checks_are_open_if_the_anonymous_token_may_register() {
     let plant = |it: &mut Cluster| {
-        it.agent(3).has_remote_script_checks = true;
+        it.agent(3).config.has_remote_script_checks = true;
         it.agent(3).tokenless =
             Some(Tokenless { of_anonymous: ["service:write".into()].into(), ..Tokenless::default() });
     };
     check("script-checks-open", plant, &[(Warning, "web-1: ")]);
     check("access-without-token", plant, &[(Warning, "gives every caller service:write")]);
-    check("script-checks-open", |it| it.agent(3).has_remote_script_checks = true, &[]);
+    check("script-checks-open", |it| it.agent(3).config.has_remote_script_checks = true, &[]);
 }
 
 #[test]
@@ -163,7 +162,7 @@ fn a_notice_counts_only_if_it_repeats_word_for_word() {
     let log = |services: [&'static str; 3]| {
         move |it: &mut Cluster| {
             for (service, ago) in services.iter().zip([9, 6, 3]) {
-                it.agent(0).log_errors.read_notice(at(-ago * 1_000_000), &format!("agent: Deregistered: id={service}"));
+                it.log_at(at(-ago * 1_000_000), Level::Info, &format!("agent: Deregistered: id={service}"));
             }
         }
     };
@@ -176,7 +175,7 @@ fn a_removal_that_nobody_asked_for_counts_once_it_has_happened() {
     for message in shared_events::consul_server::REMOVAL_MESSAGES {
         let log = |minutes_ago: i64| {
             let line = format!("agent: {message}: service=web");
-            move |it: &mut Cluster| it.agent(0).log_errors.read_notice(at(-minutes_ago * MINUTE_US), &line)
+            move |it: &mut Cluster| it.log_at(at(-minutes_ago * MINUTE_US), Level::Info, &line)
         };
         check("silent-removal", log(1), &[(Advice, "service=web")]);
         check("silent-removal", log(20), &[]);
@@ -196,26 +195,28 @@ fn a_member_is_slow_only_if_all_its_probes_are() {
 
 #[test]
 fn a_slow_request_of_a_program_names_the_agent() {
-    let slow = SlowRequest { agent: "web-1".into(), request: "PUT /v1/kv/a".into(), milliseconds: 4_000, count: 2 };
-    check("path-slow", |it| it.survey.slow_requests = vec![slow], &[(Advice, "web-1: PUT /v1/kv/a took 4")]);
+    let miss = Miss { method: "PUT".into(), outcome: Outcome::Slow, milliseconds: 4_000, count: 2, ..Miss::default() };
+    let slow = MissedRequest { miss, subject: "/v1/kv/a".into(), outcome: String::new() };
+    check("path-slow", |it| it.agent(3).requests = vec![slow], &[(Advice, "web-1: PUT /v1/kv/a took 4")]);
 }
 
 #[test]
 fn many_empty_requests_of_one_kind_are_one_finding() {
-    let request = |number: u64, agent: &str| EmptyRequest {
-        method: "DNS A".into(),
-        subject: format!("s{number}.consul."),
-        agent: agent.into(),
-        address: "::1".into(),
-        count: number,
-        age_ms: Some(number * 1_000),
+    let request = |count: u64| MissedRequest {
+        miss: Miss {
+            method: "DNS A".into(),
+            address: "::1".into(),
+            count,
+            age_milliseconds: count * 1_000,
+            ..Miss::default()
+        },
+        subject: format!("s{count}.consul."),
         outcome: "NXDOMAIN".into(),
-        ..EmptyRequest::default()
     };
     let sent = |count: u64| {
-        let at_two_agents = (1..=count).flat_map(|number| [request(number, "srv-1"), request(number, "web-1")]);
-        let requests = at_two_agents.collect();
-        move |it: &mut Cluster| it.survey.empty_requests = requests
+        move |it: &mut Cluster| {
+            [0, 3].into_iter().for_each(|at| it.agent(at).requests = (1..=count).map(request).collect())
+        }
     };
     let id = "request-finds-nothing";
     let first = "DNS A s2.consul.: 4x from ::1 at srv-1, web-1: NXDOMAIN; the last one 2s ago";
@@ -227,9 +228,9 @@ fn many_empty_requests_of_one_kind_are_one_finding() {
 fn a_refused_call_names_its_client_unless_that_has_shown_its_log() {
     let refused = |is_log_read| {
         move |it: &mut Cluster| {
-            let request = EmptyRequest { method: "RPC".into(), address: "10.0.0.4".into(), ..EmptyRequest::default() };
-            it.survey.empty_requests = vec![request];
-            it.agent(3).is_log_read = is_log_read;
+            let miss = Miss { method: "RPC".into(), address: "10.0.0.4".into(), ..Miss::default() };
+            it.agent(0).requests = vec![MissedRequest { miss, ..MissedRequest::default() }];
+            it.agent(3).log.is_read = is_log_read;
         }
     };
     check("request-finds-nothing", refused(false), &[(Advice, "from 10.0.0.4 (web-1)")]);
@@ -282,15 +283,8 @@ fn a_setting_differs_from_that_of_most_peers() {
 }
 
 #[test]
-fn changed_files_need_a_reload_and_some_settings_a_restart() {
-    let id = "configuration-not-applied";
-    check(id, |it| it.agent(3).changed_files = vec!["web.hcl".into()], &[(Advice, "web.hcl => `consul reload`")]);
-    check(id, |it| it.agent(3).pending_restart = vec!["domain".into()], &[(Advice, "domain => restart the agent")]);
-}
-
-#[test]
 fn only_a_server_has_room_for_the_open_requests_of_other_members() {
-    let running = |agent, count| move |it: &mut Cluster| it.agent(agent).goroutines = Some(count);
+    let running = |agent, count| move |it: &mut Cluster| it.agent(agent).process.goroutines = Some(count);
     check("heavy-load", running(3, 2_000), &[]);
     check("heavy-load", running(3, 2_100), &[(Advice, "web-1: it runs 2,100")]);
     check("heavy-load", running(0, 2_100), &[]);
@@ -313,8 +307,11 @@ fn a_caller_with_many_subjects_is_advice_if_it_dominates() {
 #[test]
 fn a_peculiarity_counts_if_only_some_instances_have_it() {
     let service = |names: &'static [&str], count| {
-        let instances =
-            Instances { count, peculiar: [(Peculiarity::Unchecked, vec!["web-1".to_owned()])].into(), doubtful: None };
+        let instances = Instances {
+            nodes: vec![String::new(); count],
+            peculiar: [(Peculiarity::Unchecked, vec!["web-1".to_owned()])].into(),
+            ..Instances::default()
+        };
         move |it: &mut Cluster| {
             it.survey.services = Some(names.iter().map(|it| (it.to_string(), instances.clone())).collect())
         }
@@ -351,7 +348,7 @@ fn the_output_of_a_passing_check_may_tell_of_a_failure() {
 #[test]
 fn an_http_api_is_expected_at_the_default_address() {
     let listens = |address: &'static str| {
-        move |it: &mut Cluster| it.agent(3).http_addresses = vec![address.parse().expect("an address")]
+        move |it: &mut Cluster| it.agent(3).config.http.plain = vec![address.parse().expect("an address")]
     };
     for usual in ["127.0.0.1:8500", "0.0.0.0:8500", "[::]:8500"] {
         check("http-not-on-loopback", listens(usual), &[]);
@@ -365,7 +362,7 @@ fn an_http_api_is_expected_at_the_default_address() {
 fn a_failed_server_of_the_wan_pool_is_named_unless_its_datacenter_is() {
     let failed = |error: &'static str| {
         move |it: &mut Cluster| {
-            it.agent(0).failed_in_wan = vec!["far-1.sin".into()];
+            it.agent(0).gossip.failed_in_wan = vec!["far-1.sin".into()];
             it.survey.datacenters =
                 vec![Datacenter { name: "sin".into(), error: error.into(), ..Datacenter::default() }];
         }

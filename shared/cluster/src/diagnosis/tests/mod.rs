@@ -1,5 +1,6 @@
 //! Each test plants one fault in a healthy cluster.
 
+mod conditions;
 mod general;
 mod recent_past;
 mod troubles;
@@ -7,11 +8,14 @@ mod troubles;
 use std::collections::BTreeMap;
 
 use shared_api::changes::{Change, RecentChanges};
-use shared_events::{CertificateExpiry, MemberState, MemberStatus, Pool, Protection, StateDifference};
+use shared_api::login::BindingRule;
+use shared_api::self_test::{Path, Probe};
+use shared_events::{CertificateExpiry, Level, MemberState, MemberStatus, Pool, Protection, StateDifference};
 
 use super::Severity::{Advice, Critical, Warning};
 use super::*;
 use crate::attention::concerns;
+use crate::datacenter::{Acls, Datacenter};
 use crate::election::{ElectionLog, Outcome, TRANSFER};
 use crate::health::Health;
 use crate::quorum::Verdict;
@@ -90,17 +94,22 @@ fn healthy() -> Cluster {
         id: state.tags["id"].clone(),
         address: state.address.clone(),
         is_server: Some(state.name.starts_with("srv")),
-        leader: Some(Ok("10.0.0.1:8300".into())),
-        peers: Some(3),
-        members: Some(members.iter().map(|it| (it.name.clone(), it.status)).collect()),
+        raft: RaftView { leader: Some(Ok("10.0.0.1:8300".into())), peers: Some(3) },
+        gossip: GossipView {
+            members: Some(members.iter().map(|it| (it.name.clone(), it.status)).collect()),
+            health_score: Some(0),
+            ..GossipView::default()
+        },
         registrations: Some(Registrations::default()),
         protection: Some(Protection { access_control: true, gossip_key: true, tls: true }),
         tokenless: Some(Tokenless::default()),
-        clock_offset_ms: Some(60_000),
-        health_score: Some(0),
-        sync_ms: Some(4.0),
-        descriptors: Some((40, 1_024)),
-        disk: Some(Disk { path: "/".into(), used_percent: 95.0, free_bytes: 100 << 30 }),
+        process: Process {
+            clock_offset_ms: Some(60_000),
+            sync_ms: Some(4.0),
+            descriptors: Some((40, 1_024)),
+            disk: Some(Disk { path: "/".into(), used_percent: 95.0, free_bytes: 100 << 30 }),
+            ..Process::default()
+        },
         ..AgentFacts::default()
     };
     let node = |state: &MemberState| CatalogNode {
@@ -153,6 +162,18 @@ impl Cluster {
         &mut self.survey.agents[at]
     }
 
+    /// srv-1 has logged this line.
+    fn log_at(&mut self, at: WallTime, level: Level, line: &str) {
+        self.agent(0).log.read(&LogEntry { at, level, text: line.to_owned(), times: 1 }, true);
+    }
+
+    /// Adds a service with an instance on each of these nodes.
+    fn serve(&mut self, service: &str, nodes: &[&str], is_down: bool) {
+        let nodes = nodes.iter().map(|node| (*node).to_owned()).collect();
+        let instances = Instances { nodes, is_down, ..Instances::default() };
+        self.survey.services.get_or_insert_default().insert(service.to_owned(), instances);
+    }
+
     fn catalog(&mut self) -> &mut Vec<CatalogNode> {
         self.survey.catalog.as_mut().expect("a catalog")
     }
@@ -161,9 +182,20 @@ impl Cluster {
         self.members[at].tags.insert(key.into(), value.into());
     }
 
+    fn block_forwarding(&mut self, at: usize) {
+        let error = Some("timed out".to_owned());
+        self.agent(at).probes.push(Probe {
+            path: Path::Rpc,
+            node: String::new(),
+            address: String::new(),
+            error,
+            milliseconds: None,
+        });
+    }
+
     fn lose_leader(&mut self) {
         self.raft.leader = Leader::None { since: None };
-        self.survey.agents.iter_mut().for_each(|agent| agent.leader = Some(Ok(String::new())));
+        self.survey.agents.iter_mut().for_each(|agent| agent.raft.leader = Some(Ok(String::new())));
     }
 
     fn unform(&mut self, expects: &[usize]) {
@@ -192,8 +224,8 @@ impl Cluster {
 fn check(id: &str, plant: impl FnOnce(&mut Cluster), expected: &[(Severity, &str)]) {
     let mut cluster = healthy();
     plant(&mut cluster);
-    assert!(RULES.iter().any(|rule| rule.id == id), "{id} is no rule");
-    let found: Vec<Finding> = diagnose(&cluster.facts()).into_iter().filter(|finding| finding.id == id).collect();
+    assert!(Rule::ALL.iter().any(|rule| rule.id() == id), "{id} is no rule");
+    let found: Vec<Finding> = diagnose(&cluster.facts()).into_iter().filter(|finding| finding.id.id() == id).collect();
     let matches = |(it, (severity, words)): (&Finding, &(Severity, &str))| {
         it.severity == *severity && format!("{}: {} => {}", it.subject, it.evidence, it.fix).contains(words)
     };
@@ -209,7 +241,7 @@ fn a_healthy_cluster_has_no_finding() {
 fn every_rule_has_an_entry_in_the_manual() {
     let manual = include_str!("../../../../../assets/docs/troubleshooting.md");
     let missing: Vec<&str> =
-        RULES.iter().map(|rule| rule.id).filter(|id| !manual.contains(&format!("| `{id}` |"))).collect();
+        Rule::ALL.iter().map(|rule| rule.id()).filter(|id| !manual.contains(&format!("| `{id}` |"))).collect();
     assert_eq!(missing, [""; 0]);
 }
 
@@ -220,7 +252,9 @@ fn backups_are_judged_by_the_newest_of_all_servers() {
     };
     let off = Some(Backups::default());
     let plant = |all: [Option<Backups>; 3]| {
-        move |it: &mut Cluster| it.survey.agents.iter_mut().zip(all).for_each(|(agent, own)| agent.backups = own)
+        move |it: &mut Cluster| {
+            it.survey.agents.iter_mut().zip(all).for_each(|(agent, own)| agent.process.backups = own)
+        }
     };
     let id = "backup-overdue";
     check(id, plant([hourly(900), hourly(121), None]), &[(Warning, "srv-1: the last good backup is 2h01m old")]);
@@ -238,8 +272,16 @@ fn backups_are_judged_by_the_newest_of_all_servers() {
 #[test]
 fn lost_audit_events_are_a_warning_while_a_sink_fails() {
     let id = "audit-events-lost";
-    check(id, |it| it.agent(3).audit = Audit { dropped: 0, is_failing: true }, &[(Warning, "web-1: it cannot write")]);
-    check(id, |it| it.agent(3).audit = Audit { dropped: 7, is_failing: false }, &[(Advice, "since its start: 7")]);
+    check(
+        id,
+        |it| it.agent(3).process.audit = Audit { dropped: 0, is_failing: true },
+        &[(Warning, "web-1: it cannot write")],
+    );
+    check(
+        id,
+        |it| it.agent(3).process.audit = Audit { dropped: 7, is_failing: false },
+        &[(Advice, "since its start: 7")],
+    );
 }
 
 #[test]
@@ -256,7 +298,7 @@ fn a_cluster_that_has_not_formed_says_what_it_waits_for() {
     check(id, alone, &[(Critical, "srv-1 has joined no other agent")]);
     let without_token = |it: &mut Cluster| {
         it.unform(&[]);
-        it.agent(0).peers = Some(0);
+        it.agent(0).raft.peers = Some(0);
     };
     check(id, without_token, &[(Critical, "no leader has been elected yet")]);
     check("no-leader", |it| it.unform(&[3, 3]), &[]);
@@ -269,7 +311,11 @@ fn a_missing_leader_is_critical() {
         it.lose_leader();
         (1..3).for_each(|at| it.lose(at, ServerRole::Down, Some(MemberStatus::Failed)));
     };
-    check("no-leader", lose_two, &[(Critical, "1 of 3 voters are up, 2 are needed; missing: srv-2, srv-3")]);
+    check(
+        "no-leader",
+        lose_two,
+        &[(Critical, "2 of 3 voters are down, and it takes 2 that run; missing: srv-2, srv-3")],
+    );
     let at_a_client = |it: &mut Cluster| {
         lose_two(it);
         it.servers[0].up = None;
@@ -280,13 +326,13 @@ fn a_missing_leader_is_critical() {
 
 #[test]
 fn agents_that_follow_different_leaders_are_two_clusters() {
-    let plant = |it: &mut Cluster| it.agent(2).leader = Some(Ok("10.0.0.3:8300".into()));
+    let plant = |it: &mut Cluster| it.agent(2).raft.leader = Some(Ok("10.0.0.3:8300".into()));
     check("two-leaders", plant, &[(Critical, "srv-1 leads srv-1, srv-2, web-1; srv-3 leads srv-3")]);
 }
 
 #[test]
 fn a_client_without_servers_is_named() {
-    let plant = |it: &mut Cluster| it.agent(3).leader = Some(Err("500 No known Consul servers".into()));
+    let plant = |it: &mut Cluster| it.agent(3).raft.leader = Some(Err("500 No known Consul servers".into()));
     check("no-known-servers", plant, &[(Warning, "web-1: this client reaches no server: 500 No known")]);
 }
 
@@ -306,14 +352,10 @@ fn an_unreachable_server_comes_with_the_blocked_path() {
     };
     check(id, moved, &[(Warning, "it advertises 10.0.0.33, and Raft has it at 10.0.0.3:8300")]);
     check(id, |it| it.lose(2, ServerRole::Silent, None), &[(Warning, "one way only: it hears srv-1")]);
-    check(
-        id,
-        |it| it.agent(1).is_forwarding_stuck = true,
-        &[(Warning, "srv-1: one way only: it leads, but requests through srv-2")],
-    );
+    check(id, |it| it.block_forwarding(1), &[(Warning, "srv-1: one way only: it leads, but requests through srv-2")]);
     let stuck_and_cut_off = |it: &mut Cluster| {
         raft_only(it);
-        it.agent(2).is_forwarding_stuck = true;
+        it.block_forwarding(2);
     };
     check(id, stuck_and_cut_off, &[(Warning, "srv-3: ")]);
     let removed = |expects: usize| {
@@ -326,7 +368,7 @@ fn an_unreachable_server_comes_with_the_blocked_path() {
     check(id, removed(3), &[(Warning, "srv-3: it has left, or autopilot has removed it after a failure: 2 of 3")]);
     check(id, removed(2), &[]);
     // Without a token, only `/v1/status` answers.
-    check(id, |it| it.agent(2).leader = Some(Ok(String::new())), &[(Warning, "srv-3: it runs and has no leader")]);
+    check(id, |it| it.agent(2).raft.leader = Some(Ok(String::new())), &[(Warning, "srv-3: it runs and has no leader")]);
     let alone = |it: &mut Cluster| {
         it.lose_leader();
         it.raft.leader = Leader::Unseen { since: None };
@@ -380,7 +422,8 @@ fn gossip_raft_and_catalog_are_compared() {
         |it| it.members[3].status = MemberStatus::Failed,
         &[(Warning, "failed in gossip, passing in the catalog")],
     );
-    let plant = |it: &mut Cluster| it.agent(1).members = Some(BTreeMap::from([("srv-2".into(), MemberStatus::Alive)]));
+    let plant =
+        |it: &mut Cluster| it.agent(1).gossip.members = Some(BTreeMap::from([("srv-2".into(), MemberStatus::Alive)]));
     check(id, plant, &[(Warning, "srv-2: it does not list as alive what srv-1 does: srv-1, srv-3, web-1")]);
 }
 
@@ -402,8 +445,8 @@ fn duplicate_names_and_ids_are_found() {
         |it| it.agent(3).address = "10.0.0.9".into(),
         &[(Warning, "two agents have this name: 10.0.0.9 and 10.0.0.4")],
     );
-    let conflict = NameConflict { name: "srv-2".into(), claimant: "a".into(), holder: "b".into() };
-    check(id, |it| it.survey.conflicts.push(conflict), &[(Warning, "srv-2: two agents have this name: a and b")]);
+    let claimed = |it: &mut Cluster| it.agent(0).log.add_symptom(Kind::NodeNameConflict, "srv-2", NOW, "a, b");
+    check(id, claimed, &[(Warning, "srv-2: two agents have this name: a, b")]);
     check(id, |it| it.catalog()[3].id = "old".into(), &[(Warning, "the catalog reserves its name for old")]);
 }
 
@@ -417,9 +460,11 @@ fn a_service_that_is_not_synced_has_its_likely_cause() {
         }
     };
     let id = "service-not-synced";
-    check(id, with(|it| it.agent(3).has_acls = true), &[(Warning, "ACLs block the registration")]);
-    check(id, with(|it| it.agent(3).leader = Some(Ok(String::new()))), &[(Warning, "does not reach the leader")]);
-    check(id, with(|it| it.catalog()[3].id = "old".into()), &[(Warning, "another node ID")]);
+    check(id, with(|it| it.agent(3).config.acls.is_enabled = Some(true)), &[(Warning, "ACLs block the registration")]);
+    check(id, with(|it| it.agent(3).raft.leader = Some(Ok(String::new()))), &[(Warning, "does not reach the leader")]);
+    let mut reserved = healthy();
+    with(|it| it.catalog()[3].id = "old".into())(&mut reserved);
+    assert_eq!(reserved.merged().iter().map(|it| it.id).collect::<Vec<_>>(), [Rule::DuplicateIdentity]);
     check(id, with(|_| {}), &[(Warning, "web-1/web: registered at the agent of web-1, missing in the catalog")]);
 }
 
@@ -504,7 +549,7 @@ fn widened_timeouts_are_reported_with_their_causes() {
 fn the_limits_of_hosts_are_reported() {
     check(
         "slow-disk",
-        |it| it.agent(1).sync_ms = Some(150.0),
+        |it| it.agent(1).process.sync_ms = Some(150.0),
         &[(Warning, "srv-2: a sync of the Raft log takes 150ms")],
     );
     let report = Report { node: "srv-3".into(), is_disk_slow: true, ..Report::default() };
@@ -517,21 +562,25 @@ fn the_limits_of_hosts_are_reported() {
     check("slow-disk", |it| it.raft.reports.push(of_client), &[]);
     let free = |bytes| {
         move |it: &mut Cluster| {
-            it.agent(0).disk = Some(Disk { path: "/".into(), used_percent: 93.2, free_bytes: bytes })
+            it.agent(0).process.disk = Some(Disk { path: "/".into(), used_percent: 93.2, free_bytes: bytes })
         }
     };
     check("disk-nearly-full", free(1 << 30), &[(Warning, "93 % full, 1,024 MiB are free")]);
     check("disk-nearly-full", free(1 << 20), &[(Critical, "1 MiB")]);
-    check("descriptors-near-limit", |it| it.agent(3).descriptors = Some((900, 1_024)), &[(Warning, "900 of 1024")]);
+    check(
+        "descriptors-near-limit",
+        |it| it.agent(3).process.descriptors = Some((900, 1_024)),
+        &[(Warning, "900 of 1024")],
+    );
 }
 
 #[test]
 fn a_clock_is_compared_with_those_of_the_other_agents() {
-    check("clock-skew", |it| it.agent(2).clock_offset_ms = Some(0), &[(Warning, "srv-3: its clock is 60s")]);
-    check("clock-skew", |it| it.agent(2).clock_offset_ms = Some(62_000), &[]);
+    check("clock-skew", |it| it.agent(2).process.clock_offset_ms = Some(0), &[(Warning, "srv-3: its clock is 60s")]);
+    check("clock-skew", |it| it.agent(2).process.clock_offset_ms = Some(62_000), &[]);
     let of_two = |it: &mut Cluster| {
         it.survey.agents.truncate(2);
-        it.agent(1).clock_offset_ms = Some(0);
+        it.agent(1).process.clock_offset_ms = Some(0);
     };
     check("clock-skew", of_two, &[(Warning, "srv-1: its clock is 60s")]);
 }
@@ -544,7 +593,11 @@ fn the_node_that_suspects_others_wrongly_is_named() {
         |it| it.culprit = Some(culprit),
         &[(Warning, "web-1: it suspects members that are alive")],
     );
-    check("wrong-suspicions", |it| it.agent(1).health_score = Some(6), &[(Warning, "srv-2: its own probes fail")]);
+    check(
+        "wrong-suspicions",
+        |it| it.agent(1).gossip.health_score = Some(6),
+        &[(Warning, "srv-2: its own probes fail")],
+    );
 }
 
 fn failing(id: &'static str, since_us: Option<i64>, flaps: Option<usize>) -> CheckReport<'static> {
@@ -568,11 +621,11 @@ fn a_check_is_a_warning_if_it_flaps_or_stays_critical() {
     check(
         "check-flapping",
         with(failing("disk", None, Some(4))),
-        &[(Warning, "disk: web-1  refused, flapped 4x in 10m")],
+        &[(Warning, "disk: refused, on web-1, flapped 4x in 10m")],
     );
     check("check-failing", with(failing("disk", None, Some(4))), &[]);
-    check("check-failing", with(failing("disk", Some(-11 * MINUTE_US), None)), &[(Warning, "disk is critical")]);
-    check("check-failing", with(failing("disk", Some(-MINUTE_US), None)), &[(Advice, "disk is critical")]);
+    check("check-failing", with(failing("disk", Some(-2 * MINUTE_US), None)), &[(Warning, "disk: refused")]);
+    check("check-failing", with(failing("disk", Some(-MINUTE_US / 2), None)), &[(Advice, "disk: refused")]);
     check(
         "check-failing",
         with(failing("_service_maintenance:a", Some(-DAY_US), None)),
@@ -645,7 +698,7 @@ fn certificates_and_tokens_are_reported_before_their_end() {
 
 #[test]
 fn a_binding_rule_needs_a_role_or_policy_that_it_can_name() {
-    let rule = |kind: &str, name: &str| Binding {
+    let rule = |kind: &str, name: &str| BindingRule {
         auth_method: "nomad".into(),
         bind_type: kind.into(),
         bind_name: name.into(),
@@ -694,14 +747,18 @@ fn what_is_open_is_said_once_and_weighed_by_the_network() {
         move |it: &mut Cluster| {
             for agent in &mut it.survey.agents {
                 (agent.protection, agent.address) = (Some(Protection::default()), address.into());
-                agent.has_remote_script_checks = true;
-                agent.is_exposed = true;
+                agent.config.has_remote_script_checks = true;
+                agent.config.http.is_exposed = true;
             }
         }
     };
     check("unprotected", open("10.0.0.1"), &[(Advice, "no ACLs, no gossip key, no TLS between agents")]);
-    check("unprotected", |it| it.agent(3).allows_plain_gossip = true, &[(Advice, "also works without the key")]);
-    check("unprotected", |it| it.agent(0).allows_unverified_rpc = true, &[(Advice, "RPC without a certificate")]);
+    check("unprotected", |it| it.agent(3).config.allows_plain_gossip = true, &[(Advice, "also works without the key")]);
+    check(
+        "unprotected",
+        |it| it.agent(0).config.tls.verifies_outgoing = true,
+        &[(Advice, "RPC without a certificate")],
+    );
     check("unprotected", open("100.64.0.1"), &[(Advice, "no ACLs")]);
     check("unprotected", open("203.0.113.1"), &[(Warning, "203.0.113.1 is a public address")]);
     check("unprotected", open("127.0.0.1"), &[]);
@@ -733,7 +790,7 @@ fn the_list_of_a_screen_is_sorted_limited_and_without_repetitions() {
     cluster.checks.push(failing("_node_maintenance", None, None));
     let expected = [
         "failed srv-3: server 10.0.0.3",
-        "maint web-1: web-1  in maintenance: refused",
+        "maint web-1: in maintenance: refused, on web-1",
         "name a_b: '_' is invalid in DNS names",
     ];
     assert_eq!(rows(&cluster), expected);

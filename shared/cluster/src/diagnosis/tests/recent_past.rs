@@ -97,7 +97,7 @@ fn a_process_has_restarted_if_its_node_is_older() {
         let creation = |minutes: i64| Change::new(Object::node("web-1"), Action::Created, 1, at(-minutes * MINUTE_US));
         move |it: &mut Cluster| {
             it.tag(3, "impl", "quorate/0.4.0");
-            it.agent(3).started = Some(at(-minutes * MINUTE_US));
+            it.agent(3).process.started = Some(at(-minutes * MINUTE_US));
             it.survey.recent = recent(created.map(creation));
         }
     };
@@ -106,6 +106,23 @@ fn a_process_has_restarted_if_its_node_is_older() {
     check(INTERRUPTION, started(3, Some(3)), &[]);
     check(INTERRUPTION, started(20, None), &[]);
     check(INTERRUPTION, restored_after(started(3, None)), &[]);
+}
+
+#[test]
+fn a_restart_is_one_finding_with_its_election_and_its_errors() {
+    let mut cluster = healthy();
+    cluster.survey.recent = recent([]);
+    for (agent, minutes) in [(0, 2), (1, 1)] {
+        cluster.tag(agent, "impl", "quorate/0.4.0");
+        cluster.agent(agent).process.started = Some(at(-minutes * MINUTE_US));
+    }
+    cluster.elect(1, "leader srv-2 died");
+    cluster.log_at(at(-9 * MINUTE_US), Level::Error, "agent: unrelated");
+    cluster.log_at(at(-2 * MINUTE_US), Level::Error, "agent.server.raft: failed to heartbeat");
+    let found = cluster.merged();
+    let subjects =
+        found.iter().filter(|it| it.id != Rule::VersionSkew).map(|it| (it.subject.as_str(), it.effects.len()));
+    assert_eq!(subjects.collect::<Vec<_>>(), [("srv-1, srv-2", 2), ("unrelated", 0)]);
 }
 
 #[test]

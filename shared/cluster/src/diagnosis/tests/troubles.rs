@@ -8,7 +8,7 @@ const NO_TOKEN: &str = "agent: Coordinate update error: error=\"ACL not found\""
 
 impl Cluster {
     fn log(&mut self, seconds_ago: i64, line: &str) {
-        self.agent(0).symptoms.read_line(at(-seconds_ago * 1_000_000), line);
+        self.log_at(at(-seconds_ago * 1_000_000), Level::Warn, line);
     }
 
     pub(super) fn merged(&self) -> Vec<Finding> {
@@ -20,11 +20,11 @@ fn only_tcp(peer: &str) -> String {
     format!("memberlist: Was able to connect to {peer} but other probes failed, network may be misconfigured")
 }
 
-/// srv-1 has just logged these lines.
+/// srv-1 has just logged these lines, three seconds apart.
 #[track_caller]
 fn check_log(lines: &[&str], expected: &str) {
     let mut cluster = healthy();
-    lines.iter().for_each(|line| cluster.log(1, line));
+    lines.iter().zip(0..).for_each(|(line, at)| cluster.log(4 - 3 * at, line));
     let found: Vec<String> = cluster.merged().iter().map(|it| format!("{} {}", it.id, it.subject)).collect();
     assert_eq!(found.join(", "), expected);
 }
@@ -88,8 +88,8 @@ fn an_agent_has_joined_if_the_pool_lists_it() {
     let failed_join = |status| {
         move |it: &mut Cluster| {
             it.log(5, "agent: (LAN) couldn't join: number_of_nodes=0");
-            it.agent(0).leader = None;
-            it.agent(0).members = None;
+            it.agent(0).raft.leader = None;
+            it.agent(0).gossip.members = None;
             it.members[0].status = status;
         }
     };
@@ -106,7 +106,7 @@ fn a_refused_first_sync_of_a_server_warns_only_after_its_retry() {
 
 #[test]
 fn a_counter_is_evidence_while_it_grows() {
-    let grow = |by| move |it: &mut Cluster| it.agent(3).symptoms.read_counter(NOW, "consul.client.rpc.exceeded", by);
+    let grow = |by| move |it: &mut Cluster| it.agent(3).log.read_counter(NOW, "consul.client.rpc.exceeded", by);
     check("rate-limit", grow(7.0), &[(Warning, "consul.client.rpc.exceeded +7")]);
     check("rate-limit", grow(0.0), &[]);
 }
@@ -115,8 +115,8 @@ fn a_counter_is_evidence_while_it_grows() {
 fn denied_dns_is_a_warning_only_if_it_is_used_and_certain() {
     let dns = |has_own_token, is_used| {
         move |it: &mut Cluster| {
-            it.agent(0).dns = Some(Dns { is_default_denied: true, has_own_token });
-            it.agent(0).has_dns_queries = is_used;
+            it.agent(0).dns.token = Some(DnsToken { is_default_denied: true, has_own_token });
+            it.agent(0).dns.has_queries = is_used;
         }
     };
     check("dns-denied", dns(Some(false), true), &[(Warning, "consul acl set-agent-token dns")]);
@@ -129,7 +129,7 @@ fn denied_dns_is_a_warning_only_if_it_is_used_and_certain() {
 fn a_client_without_any_round_trip_has_blocked_udp_or_a_wrong_address() {
     let mut cluster = healthy();
     cluster.survey.unmeasured = ["srv-1".to_owned(), "web-1".to_owned()].into();
-    let ids = |cluster: &Cluster| cluster.merged().iter().map(|it| it.id).collect::<Vec<_>>();
+    let ids = |cluster: &Cluster| cluster.merged().iter().map(|it| it.id.id()).collect::<Vec<_>>();
     assert_eq!(ids(&cluster), ["gossip-udp-blocked"]);
     cluster.members[3].status = MemberStatus::Failed;
     assert_eq!(ids(&cluster), ["advertised-address-unreachable"]);
@@ -142,11 +142,12 @@ fn a_dead_server_is_one_finding_with_its_consequences() {
     let mut cluster = healthy();
     cluster.lose(2, ServerRole::Down, Some(MemberStatus::Failed));
     cluster.members[2].status = MemberStatus::Failed;
-    cluster.survey.outages.push(Outage { service: "db".into(), nodes: vec!["srv-3".into()], example: String::new() });
+    cluster.serve("db", &["srv-3"], true);
+    cluster.checks.push(CheckReport { node: "srv-3", ..failing("serfHealth", None, None) });
     let [finding] = &cluster.merged()[..] else { panic!("{:#?}", cluster.merged()) };
-    assert_eq!((finding.id, finding.subject.as_str()), ("server-unreachable", "srv-3"));
-    assert!(finding.evidence.ends_with("stops all writes; no instance passes of db"), "{finding:#?}");
-    assert!(finding.fix.contains("remove-peer") && finding.effects.iter().any(|it| it.id == "member-failed"));
+    assert_eq!((finding.id.id(), finding.subject.as_str()), ("server-unreachable", "srv-3"));
+    assert!(finding.evidence.ends_with("stops all writes; DNS omits db"), "{finding:#?}");
+    assert!(finding.fix.contains("remove-peer") && finding.effects.iter().any(|it| it.id == Rule::MemberFailed));
 }
 
 #[test]
@@ -156,9 +157,9 @@ fn only_what_was_read_and_has_no_finding_is_well() {
         lines.iter().filter_map(|line| line.split(':').next()).collect::<Vec<_>>().join(" ")
     };
     let mut cluster = healthy();
-    assert_eq!(topics(&cluster), "Raft gossip security disks");
-    cluster.agent(0).is_log_read = true;
-    assert_eq!(topics(&cluster), "Raft gossip security disks logs");
-    (0..2).for_each(|_| cluster.log(1, &only_tcp("web-1")));
-    assert_eq!(topics(&cluster), "Raft security disks");
+    assert_eq!(topics(&cluster), "Raft gossip security");
+    cluster.agent(0).log.is_read = true;
+    assert_eq!(topics(&cluster), "Raft gossip security logs");
+    [4, 1].into_iter().for_each(|ago| cluster.log(ago, &only_tcp("web-1")));
+    assert_eq!(topics(&cluster), "Raft security");
 }

@@ -1,0 +1,64 @@
+//! Reads the conditions that the servers have collected, and those of agents that no server hears.
+
+use std::collections::HashSet;
+
+use shared_api::conditions::{Conditions, PATH};
+use shared_events::consul_server::keeps_conditions;
+use shared_i18n::t;
+
+use super::agent::Contact;
+use super::{AgentApi, BUFFER_LIMIT, gaps};
+
+const WHAT: &str = "conditions of agents";
+
+/// `None` if the agent keeps none.
+pub(super) async fn read(api: &AgentApi<'_>) -> Option<Conditions> {
+    match api.get(PATH).within(BUFFER_LIMIT.min(api.run.time_left())).json().await {
+        Err(error) if matches!(error.status(), Some(404 | 405 | 501)) => None,
+        response => api.or_gap(WHAT, "node:read", response),
+    }
+}
+
+/// Takes the first report of a server, and from the others only the conditions of the agents that gave them.
+pub(super) fn merge(here: &Contact<'_>, mut reports: Vec<(String, Conditions)>) -> Option<Conditions> {
+    reports.sort_by_key(|(_, report)| report.collector.is_empty());
+    let mut reports = reports.into_iter();
+    let (_, mut all) = reports.next()?;
+    for (node, report) in reports {
+        let own = report.conditions.into_iter().filter(|it| it.node == node);
+        let is_known = |kind, subject: &str| {
+            all.conditions.iter().any(|it| it.node == node && it.kind == kind && it.subject == subject)
+        };
+        let new: Vec<_> = own.filter(|it| !is_known(it.kind, &it.subject)).collect();
+        all.conditions.extend(new);
+    }
+    let mut gaps = here.api.run.gaps.borrow_mut();
+    if all.collector.is_empty() {
+        gaps.add(
+            WHAT,
+            t!("no server has collected them: {error}", error = all.error),
+            "",
+            t!("the doctor sees more on their hosts"),
+        );
+    } else {
+        let reporting = here.members.iter().flatten().filter(|member| keeps_conditions(&member.tags));
+        gaps.remove(gaps::OTHER_AGENTS, &reporting.map(|member| member.name.as_str()).collect::<HashSet<_>>());
+    }
+    if all.pending > 0 {
+        gaps.add(
+            WHAT,
+            t!("agents that have not reported yet: {count}", count = all.pending),
+            "",
+            t!("each reports soon after its start"),
+        );
+    }
+    if all.omitted > 0 {
+        let why = t!("conditions beyond the limits: {count}", count = all.omitted);
+        gaps.add(WHAT, why, "", t!("run it again when these are fixed"));
+    }
+    if all.filtered {
+        gaps.is_token_weak = true;
+        gaps.add(WHAT, t!("ACLs hide them"), "", t!("give a token with all read permissions"));
+    }
+    Some(all)
+}

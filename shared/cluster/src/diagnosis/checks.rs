@@ -1,0 +1,166 @@
+//! Rules about checks that do not pass, and the services that they take out of DNS.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use shared_api::conditions::Kind;
+use shared_events::MemberStatus;
+use shared_i18n::t;
+
+use super::Severity::{Advice, Warning};
+use super::{CheckReport, FINDINGS_MAX, Facts, Finding, Instances, Rule, SECOND_US, Severity, joined, names, remedies};
+use crate::change_request::quoted;
+use crate::health::{Health, SERF_HEALTH, is_maintenance};
+use crate::mark::Mark;
+use crate::wording;
+
+/// A check that is critical for this long is no start or stop of its instance.
+const LONG_CRITICAL_US: u64 = 60 * SECOND_US;
+/// The failures of this many services on one node are one finding.
+const SERVICES_OF_NODE_MIN: usize = 3;
+/// The worst checks that are grouped.
+const CHECKS_MAX: usize = 10 * FINDINGS_MAX;
+
+impl CheckReport<'_> {
+    /// A new check is critical, and has no output.
+    fn awaits_result(&self) -> bool {
+        self.health == Health::Critical && self.output.is_empty() && !is_maintenance(self.id)
+    }
+
+    fn concerns(&self, service: &str, instances: &Instances) -> bool {
+        (self.service.is_empty() || self.service == service) && instances.nodes.iter().any(|node| node == self.node)
+    }
+
+    fn reason(&self) -> String {
+        match self.output {
+            reason if is_maintenance(self.id) => wording::maintenance(reason),
+            _ if self.awaits_result() => t!("no result yet").to_owned(),
+            "" => self.health.word().to_owned(),
+            output => wording::check_output::reason(output),
+        }
+    }
+
+    fn fix(&self) -> String {
+        let id = self.id;
+        if self.awaits_result() {
+            t!("the check {id} is critical until its first result; that of a TTL check must come from its program", id)
+        } else if self.service.is_empty() {
+            t!("repair what the node's check {id} checks, or give that check only to the services that need it", id)
+        } else {
+            t!("repair what the check {id} checks, or correct the check; deregister an instance that is retired", id)
+        }
+    }
+
+    fn finding(&self, id: Rule, severity: Severity, remark: &str, fix: String) -> Finding {
+        let subject = match self.service {
+            "" if is_maintenance(self.id) => self.node,
+            "" => self.id,
+            service => service,
+        };
+        let evidence = t!("{reason}, on {node}", reason = self.reason(), node = self.node) + remark;
+        let finding = Finding::new(severity, subject, evidence, fix).since(self.since);
+        let finding = match wording::check_mark(self.id, self.health) {
+            mark if is_maintenance(self.id) => finding.marked(mark, "maint"),
+            Mark::Good => finding.listed("check"),
+            mark => finding.marked(mark, "check"),
+        };
+        let check = Some((self.node.to_owned(), self.id.to_owned()));
+        Finding { id, check, ..finding.about(if self.member.is_some() { self.node } else { "" }) }
+    }
+}
+
+/// The catalog may be older than the checks, so each node must still have a critical one.
+pub(super) fn services_down(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |(service, instances): (&String, &Instances)| {
+        let critical =
+            facts.checks.iter().filter(|it| it.health == Health::Critical && it.concerns(service, instances));
+        let (planned, failures): (Vec<_>, Vec<&CheckReport<'_>>) = critical.partition(|it| is_maintenance(it.id));
+        let nodes: BTreeSet<&str> = planned.iter().chain(&failures).map(|check| check.node).collect();
+        let unplanned = failures.iter().filter(|check| planned.iter().all(|it| it.node != check.node));
+        let check = unplanned.min_by_key(|check| check.awaits_result())?;
+        let evidence = t!(
+            "{reason}, on {node}; 0 of {count} instances pass, so DNS omits it",
+            reason = check.reason(),
+            node = check.node,
+            count = instances.nodes.len()
+        );
+        let finding = Finding::new(Warning, service, evidence, check.fix()).marked(Mark::Failed, "service");
+        let is_still_down = instances.nodes.iter().all(|node| nodes.contains(node.as_str()));
+        is_still_down.then(|| finding.since(check.since).about(if nodes.len() == 1 { check.node } else { "" }))
+    };
+    facts.services().filter(|(_, instances)| instances.is_down).take(FINDINGS_MAX).filter_map(finding).collect()
+}
+
+/// A failed member implies its critical `serfHealth` check, and a flapping one has its condition.
+fn own_checks<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a CheckReport<'a>> {
+    let flapping = facts.reported().filter(|it| it.kind == Kind::CheckFlapping);
+    let flapping: BTreeSet<(&str, &str)> = flapping.map(|it| (it.node.as_str(), it.subject.as_str())).collect();
+    let is_implied = |check: &CheckReport<'_>| check.id == SERF_HEALTH && check.member == Some(MemberStatus::Failed);
+    facts.checks.iter().filter(move |check| !is_implied(check) && !flapping.contains(&(check.node, check.id)))
+}
+
+pub(super) fn flapping(facts: &Facts<'_>) -> Vec<Finding> {
+    let finding = |check: &CheckReport<'_>| {
+        let remark = t!(", flapped {count}x in 10m", count = check.flaps?);
+        Some(check.finding(Rule::CheckFlapping, Warning, &remark, remedies::fix(facts, Kind::CheckFlapping)))
+    };
+    own_checks(facts).filter_map(finding).take(FINDINGS_MAX).collect()
+}
+
+pub(super) fn failing(facts: &Facts<'_>) -> Vec<Finding> {
+    let failing = own_checks(facts).filter(|check| check.health <= Health::Warning && check.flaps.is_none());
+    let (planned, failures): (Vec<_>, Vec<&CheckReport<'_>>) =
+        failing.take(CHECKS_MAX).partition(|check| is_maintenance(check.id));
+    let mut by_node: BTreeMap<&str, Vec<&CheckReport<'_>>> = BTreeMap::new();
+    failures.into_iter().for_each(|check| by_node.entry(check.node).or_default().push(check));
+    let mut found: Vec<Finding> = by_node.values().flat_map(|checks| of_node(facts, checks)).collect();
+    found.extend(planned.into_iter().take(FINDINGS_MAX).map(|check| of_maintenance(facts, check)));
+    found.sort_by_key(|finding| (finding.severity, finding.row.map(|(mark, _)| mark != Mark::Failed)));
+    found
+}
+
+/// All checks are of one node, worst first.
+fn of_node(facts: &Facts<'_>, checks: &[&CheckReport<'_>]) -> Vec<Finding> {
+    let single = |check: &&CheckReport<'_>| {
+        let is_long = check.since.is_some_and(|since| facts.now.micros_since(since) >= LONG_CRITICAL_US);
+        let severity = if is_long && check.health == Health::Critical { Warning } else { Advice };
+        check.finding(Rule::CheckFailing, severity, "", check.fix())
+    };
+    let effects: Vec<Finding> = checks.iter().map(single).collect();
+    let own = checks.iter().find(|check| check.service.is_empty());
+    let Some(check) = own.or(checks.first()) else { return effects };
+    let hosted = own.map(|own| facts.services().filter(|(service, instances)| own.concerns(service, instances)));
+    let hosted = names(hosted.into_iter().flatten().map(|(service, _)| service.as_str()));
+    let services: BTreeSet<&str> = checks.iter().map(|check| check.service).filter(|name| !name.is_empty()).collect();
+    let (is_harmful, evidence) = if !hosted.is_empty() {
+        let reason = check.reason();
+        let id = check.id;
+        let status = check.health.word();
+        let evidence = t!("{reason}; the node's check {id} makes {hosted} {status} there", reason, id, hosted, status);
+        (!check.awaits_result(), evidence)
+    } else if services.len() >= SERVICES_OF_NODE_MIN {
+        let reasons: BTreeSet<String> = checks.iter().map(|check| check.reason()).collect();
+        let reason = wording::first_names(reasons.iter().map(String::as_str), 1);
+        let is_down = facts.services().any(|(name, instances)| instances.is_down && services.contains(name.as_str()));
+        let count = checks.len();
+        (is_down, t!("{reason}; {count} checks do not pass, of {services}", reason, count, services = names(services)))
+    } else {
+        return effects;
+    };
+    let severity = if is_harmful || effects.iter().any(|it| it.severity == Warning) { Warning } else { Advice };
+    let finding = Finding::new(severity, check.node, evidence, check.fix()).since(check.since);
+    let mark = wording::check_mark(check.id, check.health);
+    vec![Finding {
+        effects,
+        ..finding.marked(mark, "check").about(if check.member.is_some() { check.node } else { "" })
+    }]
+}
+
+fn of_maintenance(facts: &Facts<'_>, check: &CheckReport<'_>) -> Finding {
+    let down = facts.services().filter(|(service, instances)| instances.is_down && check.concerns(service, instances));
+    let down = names(down.map(|(service, _)| service.as_str()));
+    let remark = joined([Some(String::new()), (!down.is_empty()).then(|| t!("DNS omits {down}", down))]);
+    let service = check.id.split_once(':').map_or(String::new(), |(_, id)| format!(" -service={}", quoted(id)));
+    let fix =
+        t!("on {node}: `{program} maint -disable{service}`", node = check.node, program = facts.program(), service);
+    check.finding(Rule::CheckFailing, if down.is_empty() { Advice } else { Warning }, &remark, fix)
+}

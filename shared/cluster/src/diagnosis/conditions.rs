@@ -1,0 +1,141 @@
+//! Turns conditions into findings: those that agents report, and those that the [log](super::log) of others shows.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use shared_api::conditions::{Condition, Kind};
+use shared_events::{MemberState, MemberStatus};
+use shared_i18n::t;
+use shared_time::WallTime;
+
+use super::Severity::Advice;
+use super::remedies::{cause, fix};
+use super::{FINDINGS_MAX, Facts, Finding, Rule, joined, log, names};
+use crate::member::is_server;
+
+/// Both ends of a path see these, and the subject is the other end.
+const OF_PATHS: [Kind; 4] = [Kind::GossipKey, Kind::UdpBlocked, Kind::Tls, Kind::ServerUnreachable];
+/// The subject of these is the agent at fault.
+const OF_PEERS: [Kind; 5] =
+    [Kind::WrongDatacenter, Kind::NodeIdConflict, Kind::NodeNameConflict, Kind::Stranger, Kind::WrongAddress];
+
+/// One finding for each kind and culprit.
+pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+    let logged = log::conditions(facts);
+    let mut by_kind: BTreeMap<Kind, Vec<&Condition>> = BTreeMap::new();
+    // The misses of an agent in reach have more about its lookups.
+    let is_read = |node: &str| facts.agent(node).is_some_and(|agent| agent.log.is_read);
+    let is_known_better = |it: &Condition| it.kind == Kind::EmptyLookup && it.severity == Advice && is_read(&it.node);
+    for condition in facts.reported().filter(|it| !is_known_better(it)).chain(&logged) {
+        by_kind.entry(condition.kind).or_default().push(condition);
+    }
+    if by_kind.is_empty() {
+        return Vec::new();
+    }
+    let pool = Pool::of(facts);
+    let of_kind = |(kind, all): (&Kind, &Vec<&Condition>)| {
+        let culprits = by_culprit(&pool, *kind, all).into_iter().take(FINDINGS_MAX);
+        culprits.filter_map(|(culprit, all)| finding(facts, &pool, culprit, &all)).collect::<Vec<_>>()
+    };
+    by_kind.iter().flat_map(of_kind).collect()
+}
+
+/// The LAN pool by names and by addresses. An address that several members have names none.
+struct Pool<'a> {
+    members: HashMap<&'a str, Option<&'a MemberState>>,
+    live_servers: BTreeSet<&'a str>,
+    size: usize,
+}
+
+impl<'a> Pool<'a> {
+    fn of(facts: &Facts<'a>) -> Self {
+        let mut pool = Self { members: HashMap::new(), live_servers: BTreeSet::new(), size: facts.members.len() };
+        for state in facts.members.iter().map(|member| member.state) {
+            pool.members.entry(&state.address).and_modify(|shared| *shared = None).or_insert(Some(state));
+            pool.members.insert(&state.name, Some(state));
+            if is_server(state) && state.status == MemberStatus::Alive {
+                pool.live_servers.insert(&state.name);
+            }
+        }
+        pool
+    }
+
+    /// The WAN pool adds the datacenter to a name.
+    fn find(&self, peer: &str) -> Option<&'a MemberState> {
+        let exact = |key: &str| self.members.get(key).copied().flatten();
+        let in_wan = |(name, datacenter)| exact(name).filter(|it| it.tags.get("dc").is_some_and(|it| it == datacenter));
+        exact(peer).or_else(|| peer.rsplit_once('.').and_then(in_wan))
+    }
+
+    fn status(&self, peer: &str) -> Option<MemberStatus> {
+        self.find(peer).map(|state| state.status)
+    }
+}
+
+fn by_culprit<'a>(pool: &Pool<'a>, kind: Kind, all: &[&'a Condition]) -> BTreeMap<&'a str, Vec<&'a Condition>> {
+    let peer_of = |it: &'a Condition| pool.find(&it.subject).map_or(it.subject.as_str(), |state| &state.name);
+    // A peer that is gone, or that the pool keeps out, says nothing about the reporter. UDP also fails in the WAN pool.
+    let is_outside = |peer: &str| pool.status(peer).map_or(kind != Kind::UdpBlocked, |it| it != MemberStatus::Alive);
+    let paths: BTreeSet<(&str, &str)> = all.iter().map(|it| (it.node.as_str(), peer_of(it))).collect();
+    let mut partners: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for (node, peer) in paths.iter().filter(|(_, peer)| !peer.is_empty() && !is_outside(peer)) {
+        partners.entry(node).or_default().insert(peer);
+        partners.entry(peer).or_default().insert(node);
+    }
+    // The end that has the trouble with all servers, or else with more agents, is its cause.
+    let weight = |end: &str| {
+        let has_choice = pool.live_servers.len() > usize::from(kind != Kind::ServerUnreachable);
+        partners.get(end).map(|others| (has_choice && others.is_superset(&pool.live_servers), others.len()))
+    };
+    let is_reporters_fault = |node: &'a str, peer: &'a str| {
+        let rank = |end: &'a str| (!pool.live_servers.contains(end), end);
+        let wins_tie = weight(node) == weight(peer) && paths.contains(&(peer, node)) && rank(node) > rank(peer);
+        let cannot_join = kind == Kind::GossipKey && paths.contains(&(node, ""));
+        cannot_join || !is_outside(peer) && (weight(node) > weight(peer) || wins_tie)
+    };
+    let mut by_culprit: BTreeMap<&str, Vec<&Condition>> = BTreeMap::new();
+    for condition in all {
+        let node = condition.node.as_str();
+        let peer = peer_of(condition);
+        let blames_peer = match kind {
+            Kind::ServerUnreachable if pool.status(peer) == Some(MemberStatus::Left) => continue,
+            // The server that hears nothing from most members is itself the cause.
+            Kind::Silent => all.len() > (pool.size / 2).max(1),
+            _ if OF_PATHS.contains(&kind) => !is_reporters_fault(node, peer),
+            _ => OF_PEERS.contains(&kind) || kind == Kind::RepeatedError,
+        };
+        let culprit = if blames_peer && !peer.is_empty() { peer } else { node };
+        by_culprit.entry(culprit).or_default().push(condition);
+    }
+    by_culprit
+}
+
+/// All conditions are of one kind.
+fn finding(facts: &Facts<'_>, pool: &Pool<'_>, culprit: &str, all: &[&Condition]) -> Option<Finding> {
+    let sample = all.iter().min_by_key(|it| (it.severity, it.evidence.is_empty()))?;
+    let kind = sample.kind;
+    let is_withheld = sample.evidence.is_empty() && sample.subject.is_empty();
+    let mut reason = if is_withheld && (OF_PATHS.contains(&kind) || OF_PEERS.contains(&kind)) {
+        t!("it reports `{kind}`, about itself or another agent", kind = kind.name())
+    } else {
+        cause(kind).to_owned()
+    };
+    let own = all.iter().filter(|it| it.node == culprit && !it.subject.is_empty() && it.subject != culprit);
+    let subjects = names(own.map(|it| it.subject.as_str()).collect::<BTreeSet<_>>());
+    if !subjects.is_empty() {
+        reason.extend([" (", &subjects, ")"]);
+    }
+    if !sample.evidence.is_empty() {
+        reason.extend([": ", &sample.evidence]);
+    }
+    let witnesses: BTreeSet<&str> = all.iter().map(|it| it.node.as_str()).filter(|node| *node != culprit).collect();
+    let only_witness = witnesses.first().copied().filter(|_| kind == Kind::RepeatedError && witnesses.len() == 1);
+    let evidence = joined([
+        Some(reason),
+        (!witnesses.is_empty()).then(|| t!("seen by {agents}", agents = names(witnesses))),
+        is_withheld.then(|| t!("the details need agent:read, and its path to the servers").to_owned()),
+    ]);
+    let since = all.iter().map(|it| it.since).filter(|since| *since != WallTime::default()).min();
+    let member = pool.find(only_witness.unwrap_or(culprit)).map_or("", |state| &state.name);
+    let finding = Finding::new(sample.severity, culprit, evidence, fix(facts, kind)).since(since).about(member);
+    Some(Finding { id: Rule::of(kind), condition: Some(kind), ..finding.listed("agent") })
+}

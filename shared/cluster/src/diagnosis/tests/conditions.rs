@@ -1,0 +1,163 @@
+//! The findings of conditions, and the groups of failing checks.
+
+use shared_api::conditions::{Condition, Conditions};
+
+use super::*;
+
+const SERVERS: [&str; 3] = ["srv-1", "srv-2", "srv-3"];
+
+impl Cluster {
+    fn report(&mut self, node: &str, kind: Kind, subject: &str) -> &mut Condition {
+        let all = self.survey.conditions.get_or_insert(Conditions { reporting: 4, ..Conditions::default() });
+        let severity = kind.severity();
+        let since = at(-MINUTE_US);
+        let evidence = "seen".to_owned();
+        all.conditions.push(Condition {
+            node: node.into(),
+            kind,
+            severity,
+            subject: subject.into(),
+            evidence,
+            since,
+            count: 1,
+        });
+        all.conditions.last_mut().expect("a condition")
+    }
+
+    fn fail(&mut self, node: &'static str, service: &'static str, output: &'static str) {
+        let member = Some(MemberStatus::Alive);
+        self.checks.push(CheckReport { node, service, output, member, ..failing("ping", None, None) });
+    }
+
+    fn titles(&self) -> String {
+        self.merged().iter().map(|it| format!("{} {}", it.id, it.subject)).collect::<Vec<_>>().join("; ")
+    }
+}
+
+#[track_caller]
+fn check_titles(conditions: &[(&str, Kind, &str)], expected: &str) {
+    let mut cluster = healthy();
+    for (node, kind, subject) in conditions {
+        cluster.report(node, *kind, subject);
+    }
+    assert_eq!(cluster.titles(), expected);
+}
+
+#[test]
+fn every_kind_is_one_listed_finding_even_without_its_details() {
+    for kind in Kind::ALL.iter().chain(&[Kind::Other]) {
+        let mut cluster = healthy();
+        cluster.report("web-1", *kind, "").evidence.clear();
+        let [finding] = &cluster.merged()[..] else { panic!("{kind:?}: {:#?}", cluster.merged()) };
+        let expected = (kind.severity(), Some("web-1"), Some(at(-MINUTE_US)));
+        assert_eq!((finding.severity, finding.member.as_deref(), finding.since), expected, "{kind:?}");
+        assert!(finding.row.is_some() && !finding.fix.contains('{'), "{finding:#?}");
+    }
+}
+
+#[test]
+fn the_end_that_a_trouble_has_in_common_is_its_cause() {
+    check_titles(&SERVERS.map(|it| ("web-1", Kind::ServerUnreachable, it)), "path-failed web-1");
+    check_titles(&[("web-1", Kind::ServerUnreachable, "srv-2")], "path-failed srv-2");
+    check_titles(&SERVERS.map(|it| (it, Kind::Tls, "10.0.0.4")), "tls-mismatch web-1");
+    check_titles(&[("srv-1", Kind::Tls, "10.0.0.4"), ("web-1", Kind::Tls, "srv-1")], "tls-mismatch web-1");
+    let joiners = ["10.0.0.8", "10.0.0.9"].map(|it| ("srv-1", Kind::GossipKey, it));
+    check_titles(&joiners, "gossip-key-mismatch 10.0.0.8, 10.0.0.9");
+    check_titles(&["srv-2", "srv-3", "web-1"].map(|it| (it, Kind::Silent, "srv-1")), "agent-silent srv-1");
+    check_titles(&["srv-2", "web-1"].map(|it| (it, Kind::Silent, "srv-1")), "agent-silent srv-2, web-1");
+}
+
+#[test]
+fn a_broken_path_and_silence_are_effects_of_what_explains_them() {
+    let cut_off =
+        [("web-1", Kind::ServerUnreachable, ""), ("web-1", Kind::CatalogSync, ""), ("web-1", Kind::Silent, "srv-1")];
+    check_titles(&cut_off, "path-failed web-1");
+    for (kind, id) in [
+        (Kind::Descriptors, "descriptors-near-limit"),
+        (Kind::Tls, "tls-mismatch"),
+        (Kind::CertificateInvalid, "certificate-expiring"),
+    ] {
+        check_titles(&[&cut_off[..], &[("web-1", kind, "")]].concat(), &format!("{id} web-1"));
+    }
+    let forecast = [("web-1", Kind::CertificateExpiring, "a.pem"), ("web-1", Kind::ServerUnreachable, "")];
+    check_titles(&forecast, "path-failed web-1; certificate-expiring web-1");
+    let mut cluster = healthy();
+    cluster.lose(2, ServerRole::Down, Some(MemberStatus::Failed));
+    cluster.members[2].status = MemberStatus::Failed;
+    cluster.report("web-1", Kind::ServerUnreachable, "srv-3");
+    assert_eq!(cluster.titles(), "server-unreachable srv-3");
+}
+
+#[test]
+fn the_reason_for_a_missing_leader_comes_before_it() {
+    let mut cluster = healthy();
+    cluster.lose_leader();
+    cluster.report("srv-2", Kind::Tls, "");
+    cluster.report("web-1", Kind::CatalogSync, "");
+    assert_eq!(cluster.titles(), "tls-mismatch srv-2; no-leader cluster");
+}
+
+#[test]
+fn the_log_of_an_agent_with_conditions_is_not_matched_and_only_advice() {
+    let mut cluster = healthy();
+    cluster.agent(0).log.has_conditions = true;
+    for seconds in [4, 1] {
+        cluster.log_at(at(-seconds * 1_000_000), Level::Warn, "agent.dns: recurse failed: error=timeout");
+    }
+    let found = |cluster: &Cluster| cluster.merged().iter().map(|it| (it.id, it.severity)).collect::<Vec<_>>();
+    assert_eq!(found(&cluster), [(Rule::LogError, Advice)]);
+    cluster.report("srv-1", Kind::RepeatedError, "recurse failed");
+    assert_eq!(found(&cluster), [(Rule::LogError, Warning)]);
+}
+
+#[test]
+fn checks_are_not_well_while_the_catalog_may_have_old_results() {
+    let is_well = |kinds: &[Kind]| {
+        let mut cluster = healthy();
+        cluster.survey.checks = Some(9);
+        for kind in kinds {
+            cluster.report("web-1", *kind, "");
+        }
+        passed_checks(&cluster.facts(), &cluster.merged()).contains(&"checks: 9 of 9 pass".to_owned())
+    };
+    assert!(is_well(&[Kind::Recursor]));
+    for kind in [Kind::ServerUnreachable, Kind::RegistrationToken, Kind::RateLimit, Kind::CheckFlapping, Kind::Silent] {
+        assert!(!is_well(&[kind]), "{kind:?}");
+    }
+}
+
+#[test]
+fn the_check_of_a_node_names_the_services_that_it_hides() {
+    let mut cluster = healthy();
+    cluster.serve("api", &["web-1"], true);
+    cluster.serve("db", &["srv-1", "web-1"], false);
+    cluster.fail("web-1", "", "disk full");
+    let [finding] = &cluster.merged()[..] else { panic!("{:#?}", cluster.merged()) };
+    let evidence = "disk full; the node's check ping makes api, db critical there; DNS omits api";
+    assert_eq!((finding.severity, &*finding.subject, &*finding.evidence), (Warning, "web-1", evidence));
+}
+
+#[test]
+fn failures_are_grouped_by_their_node_or_their_service() {
+    let mut cluster = healthy();
+    ["a", "b", "c"].into_iter().for_each(|service| cluster.fail("web-1", service, "refused"));
+    SERVERS.into_iter().for_each(|node| cluster.fail(node, "db", "timeout"));
+    assert_eq!(cluster.titles(), "check-failing web-1; check-failing db");
+    assert!(cluster.merged().iter().all(|it| it.effects.len() == 3));
+}
+
+#[test]
+fn a_new_check_is_not_to_be_repaired() {
+    let awaits = "no result yet, on web-1 => the check ping is critical until its first result";
+    check("check-failing", |it| it.fail("web-1", "api", ""), &[(Advice, awaits)]);
+}
+
+#[test]
+fn maintenance_is_a_warning_if_it_leaves_no_instance() {
+    let plant = |it: &mut Cluster| {
+        it.serve("api", &["web-1"], true);
+        it.checks.push(failing("_node_maintenance", None, None));
+    };
+    check("check-failing", plant, &[(Warning, "DNS omits api")]);
+    check("service-down", plant, &[]);
+}
