@@ -14,6 +14,7 @@ from typing import TextIO
 
 from bench import (
     bulk,
+    conditions,
     cost,
     counts,
     etcd,
@@ -63,12 +64,12 @@ BENCHES = {
         *(history.history, history.history_memory),
         *(bulk.bulk, bulk.bulk_large, bulk.bulk_busy, bulk.bulk_production),
         *(scale.blocking, scale.large, scale.big_catalog, record.record, watchers.watchers),
-        *(identity.identity, training.training),
+        *(conditions.conditions, identity.identity, training.training),
     )
 }
 # `cost` takes all programs at once.
 DESCRIPTIONS = {name: bench.__doc__ for name, bench in BENCHES.items()} | {"cost": cost.cost.__doc__}
-SINGLE_REPETITION = {"counts", "training", "bulk", "bulk_large", "bulk_busy", "bulk_production"}
+SINGLE_REPETITION = {"conditions", "counts", "training", "bulk", "bulk_large", "bulk_busy", "bulk_production"}
 TOOLS = {"headline": ["wrk", "dnsperf"], "dns": ["dnsperf"], "ceiling": ["wrk", "cc"], "big_catalog": ["setsid"]}
 TOOLS["single"] = TOOLS["headline"]
 TOOLS["zones"] = ["wrk", "cc"]
@@ -97,7 +98,7 @@ def parse() -> argparse.Namespace:
     add("--etcd", type=programs.executable, help="for replicated and zones: this etcd takes turns too")
     add("--load", type=programs.executable, help="for record and watchers (default: the release build of agent-load)")
     add("--nodes", type=int, action="append", help="for record; repeatable (default: 1000 and 10000)")
-    add("--reps", type=int, help="repetitions (default: 5, or 1 for counts, training and bulk… alone)")
+    add("--reps", type=int, help="repetitions (default: 5, or 1 for conditions, counts, training and bulk…)")
     add("--trials", type=int, default=1, help="failures in each repetition of elections and gossip (default: 1)")
     add("--secs", type=int, default=5, help="length of a load (default: %(default)s)")
     add("--quick", action="store_true", help="one short, small repetition, to see that a benchmark works")

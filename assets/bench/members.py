@@ -30,12 +30,12 @@ def pack(value: object) -> bytes:
     raise TypeError(value)
 
 
-def announce(server: Agent, addresses: Mapping[str, str]) -> None:
-    """Sends these clients, by name, in push/pulls."""
+def announce(server: Agent, addresses: Mapping[str, str], port: int = 8301, tags: Mapping[str, str] = {}) -> None:
+    """Sends these clients, by name, in push/pulls. They have `tags` besides the usual ones."""
     members = []
     for number, (name, address) in enumerate(addresses.items()):
-        meta = b"\xff" + pack({**TAGS, "id": f"{number:08x}-0000-4000-8000-000000000000"})
-        member = {"Name": name, "Addr": socket.inet_aton(address), "Port": 8301, "Meta": meta}
+        meta = b"\xff" + pack({**TAGS, **tags, "id": f"{number:08x}-0000-4000-8000-000000000000"})
+        member = {"Name": name, "Addr": socket.inet_aton(address), "Port": port, "Meta": meta}
         members.append(pack({**member, "Incarnation": 1, "State": 0, "Vsn": bytes([1, 5, 2, 2, 5, 4])}))
     for first in range(0, len(members), BATCH):
         batch = members[first : first + BATCH]

@@ -27,7 +27,7 @@ def instances(**by_status: str) -> dict[str, str]:
     return {f"quorate_service_instances/{status}": values for status, values in by_status.items()}
 
 
-# For each alert, values for 30 minutes in promtool's notation. NAME/STATUS selects by the label `status`.
+# For each alert, values for 30 minutes in promtool's notation. NAME/VALUE selects by `status` or `severity`.
 FAULTS = {
     "AgentDown": {"up": "1 0x29", "consul_version": "1 stale"},
     "NoLeader": {"consul_server_isLeader": "0x30"},
@@ -43,6 +43,7 @@ FAULTS = {
     "MembersFailed": {"quorate_members_lan": "1x30"},
     "ServiceDown": instances(passing="0x30", critical="2x30"),
     "ServiceDegraded": instances(critical="1x30"),
+    "AgentCondition": {"quorate_conditions_agents/warning": "1x30"},
     "FileDescriptors": {"process_open_fds": "900x30", "process_max_fds": "1024x30"},
     "CertificateExpires": {"consul_agent_tls_cert_expiry": "86400x30"},
     "CertificateNotRenewed": {"quorate_tls_auto_encrypt_renewal": "-1x30"},
@@ -60,6 +61,7 @@ BORDERLINE: list[Case] = [
     ("ServiceDown", instances(passing="0x30", critical="1x30", maintenance="1x30")),
     (None, instances(passing="0x30", maintenance="2x30")),
     (None, instances(maintenance="1x30")),
+    (None, {"quorate_conditions_agents/advice": "1x30"}),
     # A deployment of ten minutes, and the restart of an only instance.
     (None, instances(critical="0x20 1x9")),
     (None, instances(passing="1x29 0", critical="0x29 1")),
@@ -113,7 +115,7 @@ def scrape(names: set[str]) -> list[Sample]:
 
 def values(sample: Sample, fault: dict[str, str]) -> str:
     name, labels, value = sample
-    status = "".join(re.findall(r'status="(\w+)"', labels))
+    status = "".join(re.findall(r'(?:status|severity)="(\w+)"', labels))
     return fault.get(f"{name}/{status}") or fault.get(name, f"{value}x30")
 
 

@@ -87,6 +87,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Instances of {{ $labels.service_name }} in {{ $labels.job }} warn or fail. See their checks."
+      # The servers have the conditions of all agents, also of those that Prometheus does not scrape.
+      - alert: QuorateAgentCondition
+        expr: max by (job, type, severity) (quorate_conditions_agents{severity!="advice"}) > 0
+        for: 5m
+        annotations:
+          summary: "{{ $value }} agents of {{ $labels.job }} have the condition {{ $labels.type }}. Run console doctor."
       - alert: QuorateFileDescriptors
         expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) consul_version
         for: 5m

@@ -379,6 +379,7 @@ fn start_workers(
     let config = &start.config;
     let style = if config.server { LogStyle::ServerLan } else { LogStyle::Client };
     workers.spawn("lan servers", servers::log_changes(lan.members(), style, workers.token()));
+    backend.exchange_conditions(lan, workers);
     if let Some(wan) = wan {
         workers.spawn("wan servers", servers::log_changes(wan.members(), LogStyle::ServerWan, workers.token()));
     }

@@ -10,6 +10,7 @@ pub mod agent;
 pub mod ca;
 pub mod catalog;
 pub mod changes;
+pub mod conditions;
 pub mod coordinate;
 pub mod encoding;
 pub mod event;

@@ -152,6 +152,13 @@ pub fn is_quorate(tags: &Tags) -> bool {
     tags.get("impl").is_some_and(|name| name.starts_with("quorate"))
 }
 
+/// Whether the agent keeps conditions and tells them to the servers, as Quorate does since 0.5.0.
+pub fn keeps_conditions(tags: &Tags) -> bool {
+    let Some(version) = tags.get("impl").and_then(|name| name.strip_prefix("quorate-")) else { return false };
+    let mut numbers = version.split('.').map(|number| number.parse().unwrap_or(0_u32));
+    (numbers.next(), numbers.next()) >= (Some(0), Some(5))
+}
+
 /// The agent's program and its version: `Quorate 0.1.0`, `Consul 1.8.7`. None for members of other programs.
 pub fn program(tags: &Tags) -> Option<String> {
     let build = tags.get("build")?;

@@ -1,8 +1,9 @@
 //! Times as plain values: [`WallTime`], which events carry as RFC 3339 in UTC with microseconds, the monotonic [`Moment`],
-//! and the pauses of a [`backoff`]. Never reads a clock.
+//! the pauses of a [`backoff`], and the [`Recurrence`] of an event. Never reads a clock.
 
 mod backoff;
 mod moment;
+mod recurrence;
 
 use std::fmt;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 pub use self::backoff::backoff;
 pub use self::moment::Moment;
+pub use self::recurrence::Recurrence;
 
 /// The whole milliseconds of a span, as events carry them.
 pub fn millis(span: Duration) -> u64 {

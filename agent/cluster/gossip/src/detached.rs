@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use agent_swim::Stats;
 use shared_events::Pool;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{broadcast, mpsc, watch};
 
 use super::{Gossip, Keyring, Scope};
 
@@ -23,6 +23,7 @@ impl Gossip {
             stats: watch::channel(Stats::default()).1,
             name: name.to_owned(),
             merge_requests: watch::channel(None).1,
+            direct: broadcast::Sender::new(1),
             has_state: Arc::default(),
             snapshot_writer: None,
             previous_nodes: Arc::default(),

@@ -17,6 +17,7 @@ pub(super) enum Request {
     Ping { name: String, reply: Reply<()> },
     AnnounceCluster(String),
     SetProvisional(bool),
+    SendDirect { to: SocketAddr, payload: Vec<u8> },
     ForceLeave { name: String, prune: bool, unresponsive: bool, reply: Reply<Result<(), ForceLeaveRefusal>> },
     Leave { reply: Reply<()> },
     FireEvent { name: String, payload: Vec<u8>, reply: Reply<Result<(), FireEventRefusal>> },
@@ -74,6 +75,7 @@ impl PendingReplies {
             }
             Request::AnnounceCluster(id) => Operation::AnnounceCluster(id),
             Request::SetProvisional(is_provisional) => Operation::SetProvisional(is_provisional),
+            Request::SendDirect { to, payload } => Operation::SendDirect { to, payload },
             Request::ForceLeave { name, prune, unresponsive, reply } => {
                 self.force_leaves.insert(id, reply);
                 Operation::ForceLeave { id, name, prune, unresponsive }

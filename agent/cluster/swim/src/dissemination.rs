@@ -16,8 +16,8 @@ use super::name::Name;
 use super::packet::{
     COMPOUND_BYTES, COMPOUND_PART_BYTES, COMPOUND_PARTS_MAX, CRC_BYTES, CRC_PROTOCOL, PACKET_BYTES_MAX, pack, unpack,
 };
-use super::serf_codec::SerfMessage;
-use super::{Output, Packet, Swim};
+use super::serf_codec::{SerfMessage, write_direct};
+use super::{Notice, Output, Packet, Swim};
 
 /// Gossip runs this many times as often while we leave: nothing else is left to do.
 const LEAVING_SPEEDUP: u32 = 10;
@@ -26,6 +26,11 @@ const LEAVING_SPEEDUP: u32 = 10;
 const GOSSIP_SPEEDUP: u32 = 4;
 /// Larger pools draw random indexes instead of filtering all members.
 const SCAN_MEMBERS_MAX: usize = 64;
+
+/// Sends one message as it is. It has no broadcasts, since a broken path would use up their transmissions.
+pub(super) fn send_direct(to: SocketAddr, payload: &[u8], out: &mut Output) {
+    out.packets.push(Packet { to, bytes: Message::User(&write_direct(payload)).to_bytes() });
+}
 
 impl Swim {
     pub(super) fn random_below(&mut self, limit: usize) -> usize {
@@ -104,6 +109,7 @@ impl Swim {
             Ok(SerfMessage::Query(query)) => self.on_query(now, &query, body, out),
             Ok(SerfMessage::Response(response)) => self.on_response(now, &response, out),
             Ok(SerfMessage::Relay(relay)) => self.on_relay(&relay, out),
+            Ok(SerfMessage::Direct(payload)) => out.notices.push(Notice::Direct(payload.to_vec())),
             Ok(SerfMessage::Other) => {}
             Err(_) => self.counters.malformed += 1,
         }

@@ -13,6 +13,8 @@ mod kind {
     pub(super) const LEAVE: u8 = 0;
     pub(super) const JOIN: u8 = 1;
     pub(super) const PUSH_PULL: u8 = 2;
+    /// Quorate's own, far above serf's numbers.
+    pub(super) const DIRECT: u8 = 0x80;
 }
 
 /// Limit on members in one push/pull.
@@ -40,6 +42,8 @@ pub(super) enum SerfMessage<'a> {
     Query(QueryMessage<'a>),
     Response(ResponseMessage<'a>),
     Relay(RelayMessage<'a>),
+    /// A payload from one Quorate agent to another.
+    Direct(&'a [u8]),
     /// A message type that this version does not handle.
     Other,
 }
@@ -65,6 +69,7 @@ impl<'a> SerfMessage<'a> {
             serf_event_codec::kind::QUERY => QueryMessage::read(&mut Reader::new(body)).map(Self::Query),
             serf_event_codec::kind::QUERY_RESPONSE => ResponseMessage::read(&mut Reader::new(body)).map(Self::Response),
             serf_event_codec::kind::RELAY => RelayMessage::read(&mut Reader::new(body)).map(Self::Relay),
+            kind::DIRECT => Ok(Self::Direct(body)),
             _ => Ok(Self::Other),
         }
     }
@@ -78,6 +83,10 @@ fn read_name_text<'a>(reader: &mut Reader<'a>) -> Result<&'a str, DecodeError> {
 
 fn read_name(reader: &mut Reader<'_>) -> Result<Name, DecodeError> {
     read_name_text(reader).map(Name::from)
+}
+
+pub(super) fn write_direct(payload: &[u8]) -> Vec<u8> {
+    [&[kind::DIRECT], payload].concat()
 }
 
 pub(super) fn write_intent(intent: &Intent<'_>) -> Vec<u8> {

@@ -75,8 +75,8 @@ pub trait Operation: Send + Sync + Sized + 'static {
 
 /// Converts an operation to its request, and the response to its reply.
 pub struct Encoding<O: Operation> {
-    request: fn(&O) -> Request,
-    reply: fn(Response) -> Result<O::Reply, Error>,
+    pub(crate) request: fn(&O) -> Request,
+    pub(crate) reply: fn(Response) -> Result<O::Reply, Error>,
 }
 
 const fn sent_as<O: Operation<Reply: Expected<Response>>>(request: fn(&O) -> Request) -> Option<Encoding<O>> {

@@ -39,6 +39,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use crate::conditions::Collector;
 use crate::routing::federation::Federation;
 use crate::routing::route::LocalRole;
 use crate::server::author_quota::AuthorQuota;
@@ -71,6 +72,7 @@ pub struct LocalServer {
     write_permits: Semaphore,
     pub(crate) limiter: Limiter,
     pub(crate) federation: OnceLock<Arc<Federation>>,
+    pub(crate) collector: Collector,
     handlers: Handlers,
     login_validator: OnceLock<Box<dyn LoginValidator>>,
     data_dir: OnceLock<PathBuf>,
@@ -102,12 +104,14 @@ impl LocalServer {
             write_permits: Semaphore::new(WRITES_MAX),
             limiter: Limiter::default(),
             federation: OnceLock::new(),
+            collector: Collector::default(),
             handlers: Handlers::default(),
             login_validator: OnceLock::new(),
             data_dir: OnceLock::new(),
         };
         raft::install(&server);
         server.set_handler(server.watches.change_recorder());
+        server.set_handler(server.collector.clone());
         server
     }
 

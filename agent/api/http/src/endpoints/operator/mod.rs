@@ -1,6 +1,7 @@
 //! `/v1/operator/…`: the Raft configuration, removal of servers, leadership transfer, and the size of the catalog.
 
 pub(crate) mod autopilot;
+pub(crate) mod conditions;
 pub(crate) mod keyring;
 pub(crate) mod top;
 

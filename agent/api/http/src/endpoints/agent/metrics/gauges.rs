@@ -11,6 +11,7 @@ use shared_events::{MemberStatus, Role};
 use tokio::time::timeout;
 
 use super::process;
+use crate::endpoints::operator::conditions;
 use crate::handler::context::Context;
 
 /// A new leader has no health report yet. The gauges are omitted if there is none within this time.
@@ -39,6 +40,7 @@ fn pools(context: &Context) -> impl Iterator<Item = (&'static str, &Gossip)> {
 pub(super) async fn read_gauges(context: &Context) -> Vec<(Series, f64)> {
     let mut gauges = autopilot(context).await;
     gauges.extend(usage(context));
+    gauges.extend(conditions::gauges(context));
     if let Some(audit) = &context.monitoring.audit {
         gauges.push((Series::named("quorate.audit.dropped"), audit.dropped() as f64));
         gauges.push((Series::named("quorate.audit.failing"), audit.failing() as f64));

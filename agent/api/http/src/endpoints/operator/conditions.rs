@@ -1,0 +1,29 @@
+//! `/v1/operator/conditions`: what is wrong with the agents of the datacenter, and the same as gauges. Quorate's own.
+
+use agent_telemetry::Series;
+use axum::response::Response;
+use shared_api::conditions::Kind;
+
+use crate::handler::context::Context;
+use crate::handler::error::ErrorResponse;
+use crate::handler::request::ApiRequest;
+use crate::handler::response;
+
+pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let mut list = request.backend.conditions().await?;
+    // The evidence quotes logs.
+    if request.context.is_blocked("/v1/agent/monitor") {
+        list.conditions.iter_mut().for_each(shared_api::conditions::Condition::withhold_names);
+    }
+    response::json(&request, &list)
+}
+
+/// The number of agents with each kind of condition. Only servers have these gauges.
+pub(crate) fn gauges(context: &Context) -> impl Iterator<Item = (Series, f64)> {
+    let gauge = |(kind, agents): (Kind, usize)| {
+        let labels = [("type", kind.name()), ("severity", kind.severity().word())];
+        let labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        (Series { name: "quorate.conditions.agents".to_owned(), labels }, agents as f64)
+    };
+    context.backend.agents_by_condition().into_iter().flatten().map(gauge)
+}

@@ -1,0 +1,137 @@
+//! The tasks that send polls and reports.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use agent_gossip::Gossip;
+use agent_rpc::payload;
+use agent_runtime::tasks::Tasks;
+use agent_runtime::{clock, conditions};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use shared_api::conditions::Kind;
+use shared_events::consul_server::ConsulServer;
+use tokio::sync::broadcast::error::RecvError;
+use uuid::Uuid;
+
+use super::Collector;
+use super::report::{Message, Poll, Report};
+use super::table::TICK;
+use crate::routing::server_pool::NETWORK_TIME_MAX;
+use crate::wire::{Request, Response};
+use crate::{Backend, Error, ReadOptions};
+
+/// The reports that are on their way to port 8300. A further one goes by gossip.
+const CALLS_MAX: usize = 16;
+/// The clocks are compared at each tick in a small pool, and one tick later for every this many members.
+const MEMBERS_PER_COMPARISON: usize = 1_000;
+const DROPPED: &str = "quorate.conditions.messages_dropped";
+
+impl Backend {
+    /// Answers the polls of servers until the tasks end. A server also polls the members of the pool.
+    pub fn exchange_conditions(&self, lan: &Gossip, tasks: &Tasks) {
+        let spawn = |name, task: BoxFuture<'static, ()>| {
+            tasks.spawn(name, tasks.token().run_until_cancelled_owned(task).map(drop));
+        };
+        spawn("condition reports", self.clone().receive(lan.clone()).boxed());
+        if let Some(server) = self.local_server() {
+            spawn("condition polls", server.collector.clone().poll_members(lan.clone()).boxed());
+        }
+    }
+
+    async fn receive(self, lan: Gossip) {
+        let mut messages = lan.direct_messages();
+        let mut calls = FuturesUnordered::new();
+        loop {
+            let received = tokio::select! {
+                received = messages.recv() => received,
+                Some(()) = calls.next() => continue,
+            };
+            match received.as_deref().map(payload::decode_untrusted) {
+                Ok(Ok(Message::Poll { server, poll })) => {
+                    let may_call = calls.len() < CALLS_MAX;
+                    let answering = self.answer(&lan, server, poll, may_call);
+                    if may_call { calls.push(answering) } else { answering.await }
+                }
+                Ok(Ok(Message::Report(report))) => self.accept_report(report),
+                Ok(Err(_)) => metrics::counter!(DROPPED).increment(1),
+                Err(RecvError::Lagged(count)) => metrics::counter!(DROPPED).increment(*count),
+                Err(RecvError::Closed) => return,
+            }
+        }
+    }
+
+    /// The report goes to the address that the server has in the pool, whoever has sent the poll.
+    async fn answer(&self, lan: &Gossip, server: String, poll: Poll, may_call: bool) {
+        let member = {
+            let members = lan.members();
+            let members = members.borrow();
+            members.binary_search_by(|member| member.name.cmp(&server)).ok().map(|at| members[at].clone())
+        };
+        let Some(server) = member.as_ref().and_then(ConsulServer::from_member) else {
+            return metrics::counter!(DROPPED).increment(1);
+        };
+        let report = || {
+            let node = lan.name().to_owned();
+            Report { node, poll, now: clock::wall(), conditions: conditions::current(), omitted: 0 }.limited()
+        };
+        let whole = report();
+        if may_call && !whole.conditions.is_empty() && self.call_with(&whole, &server).await {
+            return;
+        }
+        if let Ok(ip) = server.member.address.parse() {
+            lan.send_direct(SocketAddr::new(ip, server.member.port), report().into_packet().into()).await;
+        }
+    }
+
+    /// Returns whether the server has answered. Each call thus sets or clears the condition of that path.
+    async fn call_with(&self, report: &Report, server: &ConsulServer<'_>) -> bool {
+        let Some(address) = server.rpc_socket() else { return false };
+        let request = Request::call(Report::METHOD, payload::encode(report), ReadOptions::STALE);
+        // A server keeps no connection for it: a trouble of all clients would otherwise triple their number.
+        let outcome = self.call_unpooled(server, address, request, NETWORK_TIME_MAX).await;
+        match &outcome {
+            Ok(()) => conditions::clear(Kind::ServerUnreachable, &server.member.name),
+            Err(error) => conditions::recur(Kind::ServerUnreachable, &server.member.name, || error.to_string()),
+        }
+        outcome.is_ok()
+    }
+
+    /// Serves the call of [`Self::call_with`].
+    pub(crate) fn serve_report(&self, arguments: &[u8]) -> Result<Response, Error> {
+        self.accept_report(payload::decode_untrusted(arguments).map_err(|error| Error::Refused(error.to_string()))?);
+        Ok(Response::Reply { index: 0, answer: Bytes::new(), known_leader: false, last_contact_ms: 0, is_filtered: false })
+    }
+
+    fn accept_report(&self, report: Report) {
+        let accept = |collector: &Collector| collector.0.lock().accept(report, clock::now(), clock::wall());
+        if !self.local_server().map(|server| &server.collector).is_some_and(accept) {
+            metrics::counter!(DROPPED).increment(1);
+        }
+    }
+}
+
+impl Collector {
+    async fn poll_members(self, lan: Gossip) {
+        let mut members = lan.members();
+        members.mark_changed();
+        for tick in 0_usize.. {
+            if members.has_changed().unwrap_or(false) {
+                let current = Arc::clone(&members.borrow_and_update());
+                self.0.lock().follow(&current, || Uuid::new_v4().as_u64_pair().1);
+            }
+            let ticks_per_comparison = members.borrow().len() / MEMBERS_PER_COMPARISON + 1;
+            if tick % ticks_per_comparison == 0 {
+                self.0.lock().compare_clocks(clock::wall());
+            }
+            let polls = self.0.lock().polls(clock::now(), clock::wall());
+            for (to, poll) in polls {
+                let message = Message::Poll { server: lan.name().to_owned(), poll };
+                lan.send_direct(to, payload::encode(&message).into()).await;
+            }
+            tokio::time::sleep(TICK).await;
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Collects the conditions of all agents at each server, outside the Raft log.
+//!
+//! A server polls the members by gossip, so it alone sets the load, and it has evidence of a member's silence. A member
+//! without conditions answers by gossip. One with conditions calls port 8300, where TLS protects the names in its
+//! report; if that fails, it sends the report by gossip without them. Each server has its own table, so the conditions
+//! can be read while the cluster has no leader.
+
+mod exchange;
+mod report;
+mod table;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_rpc::payload;
+use agent_runtime::{clock, conditions};
+use agent_store::Store;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use shared_acl::{Authorizer, Denial};
+use shared_api::conditions::{Conditions, Kind};
+use shared_time::WallTime;
+
+pub(crate) use self::report::Report;
+use self::report::shift;
+use self::table::{Listing, Table};
+use crate::consul::{Server, unsupported};
+use crate::operations::{Attempted, Encoding, Operation};
+use crate::server::{Handler, Invocation};
+use crate::wire::{Request, Response, expected};
+use crate::{AttemptError, Backend, Consistency, Error, ReadOptions, RequestKind};
+
+/// A client that gets no answer in this time lists only its own conditions.
+const ANSWER_TIME_MAX: Duration = Duration::from_millis(1_000);
+
+/// The table of one server.
+#[derive(Clone, Default)]
+pub(crate) struct Collector(Arc<Mutex<Table>>);
+
+impl Collector {
+    pub(crate) fn set_own_name(&self, name: &str) {
+        name.clone_into(&mut self.0.lock().own_name);
+    }
+
+    fn list(&self, token: Option<&Authorizer>) -> Conditions {
+        self.0.lock().list(conditions::current(), token)
+    }
+}
+
+impl Backend {
+    /// Lists the conditions of the datacenter, as far as the token may see them. Fails only if the token is unknown.
+    pub fn conditions(&self) -> BoxFuture<'_, Result<Conditions, Error>> {
+        async move {
+            let token = self.authorizer().await?;
+            if let Some(server) = self.local_server() {
+                return Ok(server.collector.list(Some(&token)));
+            }
+            let node = self.access.node_name();
+            let mut own = Listing::new(Some(&token));
+            own.add(node, conditions::current().iter(), 0);
+            let own = own.finish();
+            let asking = tokio::time::timeout(self.widen(ANSWER_TIME_MAX), self.perform(ListConditions));
+            Ok(match asking.await {
+                Ok(Ok(collected)) => collected.with_own(node, own),
+                Ok(Err(error)) => Conditions { error: error.to_string(), ..own },
+                Err(_) => Conditions { error: "no server has answered in time".to_owned(), ..own },
+            })
+        }
+        .boxed()
+    }
+
+    /// Counts for each kind the agents that have it. None on a client.
+    pub fn agents_by_condition(&self) -> Option<BTreeMap<Kind, usize>> {
+        Some(self.local_server()?.collector.0.lock().agents_by_kind(&conditions::current()))
+    }
+}
+
+/// The operation by which a client reads the table of a server.
+pub(crate) struct ListConditions;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Collected {
+    /// The time by the server's clock.
+    now: WallTime,
+    list: Conditions,
+}
+
+impl Collected {
+    /// Replaces the last report of the asking client by its present conditions.
+    fn with_own(self, node: &str, own: Conditions) -> Conditions {
+        let Self { now, mut list } = self;
+        shift(&mut list.conditions, now, clock::wall());
+        list.conditions.retain(|it| it.node != node || table::SET_BY_SERVER.contains(&it.kind));
+        list.conditions.extend(own.conditions);
+        table::sort(&mut list.conditions);
+        list
+    }
+}
+
+impl ListConditions {
+    /// The operation travels as a call, which servers of earlier versions refuse by name.
+    pub(crate) const METHOD: &str = "Quorate.Conditions";
+
+    pub(crate) fn response(collected: Collected) -> Response {
+        let is_filtered = collected.list.filtered;
+        let answer = payload::encode(&collected);
+        Response::Reply { index: 0, answer, known_leader: false, last_contact_ms: 0, is_filtered }
+    }
+
+    fn reply(response: Response) -> Result<Collected, Error> {
+        let Response::Reply { answer, .. } = response else { return Err(expected::mismatch()) };
+        payload::decode(&answer).map_err(|_| expected::mismatch())
+    }
+}
+
+impl Operation for ListConditions {
+    type Reply = Collected;
+    const ENCODING: Option<Encoding<Self>> = Some(Encoding {
+        request: |_| Request::call(Self::METHOD, Bytes::new(), ReadOptions::STALE),
+        reply: Self::reply,
+    });
+
+    fn kind(&self) -> RequestKind {
+        RequestKind::Read(Consistency::Stale)
+    }
+
+    /// The handler filters the reply.
+    fn authorize(&self, _: &Store, _: &Authorizer) -> Result<(), Denial> {
+        Ok(())
+    }
+
+    async fn ask_consul(&self, _: &Server<'_>) -> Attempted<Self> {
+        Err(AttemptError::Permanent(unsupported("the list of conditions")))
+    }
+}
+
+impl Handler<ListConditions> for Collector {
+    async fn handle(&self, _: &ListConditions, invocation: Invocation<'_>) -> Attempted<ListConditions> {
+        Ok(Collected { now: clock::wall(), list: self.list(invocation.token) })
+    }
+}

@@ -1,0 +1,28 @@
+//! Messages from one Quorate agent to another, in single packets of the pool's socket and with its encryption.
+
+use std::net::SocketAddr;
+
+use agent_swim::packet::PACKET_BYTES_MAX;
+use tokio::sync::broadcast;
+
+use super::Gossip;
+use super::keyring::ENCRYPTION_OVERHEAD_BYTES;
+use super::request::Request;
+
+/// The longest payload. Two type bytes precede it.
+pub const DIRECT_BYTES_MAX: usize = PACKET_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES - 2;
+/// Payloads that wait for their reader, which learns how many it has missed.
+pub(super) const WAITING_MAX: usize = 256;
+
+impl Gossip {
+    /// Sends a payload once; it may be lost. HashiCorp's agents would log it as an unknown message.
+    pub async fn send_direct(&self, to: SocketAddr, payload: Vec<u8>) {
+        // Fails only when the pool's task has ended.
+        let _ = self.requests.send(Request::SendDirect { to, payload }).await;
+    }
+
+    /// The payloads that arrive from now on. Their senders are not known.
+    pub fn direct_messages(&self) -> broadcast::Receiver<Vec<u8>> {
+        self.direct.subscribe()
+    }
+}
