@@ -1,12 +1,12 @@
 //! Follows the event stream of a Quorate agent. A stream that breaks or lags resumes after the last event; if the
 //! agent no longer has the events in between, it sends a new snapshot of its state.
 //!
-//! The stream does not carry services, checks, coordinates and autopilot's health. They are polled beside it.
+//! The stream does not carry services, checks, conditions, coordinates and autopilot's health. They are polled beside it.
 
 use std::time::Duration;
 
 use console_platform::clock;
-use console_ui::connection::ConnectionError;
+use console_ui::connection::{AgentKind, ConnectionError};
 use console_ui::msg::{Msg, StreamFrame};
 use serde_json::Value;
 use shared_client::sse::{self, Item, Parser};
@@ -17,8 +17,8 @@ use tokio::time::timeout;
 
 use crate::agent_session::{AgentSession, REQUEST_TIMEOUT, sleep_or_refresh};
 use crate::monitor::is_own_request;
-use crate::poll;
 use crate::request_error::classify;
+use crate::{conditions, poll};
 
 /// The agent sends at least a comment every 10 s. The connection is dead after two of them are missing.
 const SILENCE: Duration = Duration::from_secs(25);
@@ -89,7 +89,8 @@ pub(crate) async fn follow(
     tokio::select! {
         reason = read(session, answer, position, level) => reason,
         reason = poll::identity(session) => reason,
-        reason = poll::common(session) => reason,
+        reason = poll::common(session, AgentKind::Quorate) => reason,
+        reason = conditions::follow(session) => reason,
         reason = poll::foreign_servers(session) => reason,
         reason = ping(session) => reason,
     }

@@ -17,6 +17,7 @@ pub mod catalog_members;
 mod changes;
 mod check_policies;
 mod compare;
+mod conditions;
 mod connector;
 pub mod datacenters;
 mod detect;

@@ -154,7 +154,7 @@ fn removed_dead_server_is_remembered_until_it_is_replaced_or_dismissed() {
     let mut scenario = fixture::three();
     smaller(&mut scenario, 61_000);
     check_first_line(&mut scenario, "can lose 0 · was 3 servers, is 2 since 10:01:01");
-    assert_shows(&mut scenario, &["removed   srv-3", "was 3 servers, is 2; A: dismiss"]);
+    assert_shows(&mut scenario, &["removed  srv-3", "was 3 servers, is 2; A: dismiss"]);
     scenario.press("A");
     check_first_line(&mut scenario, "▲ QUORUM OK  2 of 2 voters up · needs 2 · can lose 0    ★ srv-1 leads");
     let mut scenario = fixture::three();
@@ -263,7 +263,7 @@ fn advice_on_a_restart_names_the_setting_of_autopilot() {
             "MaxTrailingLogs": 250, "MinQuorum": 0, "ServerStabilizationTime": "10s", "RedundancyZoneTag": "",
             "DisableUpgradeMigration": false, "UpgradeVersionTag": "", "CreateIndex": 4, "ModifyIndex": 4});
         scenario.polled(60_100, Polled::AutopilotConfiguration(answer(configuration)));
-        scenario.press("j L");
+        scenario.press("backtab j L");
         assert_shows(&mut scenario, &[expected]);
     }
 }

@@ -63,8 +63,8 @@ fn the_selected_row_has_one_background() {
             let cells = (1..119).map(|x| &buffer[(x, y)]);
             cells.map(|cell| (cell.bg, cell.modifier.contains(Modifier::REVERSED).then_some(cell.fg))).collect()
         };
-        assert_eq!(backgrounds(5).len(), 1, "{colors:?}");
-        assert_ne!(backgrounds(5), backgrounds(6), "{colors:?}");
+        assert_eq!(backgrounds(4).len(), 1, "{colors:?}");
+        assert_ne!(backgrounds(4), backgrounds(5), "{colors:?}");
     }
 }
 

@@ -111,7 +111,10 @@ fn cut_off_follower_in_use_does_not_take_the_leader_with_it() {
     let mut scenario = cluster(3, 2);
     cut_off(&mut scenario, 10_000);
     check_first_line(&mut scenario, "▲ QUORUM OK  srv-3 leads · can lose 0 · srv-1 is cut off  2 of 3 voters up");
-    assert_shows(&mut scenario, &["cut off", "members that it cannot reach: 2", "are as srv-1 sees them"]);
+    assert_shows(&mut scenario, &["cut off", "are as srv-1 sees them"]);
+    scenario.press("tab enter");
+    assert_shows(&mut scenario, &["members that it cannot reach: 2"]);
+    scenario.press("esc backtab");
     assert_hides(&mut scenario, &["writes fail", "recovery", "✖ 2 members"]);
     let results: Vec<_> = scenario.model.cluster.impacts.iter().map(|impact| impact.result).collect();
     assert_eq!(results, [CrashResult::AlreadyDown, CrashResult::NoQuorum, CrashResult::NoQuorum]);

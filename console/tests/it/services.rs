@@ -82,9 +82,9 @@ fn selected_service_stays_selected_when_sorted() {
     let mut all = checks("critical", BAD);
     all.pop();
     scenario.polled(590_100, Polled::Checks(all));
-    assert_shows(&mut scenario, &["▸✖ web", "Instances of web"]);
+    assert_shows(&mut scenario, &["▸▲ web", "Instances of web"]);
     scenario.press("s S");
-    assert_shows(&mut scenario, &["by service ▼", "▸✖ web"]);
+    assert_shows(&mut scenario, &["by service ▼", "▸▲ web"]);
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn check_policy_is_read_from_the_nodes_own_agent() {
     let mut scenario = fixture::catalog();
     scenario.press("4 j");
     scenario.polled(590_050, web("warning", BAD, &[]));
-    assert_shows(&mut scenario, &["http, interval unknown: it is not in the catalog"]);
+    assert_shows(&mut scenario, &["http, interval unknown (only the node's agent has it)"]);
     let destination = Destination { agent: AGENT, address: Some("172.20.20.31:8500".into()) };
     assert_eq!(scenario.model.cluster.catalog_watch.agent, Some(NodeAgent { node: "db-1".into(), destination }));
     let state = CheckState {
@@ -155,7 +155,7 @@ fn check_policy_is_read_from_the_nodes_own_agent() {
     scenario.tick(620_000);
     assert_shows(&mut scenario, &["deregistered in 40s unless it recovers (+ 0-30s)"]);
     scenario.polled(621_000, Polled::AgentChecks { node: "db-1".into(), checks: vec![] });
-    assert_shows(&mut scenario, &["http, interval unknown: it is not in the catalog"]);
+    assert_shows(&mut scenario, &["http, interval unknown (only the node's agent has it)"]);
     scenario.press("1");
     scenario.screen(120, 36);
     assert_eq!(scenario.model.cluster.catalog_watch.agent, None, "no instance is selected");

@@ -149,6 +149,8 @@ impl Msg {
             Polled::CheckRows(rows) => 1 + rows.len(),
             // Stepping back sorts all checks again for each such message.
             Polled::CheckDiff { changed, removed, total } => 1 + changed.len() + removed.len() + total / 100,
+            Polled::Conditions(response) => 1 + response.conditions.len(),
+            Polled::CheckAges(ages) => 1 + ages.checks.len(),
             Polled::List(response) => 1 + response.count(),
             Polled::Services(rows) => 1 + rows.len(),
             Polled::Instances { entries, .. } => 1 + entries.len(),
@@ -196,6 +198,7 @@ pub enum Source {
     KeyValue,
     Session,
     Registrations,
+    Conditions,
     /// The request of a kind.
     List(&'static ObjectKind),
 }
@@ -219,6 +222,7 @@ impl Source {
             Polled::KeyValue { .. } => Self::KeyValue,
             Polled::Session { .. } => Self::Session,
             Polled::Unregistered(_) => Self::Registrations,
+            Polled::Conditions(_) => Self::Conditions,
             Polled::Instances { .. } | Polled::InstanceRows { .. } | Polled::InstanceKeys { .. } => Self::Instances,
             Polled::Changes(_) => Self::List(&CHANGES),
             Polled::Stats(_) => Self::Stats,
@@ -227,7 +231,11 @@ impl Source {
             Polled::LogSyncTimes { .. } | Polled::Metrics(_) => Self::Metrics,
             Polled::List(response) => Self::List(response.kind),
             Polled::ElectionTimeout(_) | Polled::RetryJoin(_) => Self::Identity,
-            Polled::View(_) | Polled::AgentChecks { .. } | Polled::FilteredByAcls { .. } | Polled::PastEvents(_) => {
+            Polled::View(_)
+            | Polled::AgentChecks { .. }
+            | Polled::FilteredByAcls { .. }
+            | Polled::PastEvents(_)
+            | Polled::CheckAges(_) => {
                 return None;
             }
         })

@@ -8,11 +8,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared_api::agent::AgentMember;
+use shared_api::conditions::Conditions;
 use shared_api::coordinate::CoordinateEntry;
 use shared_api::health::HealthCheck;
 use shared_api::kv::KvPair;
 use shared_api::operator::{AutopilotConfiguration, OperatorHealth, RaftConfiguration, RaftServer};
 use shared_events::{CheckState, Event};
+use shared_time::WallTime;
 
 use crate::connection::{ConnectionError, Identity, Listing, RetryJoin};
 use crate::kind::ObjectKind;
@@ -95,6 +97,10 @@ pub enum Polled {
     /// `/v1/changes`, or the differences between lists of other agents
     #[serde(skip)]
     Changes(changes::state::Report),
+    /// `/v1/operator/conditions`, from Quorate agents
+    Conditions(Conditions),
+    /// `/v1/changes/checks`, once for each connection to a Quorate agent, after the checks
+    CheckAges(CheckAges),
     /// `X-Consul-Results-Filtered-By-ACLs` of a list, whenever it changes; sent before the rows
     FilteredByAcls { list: Listing, is_filtered: bool },
 }
@@ -147,6 +153,25 @@ impl From<HealthCheck> for CheckRow {
     fn from(check: HealthCheck) -> Self {
         Self(Arc::new(check.into()))
     }
+}
+
+/// Since when the checks have their status, as far as a server saw it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CheckAges {
+    /// A check that is not listed has had its status at least since then.
+    pub since: WallTime,
+    pub checks: Vec<CheckAge>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CheckAge {
+    pub node: String,
+    #[serde(rename = "CheckID")]
+    pub check_id: String,
+    pub status: String,
+    pub time: WallTime,
 }
 
 /// A row of `/v1/session/info/…`.

@@ -1,55 +1,155 @@
-//! The "Needs attention" list: the findings of [`diagnosis`](super::diagnosis) as rows, worst first.
+//! The "Needs attention" list: the findings of [`diagnosis`](super::diagnosis), one row for each cause, worst first.
 
-use serde::{Deserialize, Serialize};
+use std::collections::{HashMap, HashSet};
+
+use shared_api::conditions::Conditions;
+use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::diagnosis::{Facts, Finding, diagnose};
+use super::diagnosis::{Facts, Finding, diagnose, merge_effects};
 use super::mark::Mark;
+use super::quorum::Verdict;
+use super::raft::ObservedRaft;
+use super::server::ServerRow;
+use super::wording::server_mark;
 
 const ROWS_MAX: usize = 200;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Concern {
+    /// The worst of its own and those of its parts.
     pub mark: Mark,
     /// Category in one word: `failed`, `suspect`, `check`, `name`, `raft`.
     pub what: String,
     pub subject: String,
+    /// The number of earlier rows with the same category, subject and member. The four identify a row.
+    pub ordinal: usize,
     pub text: String,
     /// Empty for a problem of the front end itself.
-    #[serde(default)]
     pub fix: String,
     pub since: Option<WallTime>,
     /// The affected LAN member, if any.
     pub member: Option<String>,
+    /// Node and ID, if it is about one check.
+    pub check: Option<(String, String)>,
+    /// The problems that it explains, worst first.
+    pub parts: Vec<Self>,
 }
 
 impl Concern {
     /// A problem that only a front end can have, such as lost events.
     pub fn warning(what: &str, subject: &str, text: String, since: Option<WallTime>) -> Self {
-        let what = what.to_owned();
-        let subject = subject.to_owned();
-        Self { mark: Mark::Warning, what, subject, text, fix: String::new(), since, member: None }
+        Self {
+            mark: Mark::Warning,
+            what: what.to_owned(),
+            subject: subject.to_owned(),
+            ordinal: 0,
+            text,
+            fix: String::new(),
+            since,
+            member: None,
+            check: None,
+            parts: Vec::new(),
+        }
+    }
+
+    /// The checks of the row and of its parts.
+    pub fn checks(&self) -> impl Iterator<Item = &(String, String)> {
+        self.check.iter().chain(self.parts.iter().filter_map(|part| part.check.as_ref()))
     }
 
     fn of(finding: Finding) -> Option<Self> {
-        let Finding { row, subject, evidence, fix, since, member, .. } = finding;
+        let Finding { row, subject, evidence, fix, since, member, check, effects, .. } = finding;
         let (mark, what) = row?;
         // The word has a column of its own.
         let rest = evidence.strip_prefix(what).filter(|rest| rest.starts_with([',', ' ']));
         let text = rest.map_or(evidence.as_str(), |rest| rest.trim_start_matches([',', ' '])).to_owned();
-        Some(Self { mark, what: what.to_owned(), subject, text, fix, since, member })
+        let mut parts: Vec<Self> = effects.into_iter().filter_map(Self::of).collect();
+        // A service that is down would repeat its failing check.
+        let checked: HashSet<String> =
+            parts.iter().filter(|it| it.check.is_some()).map(|it| it.subject.clone()).collect();
+        parts.retain(|part| part.check.is_some() || !checked.contains(&part.subject));
+        parts.sort_by_key(|part| rank(part.mark));
+        let mark = parts.first().map(|worst| worst.mark).filter(|worst| rank(*worst) < rank(mark)).unwrap_or(mark);
+        let since = since.or_else(|| parts.iter().filter_map(|part| part.since).min());
+        Some(Self { mark, what: what.to_owned(), subject, ordinal: 0, text, fix, since, member, check, parts })
     }
 }
 
 /// The rows for these facts, and those of the front end.
 pub fn concerns(facts: &Facts<'_>, own: Vec<Concern>) -> Vec<Concern> {
-    let mut rows: Vec<Concern> = diagnose(facts).into_iter().filter_map(Concern::of).chain(own).collect();
-    rows.sort_by_key(|row| match row.mark {
+    let causes = merge_effects(facts, diagnose(facts));
+    let mut rows: Vec<Concern> = causes.into_iter().filter_map(Concern::of).chain(own).collect();
+    rows.sort_by_key(|row| rank(row.mark));
+    rows.truncate(ROWS_MAX);
+    let mut counts = HashMap::new();
+    for row in &mut rows {
+        let count = counts.entry((row.what.clone(), row.subject.clone(), row.member.clone())).or_insert(0);
+        row.ordinal = *count;
+        *count += 1;
+    }
+    rows
+}
+
+/// Whether Raft needs no look, so that the list comes before the servers.
+pub fn is_calm(verdict: Verdict, raft: &ObservedRaft, servers: &[ServerRow]) -> bool {
+    let is_fine = |row: &ServerRow| matches!(server_mark(row), Mark::Leader | Mark::Good | Mark::Quiet);
+    // A token that may not read the votes leaves the verdict unclear.
+    let has_quorum = matches!(verdict, Verdict::Ok(_) | Verdict::Unclear(_)) && raft.has_leader();
+    has_quorum && servers.iter().all(is_fine)
+}
+
+/// Why the list may lack troubles that agents have. `None` if every live agent has reported.
+pub fn blind_spot(conditions: Option<&Conditions>) -> Option<String> {
+    let Some(conditions) = conditions else { return Some(t!("the agents' own reports are unavailable").to_owned()) };
+    let unheard = conditions.pending + conditions.unsupported;
+    let agents = unheard + conditions.reporting;
+    if conditions.collector.is_empty() {
+        Some(t!("no server has the agents' own reports").to_owned())
+    } else if conditions.filtered {
+        Some(t!("ACLs hide some of the agents' reports").to_owned())
+    } else if unheard > 0 {
+        Some(t!("no report from {unheard} of {agents} agents", unheard, agents))
+    } else {
+        (conditions.omitted > 0).then(|| t!("{count} more reports are omitted", count = conditions.omitted))
+    }
+}
+
+/// The text of an empty list, which claims no more than is known.
+pub fn nothing(conditions: Option<&Conditions>) -> String {
+    match blind_spot(conditions) {
+        Some(reason) => t!("nothing seen, but {reason}", reason),
+        None => t!("nothing: no agent reports a trouble").to_owned(),
+    }
+}
+
+fn rank(mark: Mark) -> u8 {
+    match mark {
         Mark::Failed => 0,
         Mark::Suspect => 1,
         Mark::Quiet => 3,
         _ => 2,
-    });
-    rows.truncate(ROWS_MAX);
-    rows
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_list_says_what_is_unknown() {
+        let all = || Conditions { collector: "srv-1".into(), reporting: 3, ..Conditions::default() };
+        for (conditions, expected) in [
+            (Some(all()), "nothing: no agent reports a trouble"),
+            (None, "nothing seen, but the agents' own reports are unavailable"),
+            (Some(Conditions::default()), "nothing seen, but no server has the agents' own reports"),
+            (Some(Conditions { filtered: true, ..all() }), "nothing seen, but ACLs hide some of the agents' reports"),
+            (
+                Some(Conditions { pending: 1, unsupported: 1, ..all() }),
+                "nothing seen, but no report from 2 of 5 agents",
+            ),
+        ] {
+            assert_eq!(nothing(conditions.as_ref()), expected);
+        }
+    }
 }

@@ -171,17 +171,18 @@ fn problems(head: &Head<'_>) -> Markup {
     let links = head.links;
     let cluster = head.cluster;
     let checks = head.problems.unwrap_or_default();
-    let worst = if checks.critical > 0 { Mark::Failed } else { Mark::Warning };
     // The members that an agent behind a partition calls failed may be running.
     let is_partial = cluster.raft.is_view_partial();
     let nodes = |status: MemberStatus| (status.into(), if is_partial { 0 } else { cluster.count(status) });
     let failed = nodes(MemberStatus::Failed);
     let suspect = nodes(MemberStatus::Suspect);
-    let failing = (checks.critical + checks.warning) as usize;
+    let critical = (Mark::Failed, checks.critical as usize);
+    let warning = (Mark::Warning, checks.warning as usize);
     let rows = [
         (failed, t!("{n} member"), t!("{n} members"), links.page(&["nodes"]) + "?filter=status%3Dfailed"),
         (suspect, t!("{n} suspect"), t!("{n} suspects"), links.page(&["nodes"]) + "?filter=status%3Dsuspect"),
-        ((worst, failing), t!("{n} check"), t!("{n} checks"), links.overview() + "#checks"),
+        (critical, t!("{n} check"), t!("{n} checks"), links.overview() + "#checks"),
+        (warning, t!("{n} check"), t!("{n} checks"), links.overview() + "#checks"),
     ];
     html! {
         div .problems {

@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 use super::Context;
 
 /// The names of what can change. A page lists those that it shows.
-const TOPICS: [&str; 7] = ["members", "raft", "replication", "catalog", "kv", "sessions", "events"];
+const TOPICS: [&str; 8] = ["members", "raft", "replication", "catalog", "kv", "sessions", "events", "conditions"];
 
 /// The least time between two reports.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -36,6 +36,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const BURST: Duration = Duration::from_millis(50);
 /// How long the watcher outlives the last request for a page.
 const LEASE: Duration = Duration::from_secs(60);
+/// The servers poll the agents as often.
+const CONDITIONS_PERIOD: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often an idle stream proves that the agent answers.
 const ALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -98,6 +100,7 @@ impl Live {
     async fn watch(self) {
         let mut changes = stream::select_all([
             events(self.bus.clone()),
+            conditions(self.backend.clone()),
             reads(self.backend.clone(), ListOf::Problems, "catalog"),
             reads(self.backend.clone(), ListOf::Keys { prefix: String::new() }, "kv"),
             reads(self.backend.clone(), ListOf::Sessions, "sessions"),
@@ -178,6 +181,22 @@ fn events(bus: Bus) -> BoxStream<'static, &'static [&'static str]> {
         Some((topics, (bus, Some(reader))))
     };
     stream::unfold((bus, None), next).boxed()
+}
+
+/// Reports when a condition begins or ends, or another number of agents has been heard. They have no events.
+fn conditions(backend: Backend) -> BoxStream<'static, &'static [&'static str]> {
+    let next = |(backend, known): (Backend, Option<(usize, Vec<_>)>)| async move {
+        loop {
+            tokio::time::sleep(CONDITIONS_PERIOD).await;
+            let Ok(all) = backend.conditions().await else { continue };
+            let rows = all.conditions.into_iter().map(|it| (it.node, it.kind, it.subject));
+            let current = Some((all.pending, rows.collect()));
+            if current != known {
+                return Some((&["conditions"][..], (backend, current)));
+            }
+        }
+    };
+    stream::unfold((backend, None), next).boxed()
 }
 
 async fn subscribe(bus: &Bus) -> Reader {

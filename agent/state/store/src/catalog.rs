@@ -263,12 +263,11 @@ impl WriteTxn<'_> {
         }
         let check = Arc::new(check);
         if let Some(row) = self.catalog.nodes.get_mut(&**node) {
-            Arc::make_mut(row).checks.insert(id, Arc::clone(&check));
+            Arc::make_mut(row).checks.insert(Arc::clone(&id), Arc::clone(&check));
         }
+        self.catalog.status_changes.record(node, &id, old.as_ref().map(|old| old.fields.status), check.fields.status);
         if let Some(old) = old {
             self.touch_check(node, &old);
-            let id = fold(&old.fields.id).into();
-            self.catalog.status_changes.record(node, &id, old.fields.status, check.fields.status);
         } else {
             self.record_check(&check, Action::Created);
         }

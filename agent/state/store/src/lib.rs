@@ -130,7 +130,7 @@ impl Store {
         self.drop_idle_restore(&mut changes);
         let index = index + self.restored.offset;
         let at = LogPosition { index, time: self.time };
-        self.catalog.status_changes.now = self.time;
+        self.catalog.status_changes.advance(self.time);
         let outcome = self.execute(at, command, &mut changes);
         (outcome, changes)
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shared_events::MemberStatus;
+use shared_time::WallTime;
 
 use super::record::{Check, CheckStatus, InstanceHealth, Node, NodeHealth, Session};
 
@@ -82,6 +83,27 @@ pub struct CheckHistory {
     pub changed_at: i64,
     /// Changes in the last ten minutes.
     pub recent: u32,
+}
+
+/// Since when the checks have their status. This is also the body of `/v1/changes/checks`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CheckAges {
+    /// A check that is not listed has had its status at least since then.
+    pub since: WallTime,
+    /// Newest first.
+    pub checks: Vec<CheckAge>,
+}
+
+/// The last status change of a check, or its registration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CheckAge {
+    pub node: String,
+    #[serde(rename = "CheckID")]
+    pub check_id: String,
+    pub status: String,
+    pub time: WallTime,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

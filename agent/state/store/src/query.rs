@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::list::{ListPage, ListQuery};
+use super::list::{CheckAges, ListPage, ListQuery};
 pub use super::record::{
     AclGrants, AclIdentity, AclLink, AclPolicy, AclRole, AclRoleFields, AclRoleRow, AclToken, AclTokenFields,
     AclTokenRow, AutopilotEntry, Check, InstanceHealth, KvEntry, Node, NodeHealth, PreparedQuery, Service, Session,
@@ -84,5 +84,10 @@ impl Store {
     /// A page of a list.
     pub fn list(&self, query: &ListQuery) -> ListPage {
         list_query::list(self, query)
+    }
+
+    /// The times of the last status changes, as far as this server has applied them.
+    pub fn check_ages(&self, is_visible: &dyn Fn(&Check) -> bool) -> CheckAges {
+        self.catalog.status_changes.ages(&self.catalog, self.time, is_visible)
     }
 }

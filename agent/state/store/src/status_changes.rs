@@ -2,12 +2,14 @@
 //!
 //! Not part of the state: snapshots do not have them, and servers that started at different times know different ones.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use imbl::Vector;
+use shared_time::WallTime;
 
-use super::list::CheckHistory;
+use super::catalog::Catalog;
+use super::list::{CheckAge, CheckAges, CheckHistory};
 use super::name::{Name, fold};
 use super::record::{Check, CheckStatus};
 
@@ -23,12 +25,16 @@ struct StatusChange {
     node: Name,
     /// The folded ID.
     check: Name,
+    /// The check got its first status, which is no flap.
+    is_registration: bool,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct StatusChanges {
     /// The time of the entry that is being applied.
     pub(super) now: i64,
+    /// All later changes are known. `None` before the first entry.
+    complete_since: Option<i64>,
     changes: Vector<StatusChange>,
 }
 
@@ -40,15 +46,40 @@ impl PartialEq for StatusChanges {
 }
 
 impl StatusChanges {
-    /// Records the new status of a check, unless it is the old one.
-    pub(super) fn record(&mut self, node: &Name, check: &Name, old: CheckStatus, new: CheckStatus) {
-        if old == new {
+    /// Precedes each entry of the log.
+    pub(super) fn advance(&mut self, now: i64) {
+        self.now = now;
+        self.complete_since.get_or_insert(now);
+    }
+
+    /// Records the status of a check, unless it is the old one. A new check has no old one.
+    pub(super) fn record(&mut self, node: &Name, check: &Name, old: Option<CheckStatus>, new: CheckStatus) {
+        if old == Some(new) {
             return;
         }
         if self.changes.len() == CHANGES_MAX {
-            self.changes.pop_front();
+            self.complete_since = self.changes.pop_front().map(|dropped| dropped.at);
         }
-        self.changes.push_back(StatusChange { at: self.now, node: Arc::clone(node), check: Arc::clone(check) });
+        let node = Arc::clone(node);
+        let check = Arc::clone(check);
+        self.changes.push_back(StatusChange { at: self.now, node, check, is_registration: old.is_none() });
+    }
+
+    /// The last change of each visible check of the catalog. `now` is the time of the state.
+    pub(super) fn ages(&self, catalog: &Catalog, now: i64, is_visible: &dyn Fn(&Check) -> bool) -> CheckAges {
+        let mut seen = HashSet::new();
+        let latest = self.changes.iter().rev().filter(|change| seen.insert((&*change.node, &*change.check)));
+        let age = |change: &StatusChange| {
+            let check = catalog.nodes.get(&*change.node)?.checks.get(&change.check)?;
+            is_visible(check).then(|| CheckAge {
+                node: check.node.clone(),
+                check_id: check.fields.id.clone(),
+                status: check.fields.status.as_str().to_owned(),
+                time: WallTime::from_micros(change.at),
+            })
+        };
+        let since = WallTime::from_micros(self.complete_since.unwrap_or(now));
+        CheckAges { since, checks: latest.filter_map(age).collect() }
     }
 
     /// The known status changes of these checks.
@@ -60,7 +91,7 @@ impl StatusChanges {
         let mut by_check: HashMap<(&str, &str), (i64, u32)> = HashMap::with_capacity(self.changes.len());
         for change in self.changes.iter().rev() {
             let (_, recent) = by_check.entry((&change.node, &change.check)).or_insert((change.at, 0));
-            *recent += u32::from(self.now - change.at <= RECENT);
+            *recent += u32::from(!change.is_registration && self.now - change.at <= RECENT);
         }
         let history = |check: &Arc<Check>| {
             let (changed_at, recent) = *by_check.get(&(&*fold(&check.node), &*fold(&check.fields.id)))?;

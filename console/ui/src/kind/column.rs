@@ -15,6 +15,9 @@ use shared_time::WallTime;
 use crate::model::Model;
 use crate::model::panes::Layout;
 
+/// A shorter bound of an age tells only when the console was started.
+const AGE_BOUND_US_MIN: u64 = 10_000_000;
+
 /// The content of a cell. Its text, its place in the sort order and its exported form follow from the type.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value<'a> {
@@ -28,6 +31,8 @@ pub enum Value<'a> {
     Address(&'a str, u64),
     /// Displayed as the time since then.
     Age(WallTime),
+    /// Displayed as `>` and the time since then: the start is unknown, and earlier.
+    AgeOver(WallTime),
     /// Time of the day.
     Clock(WallTime),
     /// Time of today, or the number of days.
@@ -61,6 +66,12 @@ impl<'a> Value<'a> {
         value.map_or(Self::Unknown, into)
     }
 
+    /// The age of a state that began at `since`, or else existed at `known_since`. `None` if neither tells it.
+    pub fn since(model: &Model, since: Option<WallTime>, known_since: Option<WallTime>) -> Option<Self> {
+        let bound = known_since.filter(|at| model.now.micros_since(*at) >= AGE_BOUND_US_MIN);
+        since.map(Self::Age).or(bound.map(Self::AgeOver))
+    }
+
     /// The text on screen.
     pub fn text(self, model: &Model) -> Cow<'a, str> {
         let offset = model.setup.utc_offset_s;
@@ -78,6 +89,7 @@ impl<'a> Value<'a> {
             Self::Address(host, 0) => host.into(),
             Self::Address(host, port) => host_port(host, port).into(),
             Self::Age(at) => format::age_whole(model.now.micros_since(at)).into(),
+            Self::AgeOver(at) => format!(">{}", format::age_whole(model.now.micros_since(at))).into(),
             Self::Clock(at) => shorten(format::clock_millis(at, offset)).into(),
             Self::Moment(at) => shorten(format::when(at, model.now, offset)).into(),
             Self::History(cells) => {
@@ -108,7 +120,7 @@ impl<'a> Value<'a> {
             Self::Texts([]) | Self::Unknown | Self::Inapplicable | Self::Empty | Self::History(_) => SortKey::Last,
             Self::Texts(texts) => SortKey::Text(texts.join(" ").into()),
             Self::Count(n) | Self::Millis(n) | Self::Micros(n) | Self::Bar(n, _) => SortKey::Number(u64::MAX - n),
-            Self::Age(at) | Self::Clock(at) | Self::Moment(at) => {
+            Self::Age(at) | Self::AgeOver(at) | Self::Clock(at) | Self::Moment(at) => {
                 SortKey::Number(u64::MAX - u64::try_from(at.micros()).unwrap_or(0))
             }
             Self::Address(host, port) => match host.parse() {

@@ -7,6 +7,7 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 
+use super::column::Value;
 use super::object::ObjectRef;
 use crate::model::Model;
 
@@ -90,6 +91,14 @@ pub struct DetailRequest {
     /// Status 404 stands for an empty list.
     pub may_be_missing: bool,
     pub decode: fn(&str, &[u8]) -> serde_json::Result<Vec<Field>>,
+}
+
+/// `3m` or `at least 3m`, as [`Value::since`] decides.
+pub(crate) fn duration_text(model: &Model, since: Option<WallTime>, known_since: Option<WallTime>) -> Option<String> {
+    Some(match Value::since(model, since, known_since)? {
+        Value::AgeOver(at) => t!("at least {age}", age = age_text(model, Some(at))),
+        age => age.text(model).into_owned(),
+    })
 }
 
 /// The time since `since`, or `?` if that is unknown.

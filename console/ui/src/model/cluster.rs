@@ -3,7 +3,10 @@
 //! Each list keeps its filter, order and selection beside its rows, to which they refer.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
+use shared_api::conditions::Conditions;
+use shared_cluster::health::HealthCounts;
 use shared_cluster::impact::Impact;
 use shared_cluster::quorum::Verdict;
 use shared_cluster::server::ServerRow;
@@ -27,7 +30,7 @@ use crate::subjects::metrics::state::Metrics;
 use crate::subjects::network::state::Network;
 use crate::subjects::overview::attention::Attention;
 use crate::subjects::raft::state::Raft;
-use crate::subjects::services::state::{HealthCounts, Service, Services};
+use crate::subjects::services::state::{Service, Services};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Cluster {
@@ -45,6 +48,8 @@ pub struct Cluster {
     pub checks: Checks,
     pub services: Services,
     pub instances: Instances,
+    /// The last response about the conditions of all agents, and the agent that gave it.
+    pub last_conditions: Option<(AgentId, Arc<Conditions>)>,
     pub private: Private,
     pub resources: Resources,
     pub doctor: Doctor,
@@ -102,6 +107,14 @@ impl Cluster {
     pub fn node_of(&self, id: AgentId) -> &str {
         let identity = self.agents.get(usize::from(id.0)).and_then(|agent| agent.identity.as_ref());
         identity.map_or("", |identity| identity.node.as_str())
+    }
+
+    /// What the agents report about themselves. `None` if the agent in use does not tell it.
+    pub fn conditions(&self) -> Option<&Conditions> {
+        let (agent, conditions) = self.last_conditions.as_ref()?;
+        let is_quorate = self.agent()?.kind == Some(AgentKind::Quorate);
+        let is_current = is_quorate && *agent == self.active && !self.poll_errors.contains_key(&Source::Conditions);
+        is_current.then_some(conditions)
     }
 
     /// Whether a node belongs to the displayed cluster.

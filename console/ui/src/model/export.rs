@@ -176,13 +176,13 @@ fn to_json(value: Value<'_>) -> Json {
         Value::History(cells) => {
             cells.into_iter().map(|cell| cell.map_or(Json::Null, |health| health.word().into())).collect()
         }
-        Value::Unknown | Value::Inapplicable | Value::Empty => Json::Null,
+        Value::Unknown | Value::AgeOver(_) | Value::Inapplicable | Value::Empty => Json::Null,
     }
 }
 
 fn csv(model: &Model, list: &dyn List, columns: &[usize]) -> String {
     let cell = |at: usize, column: usize| match list.value(model, at, column) {
-        Value::Unknown => "?".to_owned(),
+        Value::Unknown | Value::AgeOver(_) => "?".to_owned(),
         Value::Texts(texts) => texts.join(" "),
         value @ Value::History(_) => value.text(model).into_owned(),
         value => match to_json(value) {

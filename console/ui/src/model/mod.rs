@@ -14,6 +14,7 @@ pub mod list;
 pub mod mark_colors;
 pub mod operation;
 pub mod palette;
+pub mod pane_heights;
 pub mod panes;
 pub mod place;
 pub mod private;
@@ -35,7 +36,9 @@ use shared_time::WallTime;
 use crate::alerts::AlertSettings;
 use crate::keymap::user_commands::UserCommand;
 use crate::kind::{ObjectKind, lists};
-use crate::msg::{Action, DemoFault, Seek};
+use crate::msg::{Action, DemoFault, Screen, Seek};
+use crate::subjects::overview::focus::{self, Lead};
+use crate::subjects::overview::kind::{ATTENTION, RECENT_EVENTS};
 
 /// Start options; constant while the console runs.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -49,6 +52,8 @@ pub struct Setup {
     pub read_only: bool,
     /// The cluster is the bundled demo, so its nodes may be killed.
     pub demo: bool,
+    /// The model feeds a verb, and no screen is drawn.
+    pub is_headless: bool,
     pub discover: discovery::Discover,
     pub recording: Recording,
     pub preferences: Preferences,
@@ -186,6 +191,9 @@ impl Model {
     /// The kind of the focused pane.
     pub fn focused(&self) -> &'static ObjectKind {
         let chosen = self.place.focus.get(&self.place.screen).copied();
+        let has_leading_problems =
+            self.place.screen == Screen::Overview && self.cluster.attention.lead == Lead::Problems;
+        let chosen = chosen.or(has_leading_problems.then_some(&ATTENTION));
         // `KINDS` is a fixed table, with a row for each screen.
         chosen.or_else(|| ObjectKind::on(self.place.screen).next()).expect("every screen has a kind")
     }
@@ -222,9 +230,12 @@ impl Model {
         RowCounts {
             servers: self.cluster.servers.len(),
             impacts: if self.shows_impacts() { self.cluster.impacts.len() } else { 0 },
+            are_servers_folded: focus::are_servers_folded(self),
+            are_events_focused: self.focused() == &RECENT_EVENTS,
             concerns: self.cluster.attention.rows.len(),
             services: self.cluster.services.troubled().count().div_ceil(panes::services_across(self)),
             timeline: self.cluster.raft.timeline.len(),
+            is_raft_calm: self.cluster.attention.lead != Lead::Raft,
             elections: self.cluster.raft.elections.len(),
         }
     }

@@ -1,6 +1,10 @@
 //! Panes and their sizes. `update` computes the number of visible rows from them and `view` draws the same sizes.
 
+use shared_cluster::wording;
+
 use super::Model;
+use crate::subjects::services::state::Service;
+use crate::text_width;
 
 /// Lines above the body (header, tabs, verdict) and below it (status, footer).
 pub const ABOVE: u16 = 3;
@@ -12,8 +16,10 @@ const WHOLE: (u16, u16) = (80, 20);
 /// From this width on, panes are placed side by side.
 const WIDE: u16 = 100;
 const RECENT_EVENTS_HEIGHT: u16 = 8;
-/// Columns beside the name of a service on the Overview.
-const SERVICE_FIGURES_WIDTH: usize = 8;
+/// Columns of a service on the Overview beside its name and its figures: mark and blanks.
+const SERVICE_MARGIN_WIDTH: usize = 5;
+/// Two borders and one row.
+const PANE_HEIGHT_MIN: u16 = 3;
 
 /// Layout by terminal size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,11 +44,14 @@ pub fn layout(width: u16, height: u16) -> Layout {
     }
 }
 
-/// Row counts that determine pane heights.
+/// Row counts and states that determine pane heights.
 #[derive(Clone, Copy, Debug)]
 pub struct RowCounts {
     pub servers: usize,
     pub impacts: usize,
+    pub is_raft_calm: bool,
+    pub are_servers_folded: bool,
+    pub are_events_focused: bool,
     pub concerns: usize,
     /// Lines of the services that are down or degraded.
     pub services: usize,
@@ -61,25 +70,35 @@ pub struct Overview {
     pub events: u16,
 }
 
+/// Problems take the room that they need. Events get what is left, which may be nothing.
 pub fn overview(body: u16, layout: Layout, needs: RowCounts) -> Overview {
     let wide = layout == Layout::Wide;
-    // Two borders, the header and the rows.
     let rows = if wide { needs.servers.max(needs.impacts) } else { needs.servers };
-    let servers = bounded(rows + 3, 4, body * 2 / 5);
-    let services = bounded(needs.services + 2, 3, body / 4);
-    let attention = bounded(needs.concerns + 2, 3, body / 4);
+    // Two borders, the header and the rows.
+    let servers = if needs.are_servers_folded { 1 } else { bounded(rows + 3, 4, body * 2 / 5) };
+    let events_min = if needs.are_events_focused { PANE_HEIGHT_MIN } else { 0 };
+    let room = body.saturating_sub(servers + events_min);
+    let attention = bounded(needs.concerns + 2, PANE_HEIGHT_MIN, room.saturating_sub(PANE_HEIGHT_MIN));
+    let room = room.saturating_sub(attention);
+    let services_max = room.saturating_sub(RECENT_EVENTS_HEIGHT).max(body / 4);
+    let services = bounded(needs.services + 2, PANE_HEIGHT_MIN, services_max).min(room);
     let left = body.saturating_sub(servers + services + attention);
+    if left < PANE_HEIGHT_MIN {
+        return Overview { servers, services, timeline: 0, attention: attention + left, events: 0 };
+    }
     // The Raft screen has the timeline too, so it gets only the room that the events can spare.
     let timeline = bounded(needs.timeline + 3, 4, 8);
-    let has_timeline = wide && needs.timeline > 0 && left >= timeline + RECENT_EVENTS_HEIGHT;
+    let has_timeline = wide && !needs.is_raft_calm && needs.timeline > 0 && left >= timeline + RECENT_EVENTS_HEIGHT;
     let timeline = if has_timeline { timeline } else { 0 };
     Overview { servers, services, timeline, attention, events: left - timeline }
 }
 
 /// Number of services that are down or degraded in one line of the Overview.
 pub fn services_across(model: &Model) -> usize {
-    let name = model.cluster.services.troubled().map(|row| crate::text_width::of(&row.name)).max().unwrap_or(0);
-    (usize::from(model.width.saturating_sub(2)) / (name + SERVICE_FIGURES_WIDTH)).max(1)
+    let figures = |row: &Service| wording::instances(row.counts.unwrap_or_default());
+    let width = |row: &Service| text_width::of(&row.name) + text_width::of(&figures(row));
+    let widest = model.cluster.services.troubled().map(width).max().unwrap_or(0);
+    (usize::from(model.width.saturating_sub(2)) / (widest + SERVICE_MARGIN_WIDTH)).max(1)
 }
 
 /// Heights of the panes of the Raft screen, borders included.
@@ -116,11 +135,14 @@ mod tests {
 
     #[test]
     fn panes_fill_the_body_at_any_size() {
-        for height in 15..80 {
+        for height in WHOLE.1..80 {
             for servers in [0, 1, 3, 9, 40] {
                 let needs = RowCounts {
                     servers,
                     impacts: servers + 1,
+                    is_raft_calm: height % 2 == 0,
+                    are_servers_folded: height % 4 == 0,
+                    are_events_focused: height % 3 == 0,
                     concerns: servers,
                     services: servers,
                     timeline: servers,

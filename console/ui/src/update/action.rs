@@ -19,13 +19,14 @@ use crate::subjects::events::kind::shown_log_mut;
 use crate::subjects::events::node_log;
 use crate::subjects::keys::{restore, secret};
 use crate::subjects::raft::recovery;
-use crate::subjects::{compare, events};
+use crate::subjects::{compare, events, overview};
 use crate::text_field::Edit;
 
 pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     model.dirty = true;
     model.place.status_message = None;
     model.place.arrival = None;
+    overview::focus::keep(model, action);
     selection::keep(model);
     model.cluster.attention.gathered_in.take_if(|_| changes_problems(action));
     if model.place.overlay == Overlay::Detail

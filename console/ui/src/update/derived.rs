@@ -15,10 +15,10 @@ use crate::model::Model;
 use crate::model::list::SelectionMode;
 use crate::model::panes::Layout;
 use crate::model::place::Overlay;
-use crate::msg::Effect;
+use crate::msg::{Effect, Screen};
 use crate::subjects::events::log_entries;
 use crate::subjects::keys::{restore, secret};
-use crate::subjects::overview::attention;
+use crate::subjects::overview::{attention, focus};
 use crate::subjects::raft::public_status;
 use crate::subjects::services::catalog;
 use crate::subjects::{compare, doctor};
@@ -40,11 +40,15 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
         timeline(model);
     }
     catalog::expire_registrations(model);
+    if model.place.screen == Screen::Overview {
+        model.cluster.services.count_instances(&model.cluster.checks);
+    }
     let second = model.second();
     if model.cluster.attention.gathered_in.replace(second) != Some(second) {
         model.cluster.members.find_late(model.now);
         model.cluster.attention.rows = attention::gather(model);
     }
+    model.cluster.attention.lead = focus::lead(model);
     refresh_panes(model);
     navigation::arrive(model);
     secret::follow_selection(model);

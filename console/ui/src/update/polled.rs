@@ -16,7 +16,7 @@ use crate::polled::{CheckRow, Polled, SessionEntry};
 use crate::subjects::events::{log_entries, monitor_log, past_events};
 use crate::subjects::keys::state::Holder;
 use crate::subjects::members::member::serf_status;
-use crate::subjects::metrics::state::Sample;
+use crate::subjects::metrics::state::{INTERVAL_S, Sample};
 use crate::subjects::raft::raft_metrics::{AutopilotLimits, LogSyncTimes};
 use crate::subjects::raft::server_names::{leader_at, member_at};
 use crate::subjects::raft::server_stats::{self, go_millis};
@@ -54,6 +54,8 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
                 &removed,
             );
         }
+        Polled::CheckAges(ages) => catalog::check_ages(model, &ages),
+        Polled::Conditions(conditions) => model.cluster.last_conditions = Some((agent, conditions.into())),
         Polled::Services(services) => catalog::services(model, services),
         Polled::Instances { service, entries } => catalog::instances(model, &service, catalog::instance_rows(entries)),
         Polled::InstanceRows { service, rows } => catalog::instances(model, &service, rows),
@@ -135,8 +137,12 @@ pub(super) fn other_agent_polled(model: &mut Model, id: AgentId, at: WallTime, p
     }
 }
 
-fn metrics(model: &mut Model, agent: AgentId, at: WallTime, sample: Sample) -> bool {
+fn metrics(model: &mut Model, agent: AgentId, at: WallTime, mut sample: Sample) -> bool {
     let node = model.cluster.node_of(agent).to_owned();
+    let raft = &model.cluster.raft;
+    let has_led = sample.writes_per_s > 0.0 || raft.leader_name() == Some(&node);
+    // Each write is one entry of the log, which the followers commit too.
+    sample.cluster_writes_per_s = if has_led { Some(sample.writes_per_s) } else { raft.commit_rate(INTERVAL_S) };
     if agent == model.cluster.active || model.cluster.knows_node(&node) {
         model.cluster.metrics.add(node, at, sample);
     }
@@ -149,6 +155,7 @@ pub(super) fn identity(model: &mut Model, agent: AgentId, identity: Identity) {
     if datacenter.is_some() && model.cluster.datacenter.is_some() && model.cluster.datacenter != datacenter {
         model.cluster.members.clear();
         model.cluster.checks.clear();
+        model.cluster.last_conditions = None;
         model.cluster.services.clear();
         model.cluster.instances.select_service("");
         (model.cluster.metrics, model.cluster.resources) = Default::default();
@@ -338,8 +345,10 @@ fn take_members(model: &mut Model, at: WallTime, pool: Pool, members: Vec<AgentM
             let name = state.name.clone();
             model.cluster.members.put(state, Some(at));
             members::update::status_polled(model, at, pool, &name, before);
+        } else if was_known {
+            model.cluster.members.put(state, Some(at));
         } else {
-            model.cluster.members.put(state, was_known.then_some(at));
+            model.cluster.members.put_found(state, at);
         }
     }
     let gone = model.cluster.members.end_snapshot();

@@ -89,7 +89,7 @@ fn variables(model: &Model) -> Option<BTreeMap<String, String>> {
     for (column, heading) in list.headings().into_iter().enumerate() {
         let Some(name) = heading.names.first() else { continue };
         match list.value(model, row, column) {
-            Value::Unknown | Value::Inapplicable => {}
+            Value::Unknown | Value::AgeOver(_) | Value::Inapplicable => {}
             Value::Address(host, 0) => set(name, host),
             Value::Address(host, port) => {
                 set(name, host);

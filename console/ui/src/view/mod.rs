@@ -85,7 +85,7 @@ impl Scene<'_> {
     }
 
     /// Registers what a click on an area does.
-    fn on_click(&self, area: Rect, action: Action) {
+    pub(crate) fn on_click(&self, area: Rect, action: Action) {
         if let Some(places) = self.places {
             places.borrow_mut().push((area, action));
         }

@@ -1,7 +1,10 @@
 //! The third line: quorum and leader. While no server tells them, a banner replaces it.
 
+use std::collections::HashSet;
+
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use shared_api::conditions::Severity;
 use shared_cluster::health::Health;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording::verdict_line::{Facts, Form, Join, point_of_view, verdict_line};
@@ -17,6 +20,9 @@ use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, line, line_right, piece};
 
+/// Counts of problems that are shown even if the verdict must be shortened for them.
+const COUNTS_MIN: usize = 2;
+
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let area = Rect { x: area.x + 1, width: area.width.saturating_sub(2), ..area };
     if !scene.model.has_live_verdict() {
@@ -24,7 +30,8 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         return;
     }
     let is_short = area.width < 98;
-    let problems = if scene.model.cluster.is_live() { problems(scene, is_short) } else { data_time(scene, is_short) };
+    let problems =
+        if scene.model.cluster.is_live() { problems(scene, area.width, is_short) } else { data_time(scene, is_short) };
     let pieces = verdict(scene, area.width.saturating_sub(columns(&problems)));
     let taken = line(buf, area, &pieces, scene.ellipsis());
     let rest = Rect { x: area.x + taken, width: area.width - taken, ..area };
@@ -114,8 +121,8 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
     pieces
 }
 
-/// The problems, counted: `✖ 1 member  ✖ 2 checks`.
-fn problems<'a>(scene: Scene<'a>, short: bool) -> Vec<Piece<'a>> {
+/// The problems, counted: `✖ 1 member  ✖ 2 checks  ▲ 1 check`. The milder ones give way to the verdict.
+fn problems<'a>(scene: Scene<'a>, width: u16, short: bool) -> Vec<Piece<'a>> {
     let model = scene.model;
     let theme = scene.theme;
     let text = theme.part(Part::Text);
@@ -125,17 +132,29 @@ fn problems<'a>(scene: Scene<'a>, short: bool) -> Vec<Piece<'a>> {
     let many = |n: usize, one: &str, more: &str| fill(if n == 1 { one } else { more }, &[("n", &n)]);
     let critical = model.cluster.checks.count(Health::Critical);
     let warning = model.cluster.checks.count(Health::Warning);
-    let worst = if critical > 0 { Mark::Failed } else { Mark::Warning };
+    let conditions = model.cluster.conditions().into_iter().flat_map(|all| &all.conditions);
+    let troubles = conditions.filter(|condition| condition.severity != Severity::Advice);
+    let worst = troubles.clone().map(|condition| condition.severity).min().map_or(Mark::Warning, Mark::from);
+    let agents = troubles.map(|condition| &condition.node).collect::<HashSet<_>>().len();
     let rows = [
         (Mark::Failed, counts.failed, t!("{n} member"), t!("{n} members")),
         (Mark::Suspect, counts.suspect, t!("{n} suspect"), t!("{n} suspects")),
-        (worst, critical + warning, t!("{n} check"), t!("{n} checks")),
+        (worst, agents, t!("{n} agent"), t!("{n} agents")),
+        (Mark::Failed, critical, t!("{n} check"), t!("{n} checks")),
+        (Mark::Warning, warning, t!("{n} check"), t!("{n} checks")),
     ];
     let mut pieces = Vec::new();
-    for (mark, n, one, more) in rows.into_iter().filter(|(_, n, _, _)| *n > 0) {
-        pieces.push(piece(if short { " " } else { "  " }, text));
-        pieces.push(piece(theme.glyph(mark), theme.mark(mark)));
-        pieces.push(piece(format!("{gap}{}", many(n, one, more)), text));
+    for (at, (mark, n, one, more)) in rows.into_iter().filter(|(_, n, _, _)| *n > 0).enumerate() {
+        let count = [
+            piece(if short { " " } else { "  " }, text),
+            piece(theme.glyph(mark), theme.mark(mark)),
+            piece(format!("{gap}{}", many(n, one, more)), text),
+        ];
+        let room = width.saturating_sub(columns(&pieces));
+        if at >= COUNTS_MIN && columns(&verdict(scene, room)) + columns(&count) > room {
+            break;
+        }
+        pieces.extend(count);
     }
     pieces
 }

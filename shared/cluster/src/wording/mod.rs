@@ -1,5 +1,6 @@
 //! The words for what the rules have decided. This file has those that several lists and views show.
 
+pub mod check_output;
 pub mod consequences;
 pub mod election_text;
 pub mod event_text;
@@ -14,7 +15,7 @@ use shared_text::format;
 use shared_time::WallTime;
 
 use crate::election::{OutageDuration, Outcome};
-use crate::health::{self, Health};
+use crate::health::{self, Health, HealthCounts};
 use crate::impact::{CrashResult, Impact, Lost};
 use crate::mark::Mark;
 use crate::member::{is_up, status_word};
@@ -28,6 +29,16 @@ pub fn voters(count: usize) -> String {
 /// `1 server`, `3 servers`
 pub fn servers(count: usize) -> String {
     if count == 1 { t!("{count} server", count) } else { t!("{count} servers", count) }
+}
+
+/// The instances of a service that is down or degraded: `1/2 up`, or `2/2 up, 1 warning`.
+pub fn instances(counts: HealthCounts) -> String {
+    let up = counts.up();
+    let total = counts.total();
+    match counts.warning {
+        0 => t!("{up}/{total} up", up, total),
+        warning => t!("{up}/{total} up, {warning} warning", up, total, warning),
+    }
 }
 
 /// `a, b and 7 more`
@@ -69,7 +80,7 @@ pub fn timing_causes(timing: &WidenedTiming) -> String {
 pub fn evidence(row: &ServerRow, here: &str, now: WallTime) -> String {
     let age = |at: WallTime| format::age(now.micros_since(at));
     match row.evidence {
-        Evidence::None => t!("nothing: it is out of reach").to_owned(),
+        Evidence::None => t!("nobody: it is unreachable").to_owned(),
         Evidence::Itself(at) => t!("its own agent, {age} ago", age = age(at)),
         Evidence::Followers => t!("its followers").to_owned(),
         Evidence::Leader(at) => t!("the leader, {age} ago", age = age(at)),
@@ -188,12 +199,13 @@ pub fn consequence(impact: &Impact) -> (Mark, String) {
     match impact.result {
         CrashResult::QuorumHolds { spare } => {
             let mark = if spare == 0 { Mark::Warning } else { Mark::Good };
-            let words = if impact.leader { t!("elects, {spare} spare", spare) } else { t!("ok, {spare} spare", spare) };
+            let words =
+                if impact.leader { t!("election, {spare} spare", spare) } else { t!("ok, {spare} spare", spare) };
             (mark, words)
         }
         CrashResult::NoQuorum => (Mark::Failed, t!("NO QUORUM").into()),
         CrashResult::NoVote => (Mark::Quiet, t!("it has no vote").into()),
-        CrashResult::AlreadyDown => (Mark::Quiet, t!("is out already").into()),
+        CrashResult::AlreadyDown => (Mark::Quiet, t!("already down").into()),
         CrashResult::Unknown => (Mark::Unknown, t!("unknown").into()),
     }
 }

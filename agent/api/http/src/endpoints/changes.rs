@@ -1,5 +1,6 @@
 //! `/v1/changes`: the objects that changed in the last hour. Quorate's own.
 
+use agent_backend::calls::health::ListCheckAges;
 use agent_backend::operations::changes::ListChanges;
 use axum::response::Response;
 use shared_api::changes::{Kind, Object};
@@ -7,7 +8,7 @@ use shared_api::changes::{Kind, Object};
 use super::kv::history::{conflict, number};
 use crate::handler::error::ErrorResponse;
 use crate::handler::request::ApiRequest;
-use crate::handler::response;
+use crate::handler::response::{self, QueryMeta};
 
 const TOKENS_PATH: &str = "/v1/acl/tokens";
 
@@ -24,12 +25,25 @@ pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse>
     response::json(&request, &recent)
 }
 
+/// `/v1/changes/checks`: since when the checks have their status.
+pub(crate) async fn checks(request: ApiRequest) -> Result<Response, ErrorResponse> {
+    let reply = request.read(ListCheckAges, request.read_params()?).await.map_err(conflict)?;
+    let meta = QueryMeta::new(&reply);
+    let mut ages = reply.answer;
+    ages.checks.retain(|check| !request.context.is_blocked(&checks_path(&check.node)));
+    response::json_with_meta(&request, meta, &ages)
+}
+
+fn checks_path(node: &str) -> String {
+    format!("/v1/health/node/{node}")
+}
+
 /// The path by which `block_endpoints` hides an object.
 fn path(Object { kind, id, name, node }: &Object) -> String {
     match kind {
         Kind::Node => format!("/v1/catalog/node/{node}"),
         Kind::Service => format!("/v1/catalog/service/{name}"),
-        Kind::Check => format!("/v1/health/node/{node}"),
+        Kind::Check => checks_path(node),
         Kind::Key => format!("/v1/kv/{id}"),
         Kind::Token => TOKENS_PATH.to_owned(),
         Kind::Policy => "/v1/acl/policies".to_owned(),

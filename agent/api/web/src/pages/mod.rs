@@ -7,6 +7,7 @@
 //! 2. Add a row to [`PAGES`]: key, title, path below the datacenter, handler.
 
 mod acls;
+mod attention;
 mod datacenters;
 mod elections;
 mod events;

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use agent_store::list::{ListOf, ListPage, ListQuery};
 use agent_store::query::Check;
 use agent_stream::snapshot::Key;
+use futures_util::FutureExt;
+use futures_util::future::join;
 use maud::{Markup, html};
-use shared_cluster::attention::{self, Concern};
+use shared_cluster::attention::{Concern, is_calm};
 use shared_cluster::diagnosis::{AgentFacts, CheckReport, Facts, MemberReport, Survey};
 use shared_cluster::health::{Health, is_flapping, is_maintenance};
 use shared_cluster::impact::{CrashResult, Impact, Lost, impacts};
@@ -18,22 +20,19 @@ use shared_cluster::server::{ServerRole, ServerRow};
 use shared_cluster::wording::{consequence, lost, role_word, server_mark, vote_word};
 use shared_events::{Body, MemberStatus, Pool};
 use shared_i18n::t;
-use shared_markup::code_spans;
 use shared_text::format;
 use shared_time::WallTime;
 
 use super::service::{flapping, history, recent_changes, since};
 use super::services::SHOWN;
-use super::{elections, events};
-use crate::elements::{self, Age, first_line, glyph, health, marked, text};
+use super::{attention, elections, events};
+use crate::elements::{self, first_line, glyph, health, marked, text};
 use crate::request::{Drawn, PageRequest, PageResult, Reply, Scene, View};
 
 /// Rows of the shorter lists.
 const ELECTIONS: usize = 5;
 const CHECKS: usize = 20;
 const EVENTS: usize = 15;
-/// Problems shown. The nodes and services have them all.
-const CONCERNS: usize = 30;
 
 pub(crate) async fn page(request: PageRequest) -> PageResult {
     let root = request.links.overview();
@@ -43,13 +42,17 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     request.reader.require_servers()?;
     let of = ListOf::Problems;
     let rows = ListQuery { of, filter: String::new(), order: String::new(), skip: 0, rows_max: 200 };
-    let checks = request.reader.rows(rows).await.ok();
+    let (checks, conditions) = join(request.reader.rows(rows), attention::conditions(&request.reader)).await;
+    let checks = checks.ok();
+    let failing = checks.as_ref().map(|page| page.rows.problems()).unwrap_or_default();
+    let services = Some(attention::troubled_services(&request.reader, failing).boxed().await);
+    let survey = Survey { conditions, services, ..Survey::default() };
     let members = changed_members(&request);
     let unregistered = unregistered(&request).await;
     let lines = events::lines(&request, None, is_important, 0, EVENTS);
-    View::new("catalog replication events", move |scene| Drawn {
+    View::new("catalog replication events conditions", move |scene| Drawn {
         title: t!("Overview").to_owned(),
-        content: draw(scene, checks.as_ref(), &members, &unregistered, &lines),
+        content: draw(scene, checks.as_ref(), &members, &unregistered, survey, &lines),
     })
     .reply()
 }
@@ -122,17 +125,25 @@ fn draw(
     checks: Option<&Arc<ListPage>>,
     members: &[(String, WallTime, Option<String>)],
     unregistered: &Unregistered,
+    mut survey: Survey,
     lines: &[events::Line],
 ) -> Markup {
+    survey.agents.push(own_facts(scene));
+    let rows = concerns(scene, checks, members, unregistered, &survey);
+    let problems = html! {
+        div .panels .even { (attention::panel(scene, &rows, survey.conditions.as_ref())) (check_panel(scene, checks)) }
+    };
+    let is_raft_calm = is_calm(scene.cluster.verdict(), &scene.cluster.raft, &scene.cluster.servers);
     html! {
         h1 .unseen { (t!("Overview")) }
+        @if is_raft_calm { (problems) }
         div .panels .uneven { (servers(scene)) (impact(scene)) }
         section .panel aria-labelledby="elections" {
             header { h2 #elections { (t!("Elections")) } a href=(scene.links.page(&["elections"])) { (t!("all")) } }
             (elections::timeline(scene))
             (elections::table(scene, ELECTIONS))
         }
-        div .panels .even { (attention(scene, &concerns(scene, checks, members, unregistered))) (check_panel(scene, checks)) }
+        @if !is_raft_calm { (problems) }
         section .panel aria-labelledby="events" {
             header { h2 #events { (t!("Events")) } a href=(scene.links.page(&["events"])) { (t!("all")) } }
             div .scroll { table { tbody { @for line in lines { (events::event_row(scene, line)) } } } }
@@ -223,22 +234,12 @@ fn forecast(impact: &Impact) -> (Mark, String) {
     }
 }
 
-fn attention(scene: &Scene<'_>, rows: &[Concern]) -> Markup {
-    html! {
-        section .panel aria-labelledby="attention" {
-            header { h2 #attention { (t!("Needs attention")) } @if !rows.is_empty() { span { (rows.len()) } } }
-            @if rows.is_empty() { p .empty { (t!("nothing")) } } @else {
-                div .scroll { table { tbody { @for row in rows.iter().take(CONCERNS) { (concern(scene, row)) } } } }
-            }
-        }
-    }
-}
-
 fn concerns(
     scene: &Scene<'_>,
     checks: Option<&Arc<ListPage>>,
     members: &[(String, WallTime, Option<String>)],
     unregistered: &Unregistered,
+    survey: &Survey,
 ) -> Vec<Concern> {
     let cluster = scene.cluster;
     let changes: HashMap<&str, (WallTime, Option<String>)> = members
@@ -264,13 +265,6 @@ fn concerns(
             member: cluster.member(&check.node).map(|member| member.status),
         }
     });
-    let agent = AgentFacts {
-        node: cluster.node_name.clone(),
-        address: cluster.member(&cluster.node_name).map_or(String::new(), |member| member.address.clone()),
-        protection: cluster.protection,
-        certificates: cluster.certificates.clone(),
-        ..AgentFacts::default()
-    };
     let facts = Facts {
         now: cluster.now,
         here: &cluster.node_name,
@@ -282,27 +276,19 @@ fn concerns(
         checks: checks.collect(),
         unregistered,
         culprit: None,
-        survey: &Survey { agents: vec![agent], ..Survey::default() },
+        survey,
     };
-    attention::concerns(&facts, Vec::new())
+    shared_cluster::attention::concerns(&facts, Vec::new())
 }
 
-fn concern(scene: &Scene<'_>, row: &Concern) -> Markup {
-    html! {
-        tr data-key={ (row.what) "/" (row.subject) "/" (row.text) } {
-            td .tight { (marked(row.mark, &row.what)) }
-            th .name scope="row" {
-                @match &row.member {
-                    Some(member) => a href=(scene.links.node(member)) { (text(&row.subject)) },
-                    None => (text(&row.subject)),
-                }
-            }
-            td .wide {
-                (code_spans::html(&text(&row.text)))
-                @if !row.fix.is_empty() { div .faint { (code_spans::html(&text(&row.fix))) } }
-            }
-            td .number .tight { @if let Some(since) = row.since { (Age { since, now: scene.cluster.now }) } }
-        }
+fn own_facts(scene: &Scene<'_>) -> AgentFacts {
+    let cluster = scene.cluster;
+    AgentFacts {
+        node: cluster.node_name.clone(),
+        address: cluster.member(&cluster.node_name).map_or(String::new(), |member| member.address.clone()),
+        protection: cluster.protection,
+        certificates: cluster.certificates.clone(),
+        ..AgentFacts::default()
     }
 }
 
@@ -318,7 +304,7 @@ fn check_panel(scene: &Scene<'_>, checks: Option<&Arc<ListPage>>) -> Markup {
                 a href=(scene.links.page(&["services"])) { (t!("Services")) }
             }
             @if checks.is_none() { p .empty { (t!("no data yet")) } }
-            @else if is_hidden { p .empty { (t!("the token can read none")) } }
+            @else if is_hidden { p .empty { (t!("none that your token may read")) } }
             @else if rows.is_empty() { p .empty { (t!("all checks pass")) } }
             @else { div .scroll { table { tbody {
                 @for check in rows.iter().take(CHECKS) { (check_row(scene, check, checks)) }

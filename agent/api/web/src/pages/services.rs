@@ -1,9 +1,9 @@
 //! The list of services.
 
-use agent_store::command::CheckStatus;
 use agent_store::list::{ListOf, ListPage, ListedService};
 use maud::{Markup, html};
 use shared_acl::Resource;
+use shared_cluster::health::HealthCounts;
 use shared_cluster::mark::Mark;
 use shared_i18n::t;
 use shared_text::format;
@@ -45,7 +45,7 @@ fn service_row(scene: &Scene<'_>, row: &ListedService) -> Markup {
     html! {
         tr data-key=(row.name) {
             th .name scope="row" { a href=(scene.links.service(&row.name)) { (text(&row.name)) } }
-            td .tight { (status(row.counts.worst())) }
+            td .tight { (status(counts(row))) }
             td .number .tight { (format::count(row.counts.total().into())) }
             td .tight { (health(row.counts)) }
             td .rank-1 { @for tag in row.tags.iter().take(20) { span .tag { (text(tag)) } " " } }
@@ -53,11 +53,21 @@ fn service_row(scene: &Scene<'_>, row: &ListedService) -> Markup {
     }
 }
 
-pub(super) fn status(worst: Option<CheckStatus>) -> Markup {
-    match worst {
-        Some(CheckStatus::Critical) => marked(Mark::Failed, "critical"),
-        Some(CheckStatus::Warning) => marked(Mark::Warning, "warning"),
-        Some(CheckStatus::Passing) => marked(Mark::Good, "passing"),
-        None => marked(Mark::Quiet, "-"),
+pub(super) fn counts(row: &ListedService) -> HealthCounts {
+    HealthCounts {
+        passing: row.counts.passing as usize,
+        warning: row.counts.warning as usize,
+        critical: row.counts.critical as usize,
+        other: 0,
     }
+}
+
+fn status(counts: HealthCounts) -> Markup {
+    let word = match counts.mark() {
+        Mark::Failed => "down",
+        Mark::Warning => "degraded",
+        Mark::Good => "passing",
+        _ => "-",
+    };
+    marked(counts.mark(), word)
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use agent_rpc::msgpack::StructWriter;
 use agent_store::command::CheckStatus;
+use agent_store::list::CheckAges;
 use agent_store::query::{Check, InstanceHealth, NodeMeta};
 use agent_store::{Store, Topic, fold_name};
 use serde::{Deserialize, Serialize};
@@ -17,12 +18,12 @@ use super::catalog::service_arguments;
 use super::catalog::{with_node_meta, with_nodes};
 use super::{Attempt, Composed, ConsulMethod, Read, calls, retained};
 use crate::acl::permission::{Permission, reads_node, reads_service};
-use crate::consul::{ReplyError, Server, reply};
+use crate::consul::{ReplyError, Server, reply, unsupported};
 use crate::routing::translation;
 use crate::views::{FromView, HealthQuery};
-use crate::{Error, ReadOptions, Reply};
+use crate::{AttemptError, Error, ReadOptions, Reply};
 
-calls!(methods: [NodeChecks, ServiceChecks, ChecksInState, ServiceHealth], composed: [ConnectHealth]);
+calls!(methods: [NodeChecks, ServiceChecks, ChecksInState, ServiceHealth], composed: [ConnectHealth, ListCheckAges]);
 
 /// The checks of a node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -140,11 +141,45 @@ impl ConsulMethod for ChecksInState {
     }
 }
 
-/// Checks of the node belong to no service.
+/// Since when the checks have their status. Servers that started at different times know different ones.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ListCheckAges;
+
+impl Read for ListCheckAges {
+    type Reply = CheckAges;
+    const METHOD: &'static str = "Quorate.CheckAges";
+    const IS_SCAN: bool = true;
+
+    fn permission(&self) -> Permission<'_> {
+        Permission::CATALOG
+    }
+
+    fn topic(&self) -> Topic {
+        Topic::Checks(None)
+    }
+
+    fn run(&self, store: &Store) -> Self::Reply {
+        store.check_ages(&|_| true)
+    }
+
+    fn filter(&self, store: &Store, token: &ReadFilter<'_>) -> Result<Self::Reply, Error> {
+        Ok(store.check_ages(&|check| reads_check(token, check)))
+    }
+}
+
+impl Composed for ListCheckAges {
+    async fn compose(&self, _: &Server<'_>, _: ReadOptions) -> Attempt<Self> {
+        Err(AttemptError::Permanent(unsupported("the ages of checks")))
+    }
+}
+
 fn readable_checks(checks: Vec<Arc<Check>>, token: &ReadFilter<'_>) -> Vec<Arc<Check>> {
-    retained(checks, |check| {
-        reads_node(token, &check.node) && (check.service_name.is_empty() || reads_service(token, &check.service_name))
-    })
+    retained(checks, |check| reads_check(token, check))
+}
+
+/// Checks of the node belong to no service.
+fn reads_check(token: &ReadFilter<'_>, check: &Check) -> bool {
+    reads_node(token, &check.node) && (check.service_name.is_empty() || reads_service(token, &check.service_name))
 }
 
 fn decode_checks(body: &[u8]) -> Result<Reply<Vec<Arc<Check>>>, ReplyError> {

@@ -204,9 +204,14 @@ fn status_changes_of_a_check_are_counted_and_dated() {
     let page = list(&replica, query(ListOf::Problems, "", ""));
     assert_eq!(names(&page), ["n3 up", "n1 up", "n2 up"]);
     assert_eq!(page.counts, HealthCounts { passing: 3, warning: 2, critical: 1 });
-    let [history] = &page.histories[..] else { panic!("{:?}", page.histories) };
+    let [registered, history, _] = &page.histories[..] else { panic!("{:?}", page.histories) };
+    assert_eq!((&*registered.node, registered.recent), ("n3", 0));
     let index = i64::try_from(replica.index).expect("small");
     assert_eq!((&*history.node, &*history.check, history.changed_at, history.recent), ("n1", "up", index * 1000, 3));
+    let ages = replica.store.check_ages(&|check| check.node == "n1" && check.fields.id == "up");
+    let [age] = &ages.checks[..] else { panic!("{ages:?}") };
+    assert_eq!((&*age.status, age.time.micros()), ("warning", index * 1000));
+    assert!(ages.since < age.time);
 }
 
 /// Not a measurement: only that a large catalog is listed at all, and that no more rows than asked for leave it.

@@ -78,9 +78,11 @@ impl Rows for CheckRows {
         })
         .searched()
         .grows(),
-        Column::<Check>::new("SINCE", &["since"], (0, 6), |_, row| row.since.map_or(Value::Empty, Value::Age))
-            .right()
-            .faint(),
+        Column::<Check>::new("SINCE", &["since"], (0, 7), |model, row| {
+            Value::since(model, row.since, Some(row.history.start())).unwrap_or(Value::Empty)
+        })
+        .right()
+        .faint(),
     ];
     const SORT: Option<usize> = None;
 

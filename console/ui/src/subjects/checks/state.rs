@@ -10,6 +10,7 @@ use shared_time::WallTime;
 
 use super::check_history::{CheckHistory, ObservationGaps, SPAN_US};
 use crate::model::table_state::TableState;
+use crate::polled::CheckAges;
 
 /// Nodes whose check definitions are kept.
 const DEFINITIONS_MAX: usize = 1_000;
@@ -33,7 +34,7 @@ pub struct Check {
     /// The first line.
     pub output: String,
     pub failure: Option<Box<Failure>>,
-    /// Time of the last status change; `None` if that happened before the console connected.
+    /// Time of the last status change; `None` if it is older than the start of `history`.
     pub since: Option<WallTime>,
     pub history: CheckHistory,
 }
@@ -294,6 +295,26 @@ impl Checks {
         self.known = true;
         self.find_worst();
         changed
+    }
+
+    /// Takes the times of the status changes from a server, which saw them before this console did.
+    pub fn date(&mut self, ages: &CheckAges) {
+        let by_check: HashMap<_, _> = ages.checks.iter().map(|age| ((&*age.node, &*age.check_id), age)).collect();
+        for row in Arc::make_mut(&mut self.rows) {
+            let since = match by_check.get(&(&*row.node, &*row.id)) {
+                Some(age) if age.status == row.status => Some(age.time),
+                None if row.since.is_none() => None,
+                // The check has changed between the two responses.
+                _ => continue,
+            };
+            let row = Arc::make_mut(row);
+            row.since = since;
+            let start = since.unwrap_or(ages.since);
+            if row.history.changes().next().is_none() && start < row.history.start() {
+                row.history = CheckHistory::new(start, row.health);
+            }
+        }
+        self.table.invalidate();
     }
 
     /// Adds an event of a check from before this console connected. They come oldest first.

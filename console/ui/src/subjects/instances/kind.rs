@@ -142,7 +142,8 @@ impl Rows for InstanceRows {
         .grows()
         .rank(6),
         Column::<Instance>::new("CHANGED", &["changed"], (7, 7), |model, row| {
-            Value::known(row.since(&model.cluster.checks), Value::Age)
+            let checks = &model.cluster.checks;
+            Value::since(model, row.since(checks), row.known_since(checks)).unwrap_or(Value::Unknown)
         })
         .right()
         .rank(3),

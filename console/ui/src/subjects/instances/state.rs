@@ -115,18 +115,20 @@ impl Instance {
         let check = self.checks.iter().find(|check| is_maintenance(&check.id)).or(self.deciding_check());
         let Some(check) = check.filter(|check| check.health != Health::Passing) else {
             return match service.chars().find(|c| !c.is_ascii_alphanumeric() && !"-_".contains(*c)) {
-                Some(bad) => t!("missing: '{bad}' in the name of the service is invalid in DNS", bad),
+                Some(bad) => t!("not returned: '{bad}' in the name of the service is invalid in DNS", bad),
                 None => {
-                    t!("answered for {service}.service.consul; with ACLs, if the default token may read it", service)
+                    t!("returned for {service}.service.consul; with ACLs, if the default token may read it", service)
                 }
             };
         };
         let name = &check.name;
         match check.health {
-            _ if is_maintenance(&check.id) => t!("missing: maintenance is on, which M ends").to_owned(),
-            Health::Critical if check.is_node_check => t!("missing: the check {name} of its node is critical", name),
-            Health::Critical => t!("missing: its check {name} is critical", name),
-            _ => t!("answered unless dns_config.only_passing is set: its check {name} does not pass", name),
+            _ if is_maintenance(&check.id) => t!("not returned: in maintenance, which M ends").to_owned(),
+            Health::Critical if check.is_node_check => {
+                t!("not returned: the check {name} of its node is critical", name)
+            }
+            Health::Critical => t!("not returned: its check {name} is critical", name),
+            _ => t!("returned unless dns_config.only_passing is set: its check {name} does not pass", name),
         }
     }
 
@@ -145,8 +147,17 @@ impl Instance {
 
     /// Time of the last status change, if observed.
     pub fn since(&self, checks: &Checks) -> Option<WallTime> {
+        self.dated_check(checks)?.since
+    }
+
+    /// Without [`Self::since`], the time at which it had this status already.
+    pub fn known_since(&self, checks: &Checks) -> Option<WallTime> {
+        Some(self.dated_check(checks)?.history.start())
+    }
+
+    fn dated_check<'a>(&self, checks: &'a Checks) -> Option<&'a Check> {
         let deciding = self.deciding_check()?;
-        checks.find(&self.node, &deciding.id).filter(|check| check.status == deciding.status)?.since
+        checks.find(&self.node, &deciding.id).filter(|check| check.status == deciding.status)
     }
 }
 

@@ -11,7 +11,7 @@ use super::kind::{MEMBERS, describe_suspicion, rtt, status_mark};
 use super::state::Member;
 use crate::connection::RetryJoin;
 use crate::kind::column::Value;
-use crate::kind::detail::{Detail, DetailRequest, Field, age_text};
+use crate::kind::detail::{Detail, DetailRequest, Field, duration_text};
 use crate::lookup::Lookup;
 use crate::model::Model;
 use crate::model::agent::Agent;
@@ -26,8 +26,9 @@ const CHECKS_MAX: usize = 20;
 pub(crate) fn member_detail(model: &Model, member: &Member) -> Detail {
     let state = &member.state;
     let status = status_word(state.status);
-    let age = age_text(model, member.since);
-    let status = Field::new(t!("status"), t!("{status} for {age}", status, age)).marked(status_mark(model, member));
+    let age = duration_text(model, member.since, member.known_since);
+    let status = age.map_or_else(|| status.to_owned(), |age| t!("{status} for {age}", status, age));
+    let status = Field::new(t!("status"), status).marked(status_mark(model, member));
     let mut detail = Detail::new(t!("Member {name}", name = state.name), vec![status]);
     detail.extend(check_fields(model, &state.name));
     if state.pool == Pool::Lan {

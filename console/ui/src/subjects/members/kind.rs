@@ -122,14 +122,15 @@ impl Rows for MemberRows {
             .title(|model| (model.cluster.members.pool == Pool::Wan).then_some("DC".into()))
             .rank(3),
         // Present while clients are late, as after a change of servers. The filter knows it always.
-        Column::<Member>::new("REG", &["registered"], (3, 3), |model, row| {
+        Column::<Member>::new("CATALOG", &["registered"], (7, 7), |model, row| {
             if !is_expected(&row.state) || row.state.pool != Pool::Lan {
                 return Value::Inapplicable;
             }
             Value::known(model.cluster.members.is_registered(row), |is| if is { "yes" } else { "no" }.into())
         })
         .title(|model| {
-            (model.cluster.members.pool == Pool::Lan && model.cluster.members.late.count > 0).then_some("REG".into())
+            (model.cluster.members.pool == Pool::Lan && model.cluster.members.late.count > 0)
+                .then_some("CATALOG".into())
         })
         .rank(1),
         // In a mixed cluster, more important than what gossip says.
@@ -149,9 +150,11 @@ impl Rows for MemberRows {
             .duration()
             .right()
             .rank(4),
-        Column::<Member>::new("SINCE", &["since"], (5, 6), |_, row| Value::known(row.since, Value::Age))
-            .right()
-            .rank(3),
+        Column::<Member>::new("SINCE", &["since"], (5, 7), |model, row| {
+            Value::since(model, row.since, row.known_since).unwrap_or(Value::Unknown)
+        })
+        .right()
+        .rank(3),
         Column::<Member>::new("GOSSIP SAYS", &["gossip"], (12, 12), |model, row| gossip_note(model, row).into())
             .grows()
             .rank(3),

@@ -41,8 +41,10 @@ pub struct Suspicion {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member {
     pub state: MemberState,
-    /// Time of the last status change; `None` if that happened before the console started.
+    /// Time of the last status change; `None` if it is unknown.
     pub since: Option<WallTime>,
+    /// Without `since`, the time at which it had this status already.
+    pub known_since: Option<WallTime>,
     /// It was declared failed and has not been alive since, although it may count as left now.
     pub has_failed: bool,
     /// Latest gossip report about the member, such as its accuser.
@@ -57,7 +59,16 @@ pub struct Member {
 impl Member {
     pub fn new(state: MemberState, since: Option<WallTime>) -> Self {
         let has_failed = state.status == MemberStatus::Failed;
-        Self { state, since, has_failed, note: None, suspicion: None, changes: Vec::new(), unseen: false }
+        Self {
+            state,
+            since,
+            known_since: None,
+            has_failed,
+            note: None,
+            suspicion: None,
+            changes: Vec::new(),
+            unseen: false,
+        }
     }
 
     pub fn set_status(&mut self, status: MemberStatus) {

@@ -223,6 +223,7 @@ impl Members {
         if let Some(known) = self.find_mut(state.pool, &state.name) {
             if known.state.status != state.status {
                 known.since = since;
+                known.known_since = None;
                 known.note = None;
                 known.suspicion = None;
             }
@@ -234,6 +235,16 @@ impl Members {
         let names = self.index.entry(state.pool).or_default();
         names.insert(state.name.clone(), self.rows.len());
         self.rows.push(Arc::new(Member::new(state, since)));
+    }
+
+    /// Inserts or updates a member that had its status at `at` already.
+    pub fn put_found(&mut self, state: MemberState, at: WallTime) {
+        let pool = state.pool;
+        let name = state.name.clone();
+        self.put(state, None);
+        if let Some(member) = self.find_mut(pool, &name) {
+            member.known_since.get_or_insert(at);
+        }
     }
 
     pub fn remove(&mut self, pool: Pool, name: &str) {

@@ -29,7 +29,13 @@ pub(crate) fn event(model: &mut Model, time: WallTime, from: &str, event: Member
         MemberEvent::Rejected(_) | MemberEvent::Conflict(_) => return,
         MemberEvent::Present(_) => {
             let suspicion = suspicion(time, &state, &provenance);
-            model.cluster.members.put(state, None);
+            // The event has the time of the agent's last report, which for a member that is gone is its departure.
+            // For a live one it may be the agent's own start, or a change of tags.
+            if matches!(state.status, MemberStatus::Failed | MemberStatus::Left) {
+                model.cluster.members.put(state, Some(time));
+            } else {
+                model.cluster.members.put_found(state, time);
+            }
             model.cluster.members.set_suspicion(pool, &name, suspicion);
             return;
         }

@@ -1,26 +1,31 @@
 //! Collects current problems for the "Needs attention" pane, worst first.
 
+use std::collections::BTreeMap;
+
 use shared_cluster::attention::{Concern, concerns};
-use shared_cluster::diagnosis::{AgentFacts, CheckReport, Facts, MemberReport, Survey};
+use shared_cluster::diagnosis::{AgentFacts, CheckReport, FINDINGS_MAX, Facts, Instances, MemberReport, Survey};
 use shared_cluster::health::Health;
 use shared_cluster::quorum::Quorum;
 use shared_cluster::wording;
 use shared_events::Pool;
 use shared_i18n::t;
 
+use super::focus::Lead;
 use crate::connection::AgentKind;
 use crate::model::Model;
 use crate::model::table_state::TableState;
 use crate::msg::{PollError, Source};
+use crate::subjects::services::state::Service;
 
-/// Category, subject and member: a service can fail on several nodes.
-pub type ConcernKey = (String, String, Option<String>);
+/// Category, subject, member and ordinal: a service can fail on several nodes, and in several checks.
+pub type ConcernKey = (String, String, Option<String>, usize);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Attention {
     pub rows: Vec<Concern>,
     /// The second in which the rows were gathered; `None` if they are outdated. Gathering reads all members and checks.
     pub gathered_in: Option<i64>,
+    pub lead: Lead,
     pub table: TableState<ConcernKey>,
 }
 
@@ -50,7 +55,7 @@ pub fn gather(model: &Model) -> Vec<Concern> {
     concerns(&facts(model, &survey(model)), own)
 }
 
-/// What the agent in use reports about itself.
+/// What the agent in use reports about itself, the conditions of all agents, and the services with failing checks.
 pub fn survey(model: &Model) -> Survey {
     let agent = model.cluster.agent().map(|agent| AgentFacts {
         node: model.cluster.agent_node().to_owned(),
@@ -59,7 +64,20 @@ pub fn survey(model: &Model) -> Survey {
         certificates: agent.certificates.clone(),
         ..AgentFacts::default()
     });
-    Survey { agents: agent.into_iter().collect(), ..Survey::default() }
+    Survey {
+        agents: agent.into_iter().collect(),
+        conditions: model.cluster.conditions().cloned(),
+        services: Some(troubled_services(model)),
+        ..Survey::default()
+    }
+}
+
+fn troubled_services(model: &Model) -> BTreeMap<String, Instances> {
+    let entry = |service: &Service| {
+        let nodes = service.instances().map(|((node, _), _)| node.to_owned()).collect();
+        (service.name.clone(), Instances { nodes, is_down: service.is_down(), ..Instances::default() })
+    };
+    model.cluster.services.troubled().take(FINDINGS_MAX).map(entry).collect()
 }
 
 /// The model as the input of the rules.
@@ -119,7 +137,7 @@ fn denials(model: &Model, concerns: &mut Vec<Concern>) {
             Source::Leader => ("leader", t!("the leader is unknown")),
             Source::Peers => ("peers", t!("no data")),
             // Their panes say it.
-            Source::List(_) => continue,
+            Source::List(_) | Source::Conditions => continue,
             // The panes concerned show the missing values.
             Source::AutopilotConfiguration
             | Source::Metrics

@@ -2,13 +2,17 @@
 
 use shared_cluster::attention::Concern;
 use shared_cluster::mark::Mark;
+use shared_cluster::member::status_word;
+use shared_events::Pool;
 use shared_i18n::t;
+use shared_time::WallTime;
 
 use super::attention::ConcernKey;
-use super::view;
+use super::{focus, view};
+use crate::connection::Listing;
 use crate::keymap::KeySet;
 use crate::kind::column::{Column, Value};
-use crate::kind::detail::{Detail, Field, age_text};
+use crate::kind::detail::{Detail, Field, duration_text};
 use crate::kind::lists::Rows;
 use crate::kind::object::Location;
 use crate::kind::pane::PaneSpec;
@@ -16,7 +20,7 @@ use crate::kind::{ObjectKind, Open};
 use crate::model::table_state::TableState;
 use crate::model::{Model, panes};
 use crate::msg::Screen;
-use crate::subjects::checks::state::Check;
+use crate::subjects::checks::kind::CHECKS;
 use crate::subjects::events::kind::EVENTS;
 use crate::subjects::members::kind::MEMBERS;
 use crate::subjects::services::catalog;
@@ -28,6 +32,7 @@ pub static ATTENTION: ObjectKind = ObjectKind {
             watch.counted = model.cluster.services.troubled_to_count(&model.cluster.checks);
         }
     },
+    depends_on: |_, listing| matches!(listing, Listing::Members | Listing::Checks),
     list: Some(&AttentionRows),
     detail,
     actions: &[KeySet::Nodes, KeySet::Maintenance],
@@ -42,6 +47,7 @@ pub static ATTENTION: ObjectKind = ObjectKind {
         has_header: false,
         keeps_selection: false,
         is_refreshed_while_hidden: true,
+        opened: focus::release,
         ..PaneSpec::DEFAULT
     },
     ..ObjectKind::new("attention", Screen::Overview, || t!("attention"))
@@ -61,16 +67,26 @@ impl Rows for AttentionRows {
     type Key = ConcernKey;
 
     const COLUMNS: &'static [Column<Concern>] = &[
-        Column::<Concern>::new("KIND", &["kind"], (8, 8), |_, row| row.what.as_str().into())
+        Column::<Concern>::new("KIND", &["kind"], (5, 8), |_, row| row.what.as_str().into())
             .mark(|_, row| Some(row.mark))
             .searched(),
-        Column::<Concern>::new("SUBJECT", &["subject"], (6, 36), |_, row| row.subject.as_str().into())
+        Column::<Concern>::new("SUBJECT", &["subject"], (6, 24), |_, row| row.subject.as_str().into())
+            .more(|row, test| row.parts.iter().any(|part| test(&part.subject)))
             .strong()
             .searched(),
         Column::<Concern>::new("PROBLEM", &["problem"], (10, 10), |_, row| row.text.as_str().into()).searched().grows(),
-        Column::<Concern>::new("SINCE", &["since"], (0, 6), |_, row| row.since.map_or(Value::Empty, Value::Age))
-            .right()
-            .faint(),
+        Column::<Concern>::new("PARTS", &["parts"], (0, 5), |_, row| match row.parts.len() {
+            // A single part is mostly the check that the row quotes.
+            0 | 1 => Value::Empty,
+            count => format!("+{count}").into(),
+        })
+        .order(|_, row| u64::MAX - row.parts.len() as u64)
+        .right(),
+        Column::<Concern>::new("SINCE", &["since"], (0, 7), |model, row| {
+            Value::since(model, row.since, known_since(model, row)).unwrap_or(Value::Empty)
+        })
+        .right()
+        .faint(),
     ];
     const SORT: Option<usize> = None;
     const CHANGES_OFTEN: bool = true;
@@ -92,7 +108,7 @@ impl Rows for AttentionRows {
     }
 
     fn key(row: &Concern) -> ConcernKey {
-        (row.what.clone(), row.subject.clone(), row.member.clone())
+        (row.what.clone(), row.subject.clone(), row.member.clone(), row.ordinal)
     }
 
     fn mark(_: &Model, row: &Concern) -> Option<Mark> {
@@ -100,32 +116,47 @@ impl Rows for AttentionRows {
     }
 }
 
+/// The cause and its fix, then the whole report of its only check, or else a link to each part.
 fn detail(model: &Model) -> Option<Detail> {
     let problem = model.cluster.attention.selected()?;
     let mut detail = Detail::new(t!("Needs attention: {subject}", subject = problem.subject), Vec::new());
-    for check in model.cluster.checks.failing().filter(|check| is_about(problem, check)) {
-        detail.extend(checks::detail::excerpt(model, &check.node, &checks::detail::completed(model, check)));
-        detail.extend(checks::detail::owners(model, check));
-        detail.begin_section();
-    }
-    if detail.fields().next().is_none() {
-        detail.extend([
-            Field::new(t!("problem"), &problem.what).marked(problem.mark),
-            Field::new("", &problem.text),
-            Field::new(t!("for"), age_text(model, problem.since)),
-        ]);
+    let only_check =
+        problem.checks().next().filter(|_| problem.parts.len() + usize::from(problem.check.is_some()) == 1);
+    let only_check = only_check.and_then(|(node, id)| model.cluster.checks.find(node, id));
+    detail.extend([Field::new(t!("problem"), &problem.what).marked(problem.mark), Field::new("", &problem.text)]);
+    if only_check.is_none() {
+        let duration = duration_text(model, problem.since, known_since(model, problem));
+        detail.extend(duration.map(|duration| Field::new(t!("for"), duration)));
         detail.extend(problem.member.as_ref().map(|node| Field::new(t!("node"), node).linked(MEMBERS.object(node))));
     }
     if !problem.fix.is_empty() {
         detail.push(Field::new(t!("fix"), problem.fix.clone()));
     }
+    if let Some(check) = only_check {
+        detail.begin_section();
+        detail.extend(checks::detail::excerpt(model, &check.node, &checks::detail::completed(model, check)));
+        detail.extend(checks::detail::owners(model, check));
+    } else if !problem.parts.is_empty() {
+        detail.begin_section();
+        detail.extend(problem.parts.iter().map(part_field));
+    }
     Some(detail)
 }
 
-/// The problem of a check has its service as the subject, and a text that begins with its node.
-fn is_about(problem: &Concern, check: &Check) -> bool {
-    let is_on_node = problem.text.strip_prefix(&check.node).is_some_and(|rest| rest.starts_with("  "));
-    problem.what == "check" && problem.subject == check.subject() && is_on_node
+fn part_field(part: &Concern) -> Field {
+    let check = part.check.as_ref().map(|(node, id)| CHECKS.object((node, id)));
+    let link = check.or_else(|| Some(MEMBERS.object(part.member.as_ref()?)));
+    Field::new(&part.what, format!("{}  {}", part.subject, part.text)).marked(part.mark).linked(link)
+}
+
+/// The time at which the problem is known to have existed already, for a row without the time of its start.
+fn known_since(model: &Model, problem: &Concern) -> Option<WallTime> {
+    let checks = problem.checks().filter_map(|(node, id)| model.cluster.checks.find(node, id));
+    let of_member = || {
+        let member = model.cluster.members.find(Pool::Lan, problem.member.as_ref()?)?;
+        member.known_since.filter(|_| problem.what == status_word(member.state.status))
+    };
+    checks.map(|check| check.history.start()).min().or_else(of_member)
 }
 
 pub(crate) fn heights(model: &Model) -> panes::Overview {

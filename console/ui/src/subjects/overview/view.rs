@@ -1,15 +1,17 @@
-//! The Overview screen: servers, failing services, problems and events; while a server is missing, the impact of a crash.
+//! The Overview screen: problems, failing services, events and servers. The servers lead while Raft is in trouble.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use shared_cluster::attention::{blind_spot, nothing};
 use shared_cluster::impact::CrashResult;
 use shared_cluster::mark::Mark;
 use shared_cluster::wording;
 use shared_i18n::t;
 
+use super::focus::{self, Lead};
 use super::kind::ATTENTION;
 use crate::model::panes::{self, Layout};
-use crate::msg::Source;
+use crate::msg::{Action, Source};
 use crate::subjects::raft::kind::SERVERS;
 use crate::subjects::{events, raft};
 use crate::text_width;
@@ -17,7 +19,7 @@ use crate::theme::Part;
 use crate::view::{Scene, list, placeholder};
 use crate::widget::panel::Panel;
 use crate::widget::table::{Cell, Column, Table};
-use crate::widget::{line, piece, row};
+use crate::widget::{line, line_right, piece, row};
 
 /// Width of the impact pane.
 const IMPACT_WIDTH: u16 = 46;
@@ -31,19 +33,59 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         y += height;
         band
     };
-    let top = band(heights.servers);
-    if room == Layout::Wide && scene.model.shows_impacts() {
-        servers(scene, Rect { width: area.width - IMPACT_WIDTH, ..top }, buf);
-        impact(scene, Rect { x: area.right() - IMPACT_WIDTH, width: IMPACT_WIDTH, ..top }, buf);
-    } else {
-        servers(scene, top, buf);
+    let does_raft_lead = scene.model.cluster.attention.lead == Lead::Raft;
+    if does_raft_lead {
+        servers_and_impact(scene, band(heights.servers), buf);
     }
-    troubled_services(scene, band(heights.services), buf);
     attention(scene, band(heights.attention), buf);
+    troubled_services(scene, band(heights.services), buf);
     if heights.timeline > 0 {
         raft::view::timeline(scene, band(heights.timeline), buf);
     }
     events::view::recent(scene, band(heights.events), buf);
+    if focus::are_servers_folded(scene.model) {
+        servers_line(scene, band(heights.servers), buf);
+    } else if !does_raft_lead {
+        servers(scene, band(heights.servers), buf);
+    }
+}
+
+fn servers_and_impact(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    if scene.model.layout() == Layout::Wide && scene.model.shows_impacts() {
+        servers(scene, Rect { width: area.width - IMPACT_WIDTH, ..area }, buf);
+        impact(scene, Rect { x: area.right() - IMPACT_WIDTH, width: IMPACT_WIDTH, ..area }, buf);
+    } else {
+        servers(scene, area, buf);
+    }
+}
+
+/// `Servers  ★ srv-1 leader  ● srv-2 follower`, without the roles if they do not fit.
+fn servers_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+    let Scene { model, theme, .. } = scene;
+    let focused = scene.focused(&SERVERS);
+    let selected = raft::kind::selected_row(model).filter(|_| focused);
+    let pieces = |with_roles: bool| {
+        let mut pieces = vec![piece(format!("   {}", t!("Servers")), theme.part(Part::Strong))];
+        for server in &model.cluster.servers {
+            let mark = wording::server_mark(server);
+            let pointer = if selected.is_some_and(|it| it.id == server.id) { theme.lines().pointer } else { " " };
+            pieces.push(piece(format!(" {pointer}"), theme.part(Part::Text)));
+            pieces.push(piece(theme.glyph(mark), theme.mark(mark)));
+            pieces.push(piece(format!(" {}", server.name()), theme.part(Part::Text)));
+            if with_roles {
+                pieces.push(piece(format!(" {}", wording::role_word(server)), theme.part(Part::Faint)));
+            }
+        }
+        pieces
+    };
+    let long = pieces(true);
+    let fits = long.iter().map(|(text, _)| text_width::of(text)).sum::<usize>() <= usize::from(area.width);
+    let taken = line(buf, area, &if fits { long } else { pieces(false) }, scene.ellipsis());
+    let hint = if focused { t!("j k: table") } else { t!("tab: table") };
+    let rest = Rect { x: area.x + taken, width: area.width - taken, ..area };
+    line_right(buf, rest, &[piece(format!("  {hint}  "), theme.part(Part::Faint))]);
+    let at = SERVERS.list.and_then(|list| list.position(model).1).unwrap_or(0);
+    scene.on_click(area, Action::SelectRow { kind: &SERVERS, at });
 }
 
 pub(crate) fn servers(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
@@ -59,7 +101,7 @@ pub(crate) fn servers(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     list::draw(scene, &SERVERS, inner, buf);
 }
 
-/// `✖ payments-api 0/2`: the services that are down or degraded, as many as fit.
+/// `✖ payments-api 0/2 up`: the services that are down or degraded, as many as fit.
 fn troubled_services(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Scene { model, theme, .. } = scene;
     let services = &model.cluster.services;
@@ -75,21 +117,24 @@ fn troubled_services(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if troubled > down {
         title.push(piece(t!("  {count} degraded", count = troubled - down), theme.mark(Mark::Warning)));
     }
-    let note = (troubled > 0).then(|| piece(t!("passing/all instances"), theme.part(Part::Faint)));
     let across = panes::services_across(model);
     let room = across * usize::from(area.height.saturating_sub(2));
     let hint = if troubled > room { t!("{count} more: 4 shows all", count = troubled - room) } else { String::new() };
-    let inner = Panel { title, note: note.into_iter().collect(), hint: &hint, focused: false }.draw(theme, area, buf);
+    let inner = Panel { title, note: Vec::new(), hint: &hint, focused: false }.draw(theme, area, buf);
     if troubled == 0 {
         return placeholder::draw(scene, inner, &no_trouble(scene), buf);
     }
     let across = u16::try_from(across).unwrap_or(1);
     let width = inner.width / across;
     for (at, service) in (0..).zip(services.troubled().take(room)) {
-        let mark = if service.is_down() { Mark::Failed } else { Mark::Warning };
         let counts = service.counts.unwrap_or_default();
-        let share = format!(" {}/{}", counts.passing, counts.total());
-        let name = text_width::fit(&service.name, usize::from(width).saturating_sub(share.len() + 3), scene.ellipsis());
+        let mark = counts.mark();
+        let share = format!(" {}", wording::instances(counts));
+        let name = text_width::fit(
+            &service.name,
+            usize::from(width).saturating_sub(text_width::of(&share) + 3),
+            scene.ellipsis(),
+        );
         let pieces = [
             piece(format!(" {} ", theme.glyph(mark)), theme.mark(mark)),
             piece(name, theme.part(Part::Strong)),
@@ -109,7 +154,7 @@ fn no_trouble(scene: Scene<'_>) -> String {
         return placeholder::reason(scene, Source::Checks, false, false, "");
     }
     if model.cluster.sees_no_services() || model.cluster.sees_no_checks() {
-        return t!("the token can read none").to_owned();
+        return t!("none that your token may read").to_owned();
     }
     t!("none is down or degraded").to_owned()
 }
@@ -164,10 +209,24 @@ pub(crate) fn attention(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         title.push(piece(format!(" {}", rows.len()), theme.part(Part::Text)));
         title.extend(list::order(scene, &ATTENTION));
     }
-    let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
+    let blind_spot = blind_spot(model.cluster.conditions()).filter(|_| !rows.is_empty());
+    let note = blind_spot.map(|text| piece(text, theme.part(Part::Faint))).into_iter().collect();
+    let hint = if focused && !rows.is_empty() { t!("enter: parts and fix") } else { "" };
+    let inner = Panel { title, note, hint, focused }.draw(theme, area, buf);
     if rows.is_empty() {
-        let text = if model.cluster.has_data() { t!("nothing") } else { t!("no data yet") };
-        return placeholder::draw(scene, inner, text, buf);
+        return placeholder::draw(scene, inner, &no_problem(scene), buf);
     }
     list::draw(scene, &ATTENTION, inner, buf);
+}
+
+/// The reason why no problem is listed.
+fn no_problem(scene: Scene<'_>) -> String {
+    let cluster = &scene.model.cluster;
+    if !cluster.has_data() || !cluster.checks.known {
+        return t!("no data yet").to_owned();
+    }
+    if cluster.sees_no_checks() || scene.model.is_filtered_by_acls(&ATTENTION) {
+        return t!("nothing seen, but {reason}", reason = t!("ACLs hide rows"));
+    }
+    nothing(cluster.conditions())
 }

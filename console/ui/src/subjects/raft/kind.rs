@@ -19,6 +19,7 @@ use crate::kind::object::Location;
 use crate::kind::pane::PaneSpec;
 use crate::kind::verb::ListVerb;
 use crate::model::Model;
+use crate::model::pane_heights::{self, Content};
 use crate::model::panes::{self, Layout};
 use crate::model::table_state::TableState;
 use crate::msg::Screen;
@@ -40,16 +41,12 @@ pub static SERVERS: ObjectKind = ObjectKind {
     command: |_| Some(("operator raft list-peers", String::new())),
     pane: PaneSpec {
         draw: overview::view::servers,
-        height: |model| overview::kind::heights(model).servers,
+        // Folded to one line, they still have a selected row.
+        height: |model| overview::kind::heights(model).servers.max(4),
         // Borders and header.
         overhead: |_, _| 3,
         keeps_selection: false,
         is_refreshed_while_hidden: true,
-        refreshed: |model, _, _| {
-            if model.place.screen == Screen::Overview {
-                model.cluster.services.count_instances(&model.cluster.checks);
-            }
-        },
         ..PaneSpec::DEFAULT
     },
     ..ObjectKind::new("servers", Screen::Overview, || t!("servers"))
@@ -270,7 +267,7 @@ fn detail(model: &Model) -> Option<Detail> {
         Field::new("Raft ID", row.id.clone()),
         Field::new(t!("address"), row.address.clone()),
         Field::new(t!("role"), wording::role_word(row)),
-        Field::new(t!("known from"), wording::evidence(row, model.cluster.agent_node(), model.now)),
+        Field::new(t!("reported by"), wording::evidence(row, model.cluster.agent_node(), model.now)),
         Field::new(t!("vote"), wording::vote_word(row.vote)),
         Field::new(t!("term"), wording::number(progress.term)),
         Field::new(t!("last log"), wording::number(progress.last_log)),
@@ -292,5 +289,17 @@ pub(crate) fn selected_row(model: &Model) -> Option<&ServerRow> {
     lists::selected::<ServerRows>(model)
 }
 pub(crate) fn heights(model: &Model) -> panes::Raft {
-    panes::raft(model.body_height(), model.layout(), model.row_counts())
+    let needs = model.row_counts();
+    let plan = panes::raft(model.body_height(), model.layout(), needs);
+    // Without a selected election, its steps get no pane.
+    let detail = if needs.elections == 0 { 0 } else { plan.detail };
+    let [replication, elections] = pane_heights::fit([
+        (plan.replication, Content::Rows(needs.servers + usize::from(panes::raft_lines(model.layout())))),
+        // Where only the winners are known, they are the rows. Even without any, this pane takes what remains.
+        (
+            plan.elections + plan.detail - detail,
+            Content::Rows(needs.elections.max(model.cluster.raft.timeline.wins().len()).max(1)),
+        ),
+    ]);
+    panes::Raft { replication, elections, detail, ..plan }
 }

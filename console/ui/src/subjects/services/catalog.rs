@@ -16,7 +16,7 @@ use crate::connection::AgentKind;
 use crate::kind::ObjectKind;
 use crate::model::Model;
 use crate::msg::{CatalogWatch, Effect, PollError, Screen, ServerKind, Source};
-use crate::polled::InstanceEntry;
+use crate::polled::{CheckAges, InstanceEntry};
 use crate::subjects::checks::state::{Check, CheckDefinition, CheckKey};
 use crate::subjects::events::state::{Kind, NewEntry};
 use crate::subjects::instances::state::{Instance, InstanceCheck, arrange};
@@ -130,6 +130,12 @@ pub(crate) fn checks(model: &mut Model, at: WallTime, rows: Vec<Arc<Check>>) {
         let text = t!("{subject} on {node}: {before} to {status}{output}", subject, node, before, status, output);
         model.cluster.event_log.push(NewEntry { at, node: check.node, kind: Kind::Check, level, mark, text });
     }
+}
+
+pub(crate) fn check_ages(model: &mut Model, ages: &CheckAges) {
+    model.cluster.checks.date(ages);
+    // Instances can be sorted by the time of their last change.
+    model.cluster.instances.table.invalidate();
 }
 
 /// Stores the definition of a check from an event. Its status comes from the catalog.

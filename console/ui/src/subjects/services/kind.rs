@@ -3,12 +3,11 @@
 use std::cmp::Ordering;
 
 use shared_cluster::change_request::quoted;
-use shared_cluster::health::Health;
+use shared_cluster::health::{Health, HealthCounts};
 use shared_cluster::mark::Mark;
-use shared_cluster::wording;
 use shared_i18n::t;
 
-use super::state::{HealthCounts, Service};
+use super::state::Service;
 use super::{catalog, layout, view};
 use crate::connection::Listing;
 use crate::kind::column::{Column, Value};
@@ -103,7 +102,7 @@ impl Rows for ServiceRows {
         Column::<Service>::new("STATUS", &["status"], (8, 8), |_, row| {
             Value::known(row.health, |health| health.word().into())
         })
-        .mark(|_, row| row.health.map(wording::health_mark))
+        .mark(|model, row| Some(mark(model, row)))
         .order(|_, row| urgency(row))
         .searched()
         .optional(),
@@ -132,7 +131,7 @@ impl Rows for ServiceRows {
             let sidecar = model.cluster.services.sidecar_of(&row.name);
             sidecar.map_or(Value::Empty, |sidecar| count(model, sidecar, HealthCounts::total))
         })
-        .mark(|model, row| model.cluster.services.sidecar_of(&row.name)?.health.map(wording::health_mark))
+        .mark(|model, row| Some(mark(model, model.cluster.services.sidecar_of(&row.name)?)))
         .title(|model| model.cluster.services.has_sidecars.then_some("PROXY".into()))
         .right(),
         Column::<Service>::new("PROXY FOR", &[PROXY_FOR], (9, 32), |model, row| {
@@ -169,12 +168,7 @@ impl Rows for ServiceRows {
     }
 
     fn mark(model: &Model, row: &Service) -> Option<Mark> {
-        Some(match (row.health, model.cluster.counts_of(row)) {
-            (Some(health), _) => wording::health_mark(health),
-            // A service without instances: it disappears from the catalog soon.
-            (None, Some(_)) => Mark::Quiet,
-            (None, None) => Mark::Unknown,
-        })
+        Some(mark(model, row))
     }
 
     fn prepare(model: &mut Model) {
@@ -198,6 +192,10 @@ impl Rows for ServiceRows {
     fn tie(one: &Service, other: &Service) -> Ordering {
         one.name.cmp(&other.name)
     }
+}
+
+fn mark(model: &Model, service: &Service) -> Mark {
+    model.cluster.counts_of(service).map_or(Mark::Unknown, |counts| counts.mark())
 }
 
 fn count(model: &Model, service: &Service, of: fn(&HealthCounts) -> usize) -> Value<'static> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use shared_cluster::health::{Health, is_maintenance};
+use shared_cluster::health::{Health, HealthCounts, is_maintenance};
 
 use crate::model::table_state::TableState;
 use crate::subjects::checks::state::{Check, Checks};
@@ -22,31 +22,6 @@ const REQUESTS_MAX: usize = 16;
 
 /// Consul, Nomad and Kubernetes name the proxy of a service with it.
 const SIDECAR_SUFFIX: &str = "-sidecar-proxy";
-
-/// Number of instances by health.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HealthCounts {
-    pub passing: usize,
-    pub warning: usize,
-    pub critical: usize,
-    pub other: usize,
-}
-
-impl HealthCounts {
-    pub fn total(&self) -> usize {
-        self.passing + self.warning + self.critical + self.other
-    }
-
-    pub fn count(&mut self, health: Health) {
-        let count = match health {
-            Health::Passing => &mut self.passing,
-            Health::Warning => &mut self.warning,
-            Health::Critical => &mut self.critical,
-            Health::Other => &mut self.other,
-        };
-        *count += 1;
-    }
-}
 
 /// Node name and service ID.
 pub type InstanceKey = (String, String);
@@ -101,7 +76,7 @@ impl Service {
 
     /// No instance can serve requests.
     pub fn is_down(&self) -> bool {
-        self.counts.is_some_and(|counts| counts.critical > 0 && counts.critical == counts.total())
+        self.counts.is_some_and(|counts| counts.is_down())
     }
 
     fn listed(&self) -> impl Iterator<Item = &ListedInstance> {

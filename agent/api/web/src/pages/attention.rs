@@ -1,0 +1,115 @@
+//! The panel "Needs attention" of the overview: one row for each cause, which opens to its parts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_store::list::{ListOf, ListQuery, ListRows};
+use agent_store::query::Check;
+use futures_util::future::join_all;
+use maud::{Markup, html};
+use shared_api::conditions::Conditions;
+use shared_cluster::attention::{Concern, blind_spot, nothing};
+use shared_cluster::diagnosis::Instances;
+use shared_i18n::t;
+use shared_markup::code_spans;
+use tokio::time::timeout;
+
+use super::services::{SHOWN, counts};
+use crate::elements::{self, Age, marked, text};
+use crate::reader::Reader;
+use crate::request::Scene;
+
+/// Problems shown, and parts of one. The nodes and services have them all.
+const CONCERNS_MAX: usize = 30;
+const PARTS_MAX: usize = 50;
+/// The worst services, of which it is read whether they are down.
+const SERVICES_MAX: u32 = 200;
+/// Nodes with a failing check of their own whose services are read, each by a query.
+const NODES_MAX: usize = 32;
+/// The page must also come while no server answers.
+const CONDITIONS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The conditions of all agents, as far as the reader may see them.
+pub(super) async fn conditions(reader: &Reader) -> Option<Conditions> {
+    timeout(CONDITIONS_TIMEOUT, reader.backend.conditions()).await.ok()?.ok()
+}
+
+/// The services that these checks concern, with the instances that they concern. A service that is down has no others.
+pub(super) async fn troubled_services(reader: &Reader, failing: &[Arc<Check>]) -> BTreeMap<String, Instances> {
+    let mut services = BTreeMap::<String, Instances>::new();
+    if failing.is_empty() {
+        return services;
+    }
+    let read = |of| {
+        reader.rows(ListQuery { of, filter: String::new(), order: String::new(), skip: 0, rows_max: SERVICES_MAX })
+    };
+    let (of_nodes, of_services): (Vec<_>, Vec<_>) = failing.iter().partition(|it| it.fields.service_id.is_empty());
+    let nodes: BTreeSet<&String> = of_nodes.iter().map(|check| &check.node).take(NODES_MAX).collect();
+    let pages = join_all(nodes.into_iter().map(|node| read(ListOf::Node { node: node.clone() }))).await;
+    let mut instances: BTreeSet<_> =
+        of_services.iter().map(|check| (&check.service_name, &check.node, &check.fields.service_id)).collect();
+    for page in pages.iter().flatten() {
+        if let ListRows::Node(Some(found)) = &page.rows {
+            instances.extend(found.services.iter().map(|it| (&it.fields.name, &found.node.fields.name, &it.fields.id)));
+        }
+    }
+    for (service, node, _) in instances {
+        services.entry(service.clone()).or_default().nodes.push(node.clone());
+    }
+    let worst = read(ListOf::Services).await.unwrap_or_default();
+    for row in worst.rows.services() {
+        if let Some(service) = services.get_mut(&row.name) {
+            service.is_down = counts(row).is_down();
+        }
+    }
+    services
+}
+
+pub(super) fn panel(scene: &Scene<'_>, rows: &[Concern], conditions: Option<&Conditions>) -> Markup {
+    html! {
+        section .panel aria-labelledby="attention" {
+            header { h2 #attention { (t!("Needs attention")) } @if !rows.is_empty() { span { (rows.len()) } } }
+            @if rows.is_empty() { p .empty { (nothing(conditions)) } } @else {
+                div .scroll { table { tbody { @for row in rows.iter().take(CONCERNS_MAX) { (concern(scene, row)) } } } }
+                @if let Some(reason) = blind_spot(conditions) { p .empty { (reason) } }
+            }
+            (elements::partial(scene, SHOWN))
+        }
+    }
+}
+
+fn concern(scene: &Scene<'_>, row: &Concern) -> Markup {
+    html! {
+        tr data-key={ (row.what) "/" (row.subject) "/" (row.member.as_deref().unwrap_or_default()) "/" (row.ordinal) } {
+            td .tight { (marked(row.mark, &row.what)) }
+            th .name scope="row" { (subject(scene, row)) }
+            td .wide {
+                (code_spans::html(&text(&row.text)))
+                @if !row.fix.is_empty() { div .faint { (code_spans::html(&text(&row.fix))) } }
+                @if !row.parts.is_empty() { (parts(scene, &row.parts)) }
+            }
+            td .number .tight { @if let Some(since) = row.since { (Age { since, now: scene.cluster.now }) } }
+        }
+    }
+}
+
+fn parts(scene: &Scene<'_>, parts: &[Concern]) -> Markup {
+    html! {
+        details {
+            summary { (t!("parts: {count}", count = parts.len())) }
+            @for part in parts.iter().take(PARTS_MAX) {
+                div { (marked(part.mark, &part.what)) " " (subject(scene, part)) " " (code_spans::html(&text(&part.text))) }
+            }
+        }
+    }
+}
+
+fn subject(scene: &Scene<'_>, row: &Concern) -> Markup {
+    html! {
+        @match &row.member {
+            Some(member) => a href=(scene.links.node(member)) { (text(&row.subject)) },
+            None => (text(&row.subject)),
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Polls the conditions that the servers collect from all agents.
+
+use std::time::Duration;
+
+use console_ui::connection::ConnectionError;
+use console_ui::msg::Source;
+use console_ui::polled::Polled;
+use shared_api::conditions::{Conditions, PATH};
+
+use crate::agent_session::AgentSession;
+use crate::poll_timer::PollTimer;
+use crate::request_error::RequestError;
+
+/// The servers poll the agents as often.
+const PERIOD: Duration = Duration::from_secs(3);
+/// Counts and evidence change with most responses. Reporting each would fill the history and the recording.
+const UNREPORTED_POLLS_MAX: u32 = 9;
+
+/// For Quorate agents only. An earlier release answers 404, which ends the polls.
+pub(crate) async fn follow(session: &AgentSession) -> ConnectionError {
+    session.catalog_wanted().await;
+    let mut timer = PollTimer::new(session, Source::Conditions, PERIOD);
+    let mut reported = None;
+    let mut unreported = 0;
+    loop {
+        let outcome = match session.fetch_shared::<Conditions>(session.get(PATH)).await {
+            Ok(conditions) => {
+                let substance = Some(substance(&conditions));
+                if substance == reported && unreported < UNREPORTED_POLLS_MAX {
+                    unreported += 1;
+                    Ok(())
+                } else {
+                    reported = substance;
+                    unreported = 0;
+                    session.report_polled(Polled::Conditions(conditions)).await.map_err(RequestError::Connection)
+                }
+            }
+            Err(error) => {
+                reported = None;
+                Err(error)
+            }
+        };
+        if let Err(reason) = timer.finish(session, outcome).await {
+            return reason;
+        }
+    }
+}
+
+/// The response without the fields that change while the same troubles last.
+fn substance(conditions: &Conditions) -> Conditions {
+    let mut substance = conditions.clone();
+    for condition in &mut substance.conditions {
+        condition.evidence.clear();
+        condition.since = shared_time::WallTime::default();
+        condition.count = 0;
+    }
+    substance
+}

@@ -1,0 +1,69 @@
+//! Decides whether servers or problems lead the Overview, and which of them has the focus until the operator chooses.
+
+use shared_cluster::attention::is_calm;
+use shared_cluster::mark::Mark;
+
+use crate::model::Model;
+use crate::msg::{Action, Screen};
+use crate::subjects::raft::kind::SERVERS;
+
+/// The subject that comes first on the Overview.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Lead {
+    /// Raft is in trouble, or its state is unknown.
+    #[default]
+    Raft,
+    /// Raft is calm, and there are problems, which have the focus.
+    Problems,
+    /// Raft is calm, and the list has at most advice.
+    Nothing,
+}
+
+pub(crate) fn lead(model: &Model) -> Lead {
+    let cluster = &model.cluster;
+    let is_toured = model.setup.demo && model.demo.tour.target(model).is_some();
+    if is_toured || !is_calm(cluster.verdict(), &cluster.raft, &cluster.servers) {
+        Lead::Raft
+    } else if cluster.attention.rows.iter().any(|row| row.mark != Mark::Quiet) {
+        Lead::Problems
+    } else {
+        Lead::Nothing
+    }
+}
+
+/// Calm servers take one line, until the operator works with them.
+pub(crate) fn are_servers_folded(model: &Model) -> bool {
+    model.cluster.attention.lead != Lead::Raft && !are_servers_chosen(model)
+}
+
+/// Precedes each key. Once a key has referred to a pane, no change of the cluster moves the focus away from it.
+pub(crate) fn keep(model: &mut Model, action: Action) {
+    let refers_to_no_pane = matches!(
+        action,
+        Action::Show(_)
+            | Action::ShowCompare
+            | Action::Help
+            | Action::PollNow
+            | Action::OtherAgent
+            | Action::Discover { .. }
+            | Action::Token
+            | Action::DismissNotice
+            | Action::Redraw
+            | Action::Suspend
+    );
+    if model.place.screen == Screen::Overview && !refers_to_no_pane {
+        let kind = model.focused();
+        model.place.focus.insert(Screen::Overview, kind);
+    }
+}
+
+/// Folds the servers again when the operator opens the Overview.
+pub(super) fn release(model: &mut Model) {
+    if are_servers_chosen(model) {
+        model.place.focus.remove(&Screen::Overview);
+    }
+}
+
+fn are_servers_chosen(model: &Model) -> bool {
+    model.place.focus.get(&Screen::Overview) == Some(&&SERVERS)
+}
