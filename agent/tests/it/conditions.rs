@@ -11,7 +11,7 @@ use shared_api::self_test::CONSOLE_USER_AGENT;
 
 use crate::dns::questions;
 use crate::support::single_server::{ACCESSOR, ACL, ROOT, SECRET, client, run, server, server_with_acls};
-use crate::support::{Agent, SmallDisk, eventually, http_request_with, leader_among, scratch, throughout};
+use crate::support::{Agent, SmallDisk, eventually, http_request_with, scratch, throughout};
 
 /// A kind, its subject, and a part of its evidence.
 type Expected<'a> = (Kind, &'a str, &'a str);
@@ -69,7 +69,7 @@ fn refused_tokens_are_conditions_until_they_are_replaced() {
     put(&client, &format!("/v1/agent/service/register?token={SECRET}"), &web);
     let of_tokens = [
         (Kind::AgentToken, "", "lacks permission 'node:write'"),
-        (Kind::DnsDenied, "web", "NXDOMAIN"),
+        (Kind::DnsDenied, "web", "NXDOMAIN: anonymous token lacks permission 'service:read'"),
         (Kind::CallerRefused, "127.0.0.1", "GET /v1/kv/app?token=<hidden> from 127.0.0.1: "),
         (Kind::CallerRefused, "127.0.0.1", &format!("'{ACCESSOR}' lacks permission 'key:read' on \"app\"")),
     ];
@@ -83,7 +83,7 @@ fn refused_tokens_are_conditions_until_they_are_replaced() {
     run(&client, "acl set-agent-token dns root");
     expect_end(&server, &of_tokens[..2]);
 
-    let hidden = [(Kind::CallerRefused, "127.0.0.1", "GET /v1/health/service/web from 127.0.0.1: it gets an empty")];
+    let hidden = [(Kind::CallerRefused, "127.0.0.1", "GET /v1/health/service/web from 127.0.0.1: ACLs leave the")];
     expect(&server, &hidden, || drop(client.get("/v1/health/service/web")));
 
     run(&server, &format!("acl token delete -id {ACCESSOR}"));
@@ -171,7 +171,11 @@ fn a_refused_join_is_a_condition_at_both_ends() {
     };
     let keyed = joining(1, &["-node=keyed", "-encrypt=pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="]);
     let mut foreign = joining(2, &["-node=foreign", "-datacenter=other"]);
-    let mut stranger = joining(3, &["-node=stranger", "-server", "-bootstrap"]);
+    let mut stranger = server(dirs[3].path(), &["-node=stranger"]);
+    for server in [&first, &stranger] {
+        put(server, "/v1/kv/own", &json!(1));
+    }
+    assert_eq!(first.put(&format!("/v1/agent/join/{}", stranger.address), "").status, 500);
     expect(&keyed, &[(Kind::GossipKey, "", "Failed to join")], || {});
     expect(&foreign, &[(Kind::WrongDatacenter, "", "wrong datacenter 'dc1'")], || {});
     let of_key = (Kind::GossipKey, keyed.address.as_str(), "encryption is not configured");
@@ -230,7 +234,11 @@ fn a_new_cluster_with_a_restart_port_checks_and_a_weak_console_has_none() {
         arguments.extend(own.iter().chain(&join).map(String::as_str));
         servers.push(Agent::start(dir.path(), &arguments));
     }
-    let leader = leader_among(&servers, &servers[0]);
+    let find_leader = || {
+        let address = servers[0].get("/v1/status/leader").body;
+        servers.iter().position(|server| address.contains(&format!("{}:", server.address)))
+    };
+    let leader = eventually("a leader", find_leader, Option::is_some).expect("a leader");
     let follower = (leader + 1) % 3;
     eventually("the first token", || servers[follower].get(&format!("/v1/acl/tokens?{ROOT}")).status, |it| *it == 200);
     let data = format!("-data-dir={}", dirs[3].path().join("data").display());
@@ -243,7 +251,7 @@ fn a_new_cluster_with_a_restart_port_checks_and_a_weak_console_has_none() {
     };
     eventually("the refusal", ask_as_console, |status| *status == 403);
     servers[leader].stop(Signal::TERM);
-    servers[leader].restart();
+    servers[leader].start_again();
     let ask = || {
         ask_as_console();
         for port in [8300, 8301, 8500, 8600] {

@@ -542,9 +542,17 @@ impl Responder {
         let Reply { index, answer: instances, is_filtered, .. } =
             read_cacheable(&self.agent_cache, backend, live, query.clone()).await?;
         if live.is_for_client && is_filtered && instances.is_empty() {
-            self.report_denial(service);
-        } else if live.is_for_client {
-            conditions::retain(Kind::DnsDenied, |denied| !denied.is_empty() && denied != service);
+            self.log_denial(service);
+        }
+        if live.is_for_client {
+            let denial = if instances.is_empty() { backend.lookup_denial(service).boxed().await } else { None };
+            match denial {
+                Some(denial) => report_denial(service, denial.cause()),
+                None if is_filtered && instances.is_empty() => {
+                    report_denial(service, "the token of DNS may read none of its nodes");
+                }
+                None => conditions::retain(Kind::DnsDenied, |denied| !denied.is_empty() && denied != service),
+            }
         }
         let instances = Arc::new(ServiceInstances::new(instances));
         if live.is_for_client && is_whole && backend.revalidate(&query, index).is_some() {
@@ -554,11 +562,8 @@ impl Responder {
     }
 
     /// The client gets NXDOMAIN, as for a service that does not exist, so only this agent can tell the difference.
-    fn report_denial(&self, service: &str) {
+    fn log_denial(&self, service: &str) {
         metrics::counter!("quorate.dns.denied").increment(1);
-        let evidence = || "DNS answers NXDOMAIN, since ACLs hide all its instances from the token of DNS".to_owned();
-        conditions::hold(Kind::DnsDenied, service, DENIAL_TIME, evidence);
-        conditions::clear(Kind::EmptyLookup, service);
         if self.denial_log.admits() {
             tracing::warn!(name: EXPLAINED, target: "agent.dns", service, "ACLs hide all instances from the token of DNS");
         }
@@ -593,6 +598,12 @@ impl Responder {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+/// The denial explains the empty answer, which is therefore no condition of its own.
+fn report_denial(service: &str, cause: &str) {
+    conditions::hold(Kind::DnsDenied, service, DENIAL_TIME, || format!("DNS answers NXDOMAIN: {cause}"));
+    conditions::clear(Kind::EmptyLookup, service);
 }
 
 /// Like [`read`], from the agent cache with `use_cache`.

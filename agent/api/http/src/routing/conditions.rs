@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use agent_backend::Backend;
 use agent_runtime::conditions::{self, cut};
 use axum::http::{Method, StatusCode};
+use shared_acl::Denial;
 use shared_api::conditions::Kind;
 use shared_text::stray_tokens;
 
@@ -56,17 +58,40 @@ fn is_harmless(request: &RequestLog<'_>, error: &Error) -> bool {
     }
 }
 
-/// Takes a lookup whose every row ACLs have removed. Its caller sees no error.
-pub(super) fn note_hidden(request: &RequestLog<'_>) {
-    let evidence =
-        || format!("{}: it gets an empty answer, since its token may read none of the rows", describe(request));
-    conditions::recur(Kind::CallerRefused, &request.peer.ip().to_string(), evidence);
+/// A read that has got no rows, and no error.
+#[derive(Clone, Copy)]
+pub(super) struct EmptyAnswer {
+    pub(super) is_filtered: bool,
+    /// Its caller waits for rows that may come later.
+    pub(super) is_blocking: bool,
 }
 
-pub(super) fn note_empty(request: &RequestLog<'_>) {
-    if let Some(service) = SERVICE_LOOKUPS.iter().find_map(|path| request.path.strip_prefix(path)) {
-        conditions::recur(Kind::EmptyLookup, service, || format!("{}: no instance", describe(request)));
+impl EmptyAnswer {
+    pub(super) fn may_be_condition(self, request: &RequestLog<'_>) -> bool {
+        self.is_filtered || service_of(request).is_some()
     }
+
+    /// `caller` has the token of the request.
+    pub(super) async fn note(self, caller: Backend, request: &RequestLog<'_>) {
+        let service = service_of(request);
+        let denial = match service {
+            Some(service) => caller.lookup_denial(service).await,
+            None => None,
+        };
+        if self.is_filtered || denial.is_some() {
+            let cause = denial.as_ref().map_or("its token may read none of the rows", Denial::cause);
+            let evidence = || format!("{}: ACLs leave the answer empty: {cause}", describe(request));
+            conditions::recur(Kind::CallerRefused, &request.peer.ip().to_string(), evidence);
+        } else if let Some(service) = service
+            && !self.is_blocking
+        {
+            conditions::recur(Kind::EmptyLookup, service, || format!("{}: no instance", describe(request)));
+        }
+    }
+}
+
+fn service_of<'a>(request: &RequestLog<'a>) -> Option<&'a str> {
+    SERVICE_LOOKUPS.iter().find_map(|path| request.path.strip_prefix(path))
 }
 
 fn describe(request: &RequestLog<'_>) -> String {

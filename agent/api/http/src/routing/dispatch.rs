@@ -13,6 +13,7 @@ use axum::extract::Request;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
 use shared_events::consul_server::MESH_MESSAGE;
 use shared_go::network::Network;
@@ -106,7 +107,9 @@ pub(super) async fn serve_endpoint(
         None => call_endpoint(api, at, request, &log).await,
     };
     tally.complete(&mut response);
+    let noting = tally.note_empty_answer(&mut response);
     drop(tally);
+    OptionFuture::from(noting).await;
     drop(log);
     if let Some(audited) = audited {
         audited.complete(response.status().as_u16());

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::api::Api;
 use super::attempt::{self, subject_in_path, subject_kind};
-use super::conditions;
+use super::conditions::EmptyAnswer;
 use super::outcome::{self, Logged};
 use super::request_log::RequestLog;
 use crate::endpoints::table::Endpoint;
@@ -131,14 +131,18 @@ impl<'a> Tally<'a> {
         let ignored = self.unread.as_ref().filter(|unread| !unread.is_empty()).map(|_| Outcome::Ignored);
         self.outcome = outcome::of(self.log.method.is_safe(), self.log.path, response).or(ignored);
         self.is_logged = self.outcome.is_some() && response.extensions().get::<Logged>().is_some();
-        match self.outcome {
-            _ if !self.is_of_program => {}
-            Some(Outcome::Empty) => conditions::note_empty(self.log),
-            Some(Outcome::Filtered) if outcome::lacks_rows(self.log.path, response) => {
-                conditions::note_hidden(self.log)
-            }
-            _ => {}
-        }
+    }
+
+    /// Returns the work of setting a condition, if a completed request has got a program no rows.
+    pub(super) fn note_empty_answer(&self, response: &mut Response) -> Option<BoxFuture<'a, ()>> {
+        let is_filtered = match self.outcome? {
+            Outcome::Empty if self.is_of_program => false,
+            Outcome::Filtered if self.is_of_program && outcome::lacks_rows(self.log.path, response) => true,
+            _ => return None,
+        };
+        let answer = EmptyAnswer { is_filtered, is_blocking: self.caller_gone.is_some() };
+        let note = || answer.note(self.backend.with_requester(&self.requester), self.log).boxed();
+        answer.may_be_condition(self.log).then(note)
     }
 
     /// `None` if the request is neither a success nor a miss.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use agent_store::Store;
 use agent_store::command::{PreparedQueryFields, Secret};
 use futures_util::future::BoxFuture;
-use shared_acl::{Authorizer, DefaultPolicy};
+use shared_acl::{Access, Authorizer, DefaultPolicy, Denial, Resource};
 use shared_api::prepared_query::ServiceQuery;
 use tokio::sync::watch;
 
@@ -252,6 +252,21 @@ impl Backend {
                 Err(error) => Err(error),
             }
         })
+    }
+
+    /// The reason why the token gets no instance of a service, if it lacks the service or every node. The servers do not
+    /// tell an anonymous caller that they have filtered its answer.
+    pub async fn lookup_denial(&self, service: &str) -> Option<Denial> {
+        if self.is_remote() {
+            return None;
+        }
+        let token = self.authorizer().await.ok()?;
+        let reads_a_node = || token.as_prefixes(Resource::Node).values().any(|access| *access >= Access::Read);
+        match token.require(Resource::Service, service, Access::Read) {
+            Err(denial) => Some(denial),
+            Ok(()) if token.reads_all(Resource::Node) || reads_a_node() => None,
+            Ok(()) => token.require(Resource::Node, "", Access::Read).err(),
+        }
     }
 
     /// The public ID of the token, for the log. Empty if nobody knows the token.
