@@ -20,6 +20,7 @@ use shared_cluster::diagnosis::{AgentFacts, FINDINGS_MAX, Finding, diagnose, mer
 use shared_cluster::health::SERF_HEALTH;
 use shared_cluster::server::ServerRole;
 use shared_events::CertificateExpiry;
+use shared_events::consul_server::keeps_conditions;
 use shared_i18n::t;
 use shared_time::WallTime;
 
@@ -89,6 +90,10 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
         first.gaps.add("further findings", why, "", t!("run it again when these are fixed"));
     }
     let model = observer.map_or(unobserved, |observer| observer.model);
+    if first.survey.conditions.as_ref().is_some_and(|all| !all.collector.is_empty()) {
+        let reporting = model.cluster.members.lan().filter(|member| keeps_conditions(&member.state.tags));
+        first.gaps.remove_agents(&reporting.map(|member| member.state.name.as_str()).collect());
+    }
     let facts = attention::facts(&model, &first.survey);
     let mut findings = merge_effects(&facts, findings);
     let well = passed_checks(&facts, &findings);

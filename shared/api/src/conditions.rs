@@ -154,6 +154,8 @@ kinds! {
     /// DNS returns nothing for the service that is the subject, since its token may not read it. Without a subject, the
     /// token is unknown.
     DnsDenied = "dns-denied", Warning;
+    /// DNS finds no instance of the service that is the subject, again and again.
+    DnsEmpty = "dns-empty", Warning;
     /// The recursor that is the subject does not answer, or sends queries back.
     Recursor = "recursor", Warning;
     /// The check whose ID is the subject changes its status again and again.

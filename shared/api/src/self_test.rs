@@ -22,6 +22,8 @@ pub const SLOW: Duration = Duration::from_secs(1);
 #[serde(rename_all = "PascalCase", default)]
 pub struct SelfTest {
     pub node: String,
+    /// True since 0.5.0: the agent has [conditions](crate::conditions), and marks the lines of its log.
+    pub keeps_conditions: bool,
     pub probes: Vec<Probe>,
     /// The number of live members beyond the limit of one test.
     pub members_skipped: usize,

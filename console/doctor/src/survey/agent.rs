@@ -15,7 +15,6 @@ use shared_api::self_test::SelfTest;
 use shared_client::{Answer, Error, Failure};
 use shared_cluster::debug_config::{self, DebugConfig};
 use shared_cluster::diagnosis::AgentFacts;
-use shared_events::consul_server::keeps_conditions;
 use shared_events::{CertificateExpiry, Protection};
 use shared_i18n::t;
 use shared_time::WallTime;
@@ -55,6 +54,10 @@ impl<'a> Contact<'a> {
             return None;
         }
         self.self_test.get_or_init(|| paths::self_test(&self.api)).await.as_ref()
+    }
+
+    pub(super) async fn keeps_conditions(&self) -> bool {
+        self.self_test().await.is_some_and(|test| test.keeps_conditions)
     }
 
     pub(super) fn config(&self) -> &DebugConfig {
@@ -107,9 +110,8 @@ pub(super) async fn contact_intermediary<'a>(api: AgentApi<'a>, name: &str) -> R
     } else {
         contact(api).await?
     };
-    let AgentFacts { protection, config, certificates, log, .. } = contact.facts;
-    contact.facts =
-        AgentFacts { node: name.to_owned(), protection, config, certificates, log, ..AgentFacts::default() };
+    let AgentFacts { protection, config, certificates, .. } = contact.facts;
+    contact.facts = AgentFacts { node: name.to_owned(), protection, config, certificates, ..AgentFacts::default() };
     name.clone_into(&mut contact.api.node);
     Ok(contact)
 }
@@ -201,8 +203,6 @@ fn read_self(agent_self: &Value, facts: &mut AgentFacts) {
     facts.address = identity.address;
     facts.is_server = Some(identity.server);
     facts.gossip.health_score = serf["health_score"].as_str().and_then(|score| score.parse().ok());
-    let tags = serde_json::from_value(agent_self["Member"]["Tags"].clone());
-    facts.log.has_conditions = keeps_conditions(&tags.unwrap_or_default());
     let config = DebugConfig::of(agent_self);
     facts.protection = config.is_known.then(|| Protection {
         access_control: config.has_acls() && config.acls.denies_by_default,

@@ -6,11 +6,10 @@ use console_platform::clock;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::Value;
-use shared_api::agent::AgentMember;
+use shared_api::top::{self, Top};
 use shared_client::input::read_file;
 use shared_cluster::diagnosis::AgentFacts;
 use shared_events::CertificateExpiry;
-use shared_events::consul_server::{ServerTags, is_quorate};
 use shared_i18n::t;
 use shared_time::WallTime;
 
@@ -35,7 +34,7 @@ pub(super) fn read(contact: &Contact<'_>, prometheus: &str, facts: &mut AgentFac
     if facts.certificates.is_empty() {
         facts.certificates.extend(in_file(contact, tls.certificate_file.as_deref()).into_iter().next());
     }
-    if tls.certificate_file.is_some() && !facts.log.has_conditions && facts.certificates.is_empty() {
+    if tls.certificate_file.is_some() && facts.certificates.is_empty() {
         let fix = t!("give the address of the HTTPS API, with `https://`");
         api.run.gap("certificates", t!("no expiry is reported by"), &api.node, fix);
     }
@@ -50,8 +49,7 @@ pub(super) async fn ca_root(contact: &Contact<'_>) -> Option<CertificateExpiry> 
         return None;
     }
     // The first request for the roots makes Quorate servers create their CA.
-    let is_consul_server = |it: &AgentMember| ServerTags::parse(&it.tags).is_some() && !is_quorate(&it.tags);
-    if !contact.members.iter().flatten().any(is_consul_server) {
+    if !may_have_consul_servers(contact).await {
         return None;
     }
     let roots: Value = match contact.api.get("/v1/connect/ca/roots").query("stale", "").json().await {
@@ -62,6 +60,14 @@ pub(super) async fn ca_root(contact: &Contact<'_>) -> Option<CertificateExpiry> 
     let active = roots["Roots"].as_array()?.iter().find(|root| root["Active"] == true)?;
     let until = in_pem(active["RootCert"].as_str()?.as_bytes()).next()?;
     Some(CertificateExpiry { file: CertificateExpiry::CA_ROOT.to_owned(), until })
+}
+
+/// Only Quorate agents have a list of callers, and it names the servers that contribute to it.
+async fn may_have_consul_servers(Contact { api, facts, .. }: &Contact<'_>) -> bool {
+    match api.get(top::PATH).json::<Top>().await {
+        Ok(top) => facts.is_server == Some(false) && top.agents.iter().all(|agent| *agent == api.node),
+        Err(error) => error.status() == Some(404),
+    }
 }
 
 /// The certificates in a file of the agent's settings, if the doctor runs on its host and may read the file.

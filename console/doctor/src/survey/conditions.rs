@@ -1,13 +1,10 @@
 //! Reads the conditions that the servers have collected, and those of agents that no server hears.
 
-use std::collections::HashSet;
-
 use shared_api::conditions::{Conditions, PATH};
-use shared_events::consul_server::keeps_conditions;
 use shared_i18n::t;
 
 use super::agent::Contact;
-use super::{AgentApi, BUFFER_LIMIT, gaps};
+use super::{AgentApi, BUFFER_LIMIT};
 
 const WHAT: &str = "conditions of agents";
 
@@ -40,9 +37,6 @@ pub(super) fn merge(here: &Contact<'_>, mut reports: Vec<(String, Conditions)>) 
             "",
             t!("the doctor sees more on their hosts"),
         );
-    } else {
-        let reporting = here.members.iter().flatten().filter(|member| keeps_conditions(&member.tags));
-        gaps.remove(gaps::OTHER_AGENTS, &reporting.map(|member| member.name.as_str()).collect::<HashSet<_>>());
     }
     if all.pending > 0 {
         gaps.add(

@@ -45,12 +45,12 @@ pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> Examin
         }
         let mut facts = contact.facts.clone();
         // The counters may explain a transient finding.
-        if !agent_self.is_null() && !facts.log.has_conditions {
+        if !agent_self.is_null() {
             read_counters(&api.get("/v1/agent/metrics").json().await.unwrap_or_default(), &mut facts.log);
         }
         Examined { facts, ..Examined::default() }
     };
-    let may_have_conditions = std::ptr::eq(contact, here) || contact.facts.log.has_conditions;
+    let may_have_conditions = std::ptr::eq(contact, here) || !api.is_relayed() && !agent_self.is_null();
     let conditions = async { if may_have_conditions { conditions::read(api).await } else { None } };
     let (mut examined, request, registrations, raft, conditions) =
         tokio::join!(details, paths::request(api), registrations(contact, here), read_leader(contact), conditions);
@@ -93,6 +93,7 @@ async fn read_details(contact: &Contact<'_>, here: &Contact<'_>) -> Examined {
     facts.requests = requests;
     facts.gossip.failed_in_wan = failed_in_wan;
     facts.log.is_read = lines.is_some();
+    facts.log.has_conditions = contact.keeps_conditions().await;
     if !facts.log.has_conditions {
         read_counters(&metrics, &mut facts.log);
         if let Some(test) = contact.self_test().await {

@@ -47,11 +47,11 @@ impl Gaps {
         }
     }
 
-    /// Removes these nodes from the gaps in `what`.
-    pub(super) fn remove(&mut self, what: &str, nodes: &HashSet<&str>) {
+    /// Removes the gaps about agents whose conditions stand in for their HTTP API.
+    pub(crate) fn remove_agents(&mut self, nodes: &HashSet<&str>) {
         self.all.retain_mut(|gap| {
-            gap.nodes.retain(|node| gap.what != what || !nodes.contains(node.as_str()));
-            gap.what != what || !gap.nodes.is_empty()
+            gap.nodes.retain(|node| gap.what != OTHER_AGENTS || !nodes.contains(node.as_str()));
+            gap.what != OTHER_AGENTS || !gap.nodes.is_empty()
         });
     }
 

@@ -56,7 +56,7 @@ pub(super) async fn read(contact: &Contact<'_>) -> Option<Vec<LogEntry>> {
     };
     let warnings =
         self_test.map(|test| test.log.iter().filter(|line| !line.is_explained).map(dated).collect::<Vec<_>>());
-    if contact.facts.log.has_conditions {
+    if contact.keeps_conditions().await {
         let notices = lines.into_iter().flatten().filter(|line| line.level < Level::Warn);
         return Some(notices.chain(warnings?).collect());
     }
@@ -79,7 +79,7 @@ async fn read_all_levels(contact @ Contact { api, .. }: &Contact<'_>) -> Option<
         };
         return Some(events.into_iter().filter_map(entry).collect());
     }
-    if contact.facts.log.has_conditions {
+    if contact.keeps_conditions().await {
         api.run.gaps.borrow_mut().add_unread_events("logs", &api.node);
         return None;
     }

@@ -85,12 +85,8 @@ fn is_unanswered(error: &Error) -> bool {
 /// Connects to the gossip and RPC ports of live members, and sends nothing.
 pub(super) async fn connections(contact: &Contact<'_>) -> Vec<Probe> {
     let Contact { api, members, .. } = contact;
-    // The self-test has failed, which is a gap already.
-    if contact.facts.log.has_conditions {
-        return Vec::new();
-    }
     let gap = |what, why, fix| api.run.gap(what, why, &api.node, fix);
-    gap("probes over UDP", t!("no self-test is offered by"), t!("the doctor reads logs and coordinates instead"));
+    gap("probes over UDP", t!("no self-test came from"), t!("the doctor reads logs and coordinates instead"));
     let Some(source) = contact.local_address().filter(|_| api.run.may_discover) else {
         gap(WHAT, t!("they can be tried only on the host of"), t!("run the doctor there, without `--no-discover`"));
         return Vec::new();

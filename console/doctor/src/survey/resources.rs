@@ -52,7 +52,7 @@ pub(super) async fn read(contact: &Contact<'_>, is_here: bool, facts: &mut Agent
     if is_server {
         facts.process.sync_ms = metrics::sample(&metrics).sync_ms;
     }
-    if is_server && !facts.log.has_conditions {
+    if is_server && !contact.keeps_conditions().await {
         let host = api.get("/v1/agent/host").json::<Value>().await;
         facts.process.disk = api.or_gap("disks", "operator:read", host).and_then(|host| {
             let disk = &host["Disk"];

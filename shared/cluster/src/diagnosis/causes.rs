@@ -62,9 +62,10 @@ const EFFECTS: &[(&[Rule], &[Rule], Link)] = &[
     (NO_LEADER, WITHOUT_CAUSE, Link::Any),
     (NO_LEADER, &[ServiceNotSynced], Link::Any),
     (&[GossipUdpBlocked, AgentTokenRefused, AdvertisedAddressUnreachable], &[PathFailed], Link::Subject),
-    (&[DatacenterUnreachable], &[LogError], Link::Mention),
+    (&[DatacenterUnreachable, WrongSuspicions], &[LogError], Link::Mention),
     (&[DnsDenied, ServiceAddressUnusable], &[DnsMismatch], Link::Subject),
-    (&[ServiceDown, DnsMismatch], &[RequestFindsNothing], Link::Mention),
+    (&[RequestFindsNothing], &[RequestFindsNothing], Link::Mention),
+    (&[ServiceDown, DnsMismatch, CheckFailing], &[RequestFindsNothing], Link::Mention),
     (&[ServiceDown], &[CheckFailing], Link::Subject),
     (&[MemberFailed], &[ServiceDown, CheckFailing, MembershipMismatch, WrongSuspicions], Link::Subject),
     (&[CheckFailing], &[ServiceDown], Link::Failure),
@@ -184,7 +185,7 @@ fn join_alike(findings: Vec<Finding>) -> Vec<Finding> {
     let mut groups: BTreeMap<_, Vec<Finding>> = BTreeMap::new();
     for finding in findings {
         let subject = match finding.condition {
-            Some(Kind::RepeatedError | Kind::Other) => None,
+            Some(Kind::RepeatedError | Kind::DnsEmpty | Kind::Other) => None,
             Some(_) => Some(String::new()),
             None => finding.check.is_some().then(|| finding.subject.clone()),
         };

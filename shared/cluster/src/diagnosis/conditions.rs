@@ -7,7 +7,6 @@ use shared_events::{MemberState, MemberStatus};
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use super::Severity::Advice;
 use super::remedies::{cause, fix};
 use super::{FINDINGS_MAX, Facts, Finding, Rule, joined, log, names};
 use crate::member::is_server;
@@ -24,7 +23,7 @@ pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let mut by_kind: BTreeMap<Kind, Vec<&Condition>> = BTreeMap::new();
     // The misses of an agent in reach have more about its lookups.
     let is_read = |node: &str| facts.agent(node).is_some_and(|agent| agent.log.is_read);
-    let is_known_better = |it: &Condition| it.kind == Kind::EmptyLookup && it.severity == Advice && is_read(&it.node);
+    let is_known_better = |it: &Condition| it.kind == Kind::EmptyLookup && is_read(&it.node);
     for condition in facts.reported().filter(|it| !is_known_better(it)).chain(&logged) {
         by_kind.entry(condition.kind).or_default().push(condition);
     }
@@ -44,11 +43,16 @@ struct Pool<'a> {
     members: HashMap<&'a str, Option<&'a MemberState>>,
     live_servers: BTreeSet<&'a str>,
     size: usize,
+    /// The end of their names in the WAN pool, such as `.dc1`.
+    wan_suffix: String,
 }
 
 impl<'a> Pool<'a> {
     fn of(facts: &Facts<'a>) -> Self {
-        let mut pool = Self { members: HashMap::new(), live_servers: BTreeSet::new(), size: facts.members.len() };
+        let datacenter = facts.members.first().and_then(|member| member.state.tags.get("dc"));
+        let wan_suffix = datacenter.map(|name| format!(".{name}")).unwrap_or_default();
+        let mut pool =
+            Self { members: HashMap::new(), live_servers: BTreeSet::new(), size: facts.members.len(), wan_suffix };
         for state in facts.members.iter().map(|member| member.state) {
             pool.members.entry(&state.address).and_modify(|shared| *shared = None).or_insert(Some(state));
             pool.members.insert(&state.name, Some(state));
@@ -59,11 +63,12 @@ impl<'a> Pool<'a> {
         pool
     }
 
-    /// The WAN pool adds the datacenter to a name.
     fn find(&self, peer: &str) -> Option<&'a MemberState> {
-        let exact = |key: &str| self.members.get(key).copied().flatten();
-        let in_wan = |(name, datacenter)| exact(name).filter(|it| it.tags.get("dc").is_some_and(|it| it == datacenter));
-        exact(peer).or_else(|| peer.rsplit_once('.').and_then(in_wan))
+        self.members.get(peer).copied().flatten()
+    }
+
+    fn name(&self, peer: &'a str) -> &'a str {
+        self.find(peer).map_or_else(|| peer.strip_suffix(&self.wan_suffix).unwrap_or(peer), |state| &state.name)
     }
 
     fn status(&self, peer: &str) -> Option<MemberStatus> {
@@ -72,10 +77,9 @@ impl<'a> Pool<'a> {
 }
 
 fn by_culprit<'a>(pool: &Pool<'a>, kind: Kind, all: &[&'a Condition]) -> BTreeMap<&'a str, Vec<&'a Condition>> {
-    let peer_of = |it: &'a Condition| pool.find(&it.subject).map_or(it.subject.as_str(), |state| &state.name);
     // A peer that is gone, or that the pool keeps out, says nothing about the reporter. UDP also fails in the WAN pool.
     let is_outside = |peer: &str| pool.status(peer).map_or(kind != Kind::UdpBlocked, |it| it != MemberStatus::Alive);
-    let paths: BTreeSet<(&str, &str)> = all.iter().map(|it| (it.node.as_str(), peer_of(it))).collect();
+    let paths: BTreeSet<(&str, &str)> = all.iter().map(|it| (it.node.as_str(), pool.name(&it.subject))).collect();
     let mut partners: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (node, peer) in paths.iter().filter(|(_, peer)| !peer.is_empty() && !is_outside(peer)) {
         partners.entry(node).or_default().insert(peer);
@@ -88,20 +92,22 @@ fn by_culprit<'a>(pool: &Pool<'a>, kind: Kind, all: &[&'a Condition]) -> BTreeMa
     };
     let is_reporters_fault = |node: &'a str, peer: &'a str| {
         let rank = |end: &'a str| (!pool.live_servers.contains(end), end);
-        let wins_tie = weight(node) == weight(peer) && paths.contains(&(peer, node)) && rank(node) > rank(peer);
+        // A server that only one client misses is reached by the others.
+        let is_contested = paths.contains(&(peer, node)) || kind == Kind::ServerUnreachable && rank(node).0;
+        let wins_tie = weight(node) == weight(peer) && is_contested && rank(node) > rank(peer);
         let cannot_join = kind == Kind::GossipKey && paths.contains(&(node, ""));
         cannot_join || !is_outside(peer) && (weight(node) > weight(peer) || wins_tie)
     };
     let mut by_culprit: BTreeMap<&str, Vec<&Condition>> = BTreeMap::new();
     for condition in all {
         let node = condition.node.as_str();
-        let peer = peer_of(condition);
+        let peer = pool.name(&condition.subject);
         let blames_peer = match kind {
             Kind::ServerUnreachable if pool.status(peer) == Some(MemberStatus::Left) => continue,
             // The server that hears nothing from most members is itself the cause.
             Kind::Silent => all.len() > (pool.size / 2).max(1),
             _ if OF_PATHS.contains(&kind) => !is_reporters_fault(node, peer),
-            _ => OF_PEERS.contains(&kind) || kind == Kind::RepeatedError,
+            _ => OF_PEERS.contains(&kind) || matches!(kind, Kind::RepeatedError | Kind::DnsEmpty),
         };
         let culprit = if blames_peer && !peer.is_empty() { peer } else { node };
         by_culprit.entry(culprit).or_default().push(condition);
@@ -110,7 +116,7 @@ fn by_culprit<'a>(pool: &Pool<'a>, kind: Kind, all: &[&'a Condition]) -> BTreeMa
 }
 
 /// All conditions are of one kind.
-fn finding(facts: &Facts<'_>, pool: &Pool<'_>, culprit: &str, all: &[&Condition]) -> Option<Finding> {
+fn finding<'a>(facts: &Facts<'_>, pool: &Pool<'a>, culprit: &str, all: &[&'a Condition]) -> Option<Finding> {
     let sample = all.iter().min_by_key(|it| (it.severity, it.evidence.is_empty()))?;
     let kind = sample.kind;
     let is_withheld = sample.evidence.is_empty() && sample.subject.is_empty();
@@ -120,7 +126,10 @@ fn finding(facts: &Facts<'_>, pool: &Pool<'_>, culprit: &str, all: &[&Condition]
         cause(kind).to_owned()
     };
     let own = all.iter().filter(|it| it.node == culprit && !it.subject.is_empty() && it.subject != culprit);
-    let subjects = names(own.map(|it| it.subject.as_str()).collect::<BTreeSet<_>>());
+    let subjects = names(
+        own.map(|it| if OF_PATHS.contains(&kind) { pool.name(&it.subject) } else { &it.subject })
+            .collect::<BTreeSet<_>>(),
+    );
     if !subjects.is_empty() {
         reason.extend([" (", &subjects, ")"]);
     }
@@ -131,6 +140,7 @@ fn finding(facts: &Facts<'_>, pool: &Pool<'_>, culprit: &str, all: &[&Condition]
     let only_witness = witnesses.first().copied().filter(|_| kind == Kind::RepeatedError && witnesses.len() == 1);
     let evidence = joined([
         Some(reason),
+        if kind == Kind::DnsEmpty { similar_service(facts, culprit) } else { None },
         (!witnesses.is_empty()).then(|| t!("seen by {agents}", agents = names(witnesses))),
         is_withheld.then(|| t!("the details need agent:read, and its path to the servers").to_owned()),
     ]);
@@ -138,4 +148,14 @@ fn finding(facts: &Facts<'_>, pool: &Pool<'_>, culprit: &str, all: &[&Condition]
     let member = pool.find(only_witness.unwrap_or(culprit)).map_or("", |state| &state.name);
     let finding = Finding::new(sample.severity, culprit, evidence, fix(facts, kind)).since(since).about(member);
     Some(Finding { id: Rule::of(kind), condition: Some(kind), ..finding.listed("agent") })
+}
+
+/// Names a service of the catalog that differs from this one in at most two adjacent characters.
+fn similar_service(facts: &Facts<'_>, wanted: &str) -> Option<String> {
+    let (name, _) = facts.services().find(|(name, _)| {
+        let start = name.bytes().zip(wanted.bytes()).take_while(|(a, b)| a == b).count();
+        let end = name.bytes().rev().zip(wanted.bytes().rev()).take_while(|(a, b)| a == b).count();
+        *name != wanted && start + end > 2 && start + end + 2 >= name.len().max(wanted.len())
+    })?;
+    Some(t!("the catalog has {name}", name))
 }

@@ -197,6 +197,9 @@ pub(super) fn unexplained(facts: &Facts<'_>) -> Vec<Finding> {
         let recent = log.errors.iter().filter(|(_, group)| group.age_us(facts.now) <= REMEMBERED_US);
         recent.filter(|(shape, _)| !log.is_duplicate(shape)).map(|(shape, group)| (shape.as_str(), group)).collect()
     });
+    let repeated: Vec<&Condition> = facts.reported().filter(|it| it.kind == Kind::RepeatedError).collect();
+    let is_reported = |line: &str| repeated.iter().any(|it| !it.subject.is_empty() && line.contains(&it.subject));
+    found.retain(|finding| finding.severity < Advice || !is_reported(&finding.evidence));
     found.sort_by_key(|finding| finding.severity);
     found
 }

@@ -33,7 +33,7 @@ pub(super) fn cause(kind: Kind) -> &'static str {
         Kind::CallerRefused => t!("ACLs refuse a program again and again"),
         Kind::RequestsFailing => t!("the requests of a program fail again and again"),
         Kind::WatchFailed => t!("a watch or its handler fails"),
-        Kind::EmptyLookup => t!("programs look for a service, and find no instance"),
+        Kind::DnsEmpty | Kind::EmptyLookup => t!("programs look for a service, and find no instance"),
         Kind::DnsDenied => t!("ACLs keep its DNS from answering"),
         Kind::Recursor => t!("a recursor does not answer its DNS queries"),
         Kind::CheckFlapping => t!("a check passes and fails in turn"),
@@ -109,7 +109,9 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
         }
         Kind::RequestsFailing => t!("correct that program's request, or remove the cause that this error names"),
         Kind::WatchFailed => t!("run the handler by hand as the agent's user, and check the watch's `token`"),
-        Kind::EmptyLookup => t!("compare the name, tag and datacenter that they ask for with `console services`"),
+        Kind::DnsEmpty | Kind::EmptyLookup => {
+            t!("compare the name, tag and datacenter that they ask for with `console services`")
+        }
         Kind::DnsDenied => t!(
             "give it a token with node:read and service:read: `{program} acl set-agent-token dns TOKEN`; before Consul 1.17, `default` for `dns`"
         ),

@@ -104,7 +104,7 @@ rules! {
     CallerRefused = "caller-refused" => CallerRefused;
     RequestsFailing = "requests-failing" => RequestsFailing;
     WatchFailed = "watch-failed" => WatchFailed;
-    RequestFindsNothing = "request-finds-nothing", requests::empty => EmptyLookup;
+    RequestFindsNothing = "request-finds-nothing", requests::empty => DnsEmpty | EmptyLookup;
     PathSlow = "path-slow", paths::slow;
     TooManyRecords = "too-many-records", proportions::too_many;
     HeavyLoad = "heavy-load", proportions::heavy_load;

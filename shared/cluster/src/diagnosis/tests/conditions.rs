@@ -37,6 +37,7 @@ impl Cluster {
 #[track_caller]
 fn check_titles(conditions: &[(&str, Kind, &str)], expected: &str) {
     let mut cluster = healthy();
+    cluster.tag(0, "dc", "fra");
     for (node, kind, subject) in conditions {
         cluster.report(node, *kind, subject);
     }
@@ -58,7 +59,9 @@ fn every_kind_is_one_listed_finding_even_without_its_details() {
 #[test]
 fn the_end_that_a_trouble_has_in_common_is_its_cause() {
     check_titles(&SERVERS.map(|it| ("web-1", Kind::ServerUnreachable, it)), "path-failed web-1");
-    check_titles(&[("web-1", Kind::ServerUnreachable, "srv-2")], "path-failed srv-2");
+    check_titles(&[("web-1", Kind::ServerUnreachable, "srv-2")], "path-failed web-1");
+    check_titles(&["srv-1", "web-1"].map(|it| (it, Kind::ServerUnreachable, "srv-2")), "path-failed srv-2");
+    check_titles(&["n9", "n9.fra"].map(|it| ("srv-1", Kind::Stranger, it)), "server-of-another-cluster n9");
     check_titles(&SERVERS.map(|it| (it, Kind::Tls, "10.0.0.4")), "tls-mismatch web-1");
     check_titles(&[("srv-1", Kind::Tls, "10.0.0.4"), ("web-1", Kind::Tls, "srv-1")], "tls-mismatch web-1");
     let joiners = ["10.0.0.8", "10.0.0.9"].map(|it| ("srv-1", Kind::GossipKey, it));
@@ -124,6 +127,17 @@ fn checks_are_not_well_while_the_catalog_may_have_old_results() {
     for kind in [Kind::ServerUnreachable, Kind::RegistrationToken, Kind::RateLimit, Kind::CheckFlapping, Kind::Silent] {
         assert!(!is_well(&[kind]), "{kind:?}");
     }
+}
+
+#[test]
+fn an_empty_dns_answer_has_a_similar_name_or_a_cause() {
+    let mut cluster = healthy();
+    cluster.serve("payments", &["web-1"], true);
+    cluster.fail("web-1", "payments", "refused");
+    cluster.report("web-1", Kind::DnsEmpty, "payments");
+    cluster.report("web-1", Kind::DnsEmpty, "payment");
+    assert_eq!(cluster.titles(), "service-down payments; request-finds-nothing payment");
+    assert!(cluster.merged()[1].evidence.contains("the catalog has payments"));
 }
 
 #[test]

@@ -789,7 +789,7 @@ fn the_list_of_a_screen_is_sorted_limited_and_without_repetitions() {
     (cluster.members[2].status, cluster.members[3].name) = (MemberStatus::Failed, "a_b".into());
     cluster.checks.push(failing("_node_maintenance", None, None));
     let expected = [
-        "failed srv-3: server 10.0.0.3",
+        "failed srv-3: gossip lists it as failed; 2 of 3 voters are healthy, 2 are needed: the next failure stops all writes",
         "maint web-1: in maintenance: refused, on web-1",
         "name a_b: '_' is invalid in DNS names",
     ];

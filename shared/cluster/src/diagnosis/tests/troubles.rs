@@ -25,7 +25,8 @@ fn only_tcp(peer: &str) -> String {
 fn check_log(lines: &[&str], expected: &str) {
     let mut cluster = healthy();
     lines.iter().zip(0..).for_each(|(line, at)| cluster.log(4 - 3 * at, line));
-    let found: Vec<String> = cluster.merged().iter().map(|it| format!("{} {}", it.id, it.subject)).collect();
+    let known = cluster.merged().into_iter().filter(|it| it.id != Rule::LogError);
+    let found: Vec<String> = known.map(|it| format!("{} {}", it.id, it.subject)).collect();
     assert_eq!(found.join(", "), expected);
 }
 

@@ -47,7 +47,15 @@ pub(super) async fn run(context: &Context) -> SelfTest {
     let members_skipped = lan.skipped + wan.skipped;
     let node = context.node.name.clone();
     let pending_restart = last_read.pending_restart;
-    SelfTest { node, probes, members_skipped, changed_files, pending_restart, ..SelfTest::default() }
+    SelfTest {
+        node,
+        keeps_conditions: true,
+        probes,
+        members_skipped,
+        changed_files,
+        pending_restart,
+        ..SelfTest::default()
+    }
 }
 
 /// A file system that hangs gives no names, and a warning.
