@@ -26,6 +26,8 @@ const NO_INDEX_PAUSE: Duration = Duration::from_secs(1);
 /// that change constantly.
 const PAUSE_FACTOR: u32 = 9;
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The longest pause after a read of all keys. The shortest is [`PAUSE_MAX`].
+const KEY_SCAN_PAUSE_MAX: Duration = Duration::from_secs(120);
 
 /// Reads a response. Hides the type of its rows, so that the rest of a query is compiled once.
 pub(crate) type Decoder<'a> = Box<dyn FnOnce(Answer) -> BoxFuture<'a, Result<Rows<Polled>, Error>> + Send + 'a>;
@@ -38,6 +40,7 @@ pub(crate) struct BlockingQuery {
     is_offered: bool,
     /// The least pause after a response.
     pause_min: Duration,
+    pause_max: Duration,
     /// Status 404 means that there are no data, not that the agent lacks the endpoint.
     has_missing: bool,
 }
@@ -51,6 +54,7 @@ impl BlockingQuery {
             refresh: session.refresh_signal(),
             is_offered: true,
             pause_min: Duration::ZERO,
+            pause_max: PAUSE_MAX,
             has_missing: false,
         }
     }
@@ -63,6 +67,11 @@ impl BlockingQuery {
     /// For paths that name a thing, such as a key: status 404 is reported as empty data.
     pub(crate) fn of_optional(session: &AgentSession, source: Source) -> Self {
         Self { has_missing: true, ..Self::new(session, source) }
+    }
+
+    /// For all keys with their values, which any write of a key sends again.
+    pub(crate) fn of_key_scan(session: &AgentSession, source: Source) -> Self {
+        Self { pause_min: PAUSE_MAX, pause_max: KEY_SCAN_PAUSE_MAX, ..Self::of_optional(session, source) }
     }
 
     /// Drops the index, so that the agent responds to the next request at once.
@@ -105,7 +114,7 @@ impl BlockingQuery {
             };
             let outcome = match outcome {
                 Ok(reading) => {
-                    self.timer.set_period((reading * PAUSE_FACTOR).clamp(self.pause_min, PAUSE_MAX));
+                    self.timer.set_period((reading * PAUSE_FACTOR).clamp(self.pause_min, self.pause_max));
                     Ok(())
                 }
                 Err(error) => {

@@ -79,7 +79,13 @@ impl Observer {
         let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
         let client = executor.block_on(async { Client::start(agents, purpose, &sender) })?;
         let addresses = agents.iter().map(|agent| agent.address.clone()).collect();
-        let setup = Setup { addresses, discover: *discover, utc_offset_s: clock::utc_offset_s(), ..Setup::default() };
+        let setup = Setup {
+            addresses,
+            is_headless: true,
+            discover: *discover,
+            utc_offset_s: clock::utc_offset_s(),
+            ..Setup::default()
+        };
         let mut model = Model::new(setup);
         (model.width, model.height) = SCREEN;
         model.place.screen = screen;

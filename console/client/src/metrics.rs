@@ -55,6 +55,7 @@ pub fn sample(metrics: &Value) -> Sample {
         sync_max_ms: most("Samples", "Max", &SYNCS),
         requests_per_s: http.into_iter().map(rate).fold(0.0, f64::max),
         writes_per_s: rate(values("Counters", "Sum", &|name| name.ends_with(".raft.apply"))),
+        cluster_writes_per_s: None,
         blocking_queries: most("Gauges", "Value", &[".rpc.queries_blocking"]),
         memory_bytes: most("Gauges", "Value", &[".runtime.sys_bytes"]),
     }

@@ -23,11 +23,18 @@ pub(crate) async fn follow(session: &AgentSession) -> ConnectionError {
 }
 
 async fn watch(session: &AgentSession, kind: &'static ObjectKind, request: ListRequest) -> ConnectionError {
-    let query = BlockingQuery::new(session, Source::List(kind));
+    let source = Source::List(kind);
+    let query = if request.is_key_scan {
+        BlockingQuery::of_key_scan(session, source)
+    } else {
+        BlockingQuery::new(session, source)
+    };
     let select = |watch: &CatalogWatch| watch.lists.contains(&kind).then_some(());
     let decode = move |answer: Answer| {
         async move {
-            let mut response = if request.more_paths.is_empty() {
+            let mut response = if answer.status() == 404 {
+                (request.decode)(&mut &b"[]"[..]).map_err(|error| decode_error(request.path, &error))?
+            } else if request.more_paths.is_empty() {
                 answer.large_json_by(|mut body| (request.decode)(&mut body), request.decode).await?
             } else {
                 joined(session, answer, request).await?
@@ -42,7 +49,11 @@ async fn watch(session: &AgentSession, kind: &'static ObjectKind, request: ListR
         }
         .boxed()
     };
-    selection::follow_with(session, query, select, |()| (session.get(request.path), Box::new(decode))).await
+    let get = || {
+        let get = session.get(request.path);
+        if request.is_key_scan { get.query("recurse", "") } else { get }
+    };
+    selection::follow_with(session, query, select, |()| (get(), Box::new(decode))).await
 }
 
 /// The rows of the first response, and those of the other endpoints.

@@ -32,6 +32,8 @@ pub struct Options {
     pub read_only: bool,
     pub mouse: bool,
     pub json: bool,
+    /// Admits the rows that a list verb prints.
+    pub filter: Option<String>,
     /// Print new events as they arrive.
     pub follow: bool,
     /// The token may go to servers that the member list names.
@@ -230,6 +232,12 @@ pub const FLAGS: &[Flag] = &[
         Ok(())
     }),
     switch("json", "print as JSON", sets!(json)),
+    flag("filter", "FILTER", "only the rows that match: text, !text, field=value, field~regex, or", |options, value| {
+        if options.filter.replace(value.to_owned()).is_some() {
+            bail!("is given twice; separate the conditions by spaces in one");
+        }
+        Ok(())
+    }),
     switch("follow", "events: go on with new ones, one a line", sets!(follow)),
     flag("snapshot", "FILE", "browse a backup; with an address, compare it and restore keys", |options, value| {
         options.snapshot = Some(value.into());

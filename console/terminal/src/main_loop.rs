@@ -233,6 +233,7 @@ async fn run_screen(
     let star = if look.ascii { None } else { StarReport::request() };
     let addresses = launch.agents.iter().map(|agent| agent.address.clone()).collect();
     let mut model = Model::new(Setup {
+        is_headless: false,
         addresses,
         utc_offset_s: clock::utc_offset_s(),
         look,

@@ -216,7 +216,7 @@ fn data_hidden_from_the_token_are_shown_as_unknown() {
     scenario.polled(14, Polled::Checks(Vec::new()));
     scenario.tick(1_000);
     scenario.press("4 tab tab");
-    assert_shows(&mut scenario, &["Checks  ?", "the token can read none"]);
+    assert_shows(&mut scenario, &["Checks  ?", "none that your token may read"]);
     assert_hides(&mut scenario, &["0 passing"]);
     scenario.press("2");
     assert_hides(&mut scenario, &["0 of 0"]);
@@ -235,11 +235,11 @@ fn data_hidden_from_the_token_are_shown_as_unknown() {
     scenario.press("4 tab");
     scenario.polled(16, Polled::Instances { service: "web".into(), entries: Vec::new() });
     scenario.tick(2_000);
-    assert_shows(&mut scenario, &["Services 1", "checks  ?", "web  ?", "the token can read none"]);
+    assert_shows(&mut scenario, &["Services 1", "checks  ?", "web  ?", "none that your token may read"]);
     assert_hides(&mut scenario, &["0 passing", "no instances"]);
     scenario.polled(17, Polled::Services(Default::default()));
     scenario.tick(3_000);
-    assert_shows(&mut scenario, &["Services ?", "the token can read none"]);
+    assert_shows(&mut scenario, &["Services ?", "none that your token may read"]);
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn compared_changes_are_counted_and_expire() {
     for ms in [61_000, 63_000] {
         receive(&mut scenario, ms, report(origin(), vec![written("app/busy", ms)]));
     }
-    check(&mut scenario, &["app/busy written 2", "keep no changes", "too large: tokens."], &["AUTHOR"]);
+    check(&mut scenario, &["app/busy written 2", "keep no change history", "too large): tokens."], &["AUTHOR"]);
     receive(&mut scenario, 3_700_000, report(origin(), Vec::new()));
     check(&mut scenario, &["Changes 0 since"], &["app/busy"]);
 }
@@ -181,6 +181,12 @@ fn a_new_console_gets_the_past_changes_and_the_log_of_a_real_agent() {
     let rows: Value = serde_json::from_str(&text).expect("JSON");
     assert!(rows.as_array().expect("rows").iter().any(|row| row["id"] == token["AccessorID"]), "{text}");
     assert!(!text.contains("hunter2") && !text.contains(token["SecretID"].as_str().expect("a secret")));
+
+    let (code, text) = agent.run(&["changes", "--filter", "kind=key name~^app/"]);
+    assert!(code == Some(0) && text.contains("app/password") && !text.contains("intern"), "{text}");
+    for (verb, filter) in [("changes", "sort=key"), ("changes", "name~("), ("changes", "kind="), ("status", "one")] {
+        assert_eq!(agent.run(&[verb, "--filter", filter]).0, Some(1), "{verb} {filter}");
+    }
 
     let console = agent.console();
     for (key, text) in [("5", "following"), ("H", "app/password"), ("2", "alive"), ("f", "Log of one")] {

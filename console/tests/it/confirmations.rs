@@ -219,7 +219,7 @@ fn key_that_closed_a_success_in_earlier_releases_does_nothing_else() {
         scenario.tick(600_000);
         assert_eq!(scenario.press(key), []);
         assert_eq!(whereabouts(&scenario), before, "{key}");
-        assert_shows(&mut scenario, &["closed already: write of config/web.json: written"]);
+        assert_shows(&mut scenario, &["finished: write of config/web.json: written"]);
         scenario.press(key);
         assert_ne!(whereabouts(&scenario), before, "{key} again");
     }

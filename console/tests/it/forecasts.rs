@@ -204,7 +204,7 @@ fn sequence_ends_at_a_failure_a_stop_a_worse_effect_or_a_long_pause() {
     };
     check(|it| send_response(it, 60_100, 0, Response::NotSent("closed".into())), 60_200, "has not succeeded");
     check(|it| drop(it.press("s")), 60_200, "stopped by you");
-    check(|it| it.impact = Some(outage()), 60_200, "its effect is worse now");
+    check(|it| it.impact = Some(outage()), 60_200, "its impact is now worse");
     check(|_| {}, 200_000, "more than a minute ago");
 }
 
@@ -225,7 +225,7 @@ fn sequence_ends_before_a_loss_of_the_quorum_that_was_not_confirmed() {
 
 #[test]
 fn marks_are_never_ignored() {
-    for (key, why) in [("T", "this takes one row"), ("X", "db-1 is alive")] {
+    for (key, why) in [("T", "takes a single row"), ("X", "db-1 is alive")] {
         let mut scenario = marked(&["srv-3", "db-1"]);
         scenario.press(key);
         assert_shows(&mut scenario, &[why]);

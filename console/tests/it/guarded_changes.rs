@@ -192,7 +192,7 @@ fn secret_of_a_new_token_is_shown_once_on_request() {
     operator.press("E");
     operator.fill("deploy", "tab");
     operator.fill("service:web builtin/dns x", "end");
-    operator.sees(&["x is no policy, role, identity or template", "Create (locked)"]);
+    operator.sees(&["x is not a policy, role, identity or template", "Create (locked)"]);
     operator.press("bs tab tab y enter esc");
     let token = operator.tokens("deploy").remove(0);
     assert_eq!(token["ServiceIdentities"], json!([{"ServiceName": "web"}]));

@@ -216,7 +216,7 @@ fn dns_is_asked_and_each_missing_instance_has_its_reason() {
         client.post("/v1/query").json_body(&query).send().await.expect("the query is created");
     });
     check(&agent, "dns third.query", 0, &["10.0.0.3:80 yes", "10.0.0.1:80 no: the prepared query"]);
-    check(&agent, "dns other", 2, &["NXDOMAIN", "nothing of this name"]);
+    check(&agent, "dns other", 2, &["NXDOMAIN", "nothing with this name"]);
 }
 
 #[test]

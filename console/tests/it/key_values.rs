@@ -141,7 +141,7 @@ fn holder_of_a_lock_and_the_reason_of_its_loss_are_shown() {
 fn password_is_hidden_in_every_format_and_in_the_dialog_until_it_is_uncovered() {
     let mut scenario = store();
     send_value(&mut scenario, "config/web.json", b"port = 80\nurl = pg://app:hunter2@db", 118);
-    assert_shows(&mut scenario, &["port = 80", "u uncovers it"]);
+    assert_shows(&mut scenario, &["port = 80", "u reveals it"]);
     for _ in ["text", "JSON", "hex", "auto"] {
         scenario.press("t");
         assert_hides(&mut scenario, &["hunter", "68 75"]);
@@ -179,7 +179,7 @@ fn edited_value_is_written_only_if_nobody_else_changed_it() {
     let both = "<<<<<<< your text\n{\"port\": 8080}\n=======\n{\"port\": 81}\n>>>>>>> text of the key now\n";
     assert_eq!(scenario.press("e"), [Effect::Edit { name: "web.json".into(), text: both.into() }]);
     edited(&mut scenario, &both.replace("8080", "8081"));
-    assert_shows(&mut scenario, &["both texts are still in it", "Write (locked)"]);
+    assert_shows(&mut scenario, &["still has conflict markers", "Write (locked)"]);
     assert!(scenario.press("enter").is_empty());
     scenario.press("esc esc e");
     edited(&mut scenario, "{\"port\": 8081}\n");

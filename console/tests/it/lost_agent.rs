@@ -64,7 +64,7 @@ fn the_overview_says_early_what_a_failure_would_hide() {
     round(&mut scenario, 101_000, OTHERS, Some(0), ALL);
     assert!(scenario.screen(80, 24).contains("only the quorum stays live: D sends the others the token."));
     round(&mut scenario, 161_000, &[], None, ALL);
-    assert_shows(&mut scenario, &["no other server is in reach"]);
+    assert_shows(&mut scenario, &["no other server is reachable"]);
 }
 
 #[test]

@@ -137,7 +137,7 @@ fn leave_that_loses_the_quorum_requires_typing_lose_quorum() {
         &[
             "dc1 WOULD LOSE ITS QUORUM",
             "voters        3  ● ● ✖            2  ● ✖              2  ● ●",
-            "needs / up    2 / 2               2 / 1               2 / 2",
+            "needed / up   2 / 2               2 / 1               2 / 2",
             "with srv-3 back",
             "type  lose quorum  to confirm",
         ],

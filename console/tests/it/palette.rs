@@ -52,6 +52,16 @@ fn commands_are_found_by_name_key_alias_and_description() {
     }
 }
 
+#[test]
+fn movement_keys_and_twins_are_unlisted_and_can_be_typed() {
+    let listed = commands::find(&fixture::three().model, "");
+    for name in ["page-down", "next-pane", "top", "palette", "close", "freeze"] {
+        assert!(listed.iter().all(|command| command.name != name), "{name}");
+        check_first(name, name);
+    }
+    check_first("half-d", "half-down");
+}
+
 /// Configuration files hold these names too.
 #[test]
 fn every_key_and_screen_is_a_command_with_its_own_name() {

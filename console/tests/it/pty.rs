@@ -22,7 +22,7 @@ fn keys_do_what_the_help_says() {
         ("S", "▼"),
         ("/zzz", "no member matches the filter"),
         ("\x15srv", "/ srv"),
-        ("\r", "enter detail  / filter"),
+        ("\r", "enter detail  i impact"),
         ("\r", "incarnation"),
     ] {
         console.press(keys);

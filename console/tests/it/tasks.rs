@@ -24,7 +24,7 @@ pub(crate) fn close_after(console: &Console, result: &str) {
     let was_open = is_open(&console.contents());
     console.press("\x1b");
     // A letter right after escape would form another key.
-    if was_open { console.wait_until_gone("[ Close  esc ]") } else { console.wait_for_text("closed already: ") }
+    if was_open { console.wait_until_gone("[ Close  esc ]") } else { console.wait_for_text("finished: ") }
 }
 
 /// Runs a line of the palette.

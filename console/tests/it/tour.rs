@@ -124,7 +124,7 @@ fn each_key_hits_the_named_node_and_each_step_waits_for_its_event() {
     let deposed = RaftState { confirmed: false, ..raft_state(3, Role::Leader, demo.term, Some(0), None) };
     demo.scenario.event(demo.ms, "srv-1", Body::Raft(RaftEvent::State(deposed)));
     demo.scenario.stopped(demo.ms, &[1, 2]);
-    demo.shows("no quorum, o shows the way back without them; B starts srv-2");
+    demo.shows("no quorum, o shows the recovery steps; B starts srv-2");
     demo.press("B", "srv-2");
     demo.scenario.stopped(demo.ms, &[]);
     demo.elect(0);
@@ -147,7 +147,7 @@ fn killing_a_follower_does_not_count() {
     demo.shows("type :goto srv-3, then K kills the leader srv-3");
     demo.press("K", "srv-2");
     demo.report(1, MemberStatus::Failed);
-    demo.shows("Try 1 of 4: the guide waits; B starts srv-2");
+    demo.shows("Try 1 of 4: the tour is paused; B starts srv-2");
     demo.press("B", "srv-2");
     demo.report(1, MemberStatus::Alive);
     demo.shows("Try 1 of 4: a crash; K kills the leader srv-3");
@@ -175,5 +175,5 @@ fn selection_follows_a_new_leader_unless_the_operator_filters() {
     demo.elect(0);
     demo.shows("type :goto srv-1");
     demo.press("H", "db-1");
-    demo.shows("the guide waits; H resumes db-1");
+    demo.shows("the tour is paused; H resumes db-1");
 }

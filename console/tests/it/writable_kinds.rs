@@ -213,7 +213,7 @@ fn no_write_replaces_another_object_or_goes_where_it_would_be_undone() {
     operator.put("acl/binding-rule", &json!({"AuthMethod": "ci", "BindType": "role", "BindName": "deploy"}));
     let cases = [
         (&AUTH_METHODS, "E", Some(jwt_method("ci")), "the auth method ci exists already"),
-        (&AUTH_METHODS, "e", Some(json!({"Name": "cd"})), "ci cannot become cd"),
+        (&AUTH_METHODS, "e", Some(json!({"Name": "cd"})), "ci cannot be renamed to cd"),
         (&AUTH_METHODS, "X", None, "affected binding rules (1)"),
         (&CATALOG_NODES, "e", None, "srv-1 has an agent"),
         (&CATALOG_NODES, "E", Some(json!({"Node": "db-1"})), "db-1 has an agent"),

@@ -147,7 +147,7 @@ impl Alerts {
         let text = match self.quorum.value? {
             QuorumState::Well => return None,
             QuorumState::AtRisk => t!("the quorum is at risk: no further server may fail"),
-            QuorumState::OutOfSight if model.has_live_verdict() => t!("no leader is in sight"),
+            QuorumState::OutOfSight if model.has_live_verdict() => t!("no leader is reachable"),
             QuorumState::OutOfSight => t!("no agent answers"),
             QuorumState::NoWrites => t!("no leader, writes fail"),
         };

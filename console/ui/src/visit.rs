@@ -13,10 +13,10 @@ use crate::subjects::events::log_entries;
 /// Returns all that outlives the connections. No response to a running request will arrive.
 pub fn leave(mut model: Model) -> Cluster {
     let now = model.now;
-    let text = t!("left this datacenter: its events are not read until the return");
+    let text = t!("switched to another datacenter: events here are not read until you return");
     log_entries::console(&mut model, now, Mark::Quiet, text.to_owned());
     let mut cluster = model.cluster;
-    let unobserved = t!("not followed to its end: another cluster was opened");
+    let unobserved = t!("result unknown: another cluster was opened");
     for id in cluster.operations.open().collect::<Vec<_>>() {
         if let Some(operation) = cluster.operations.find_mut(id) {
             operation.end(now, Mark::Unknown, unobserved.to_owned());

@@ -56,7 +56,11 @@ const SCRIPT_WITH_HISTORY: &[&str] = &["addr", "json", "recording"];
 pub fn verbs() -> impl Iterator<Item = Verb> {
     let lists = ObjectKind::all().filter_map(|kind| {
         let verb = kind.verb?;
-        let flags = if verb.past.is_some() { SCRIPT_WITH_HISTORY } else { SCRIPT };
+        let flags = match (kind.list, verb.past) {
+            (None, _) => SCRIPT,
+            (Some(_), None) => &["addr", "json", "filter"],
+            (Some(_), Some(_)) => &["addr", "json", "filter", "recording"],
+        };
         Some(Verb { name: verb.name, arguments: "[flags]", help: verb.help, flags, run: Run::List(kind, verb) })
     });
     let questions = Question::ALL.map(|question| Verb {
@@ -314,6 +318,9 @@ fn run(arguments: Vec<String>, demo: Option<Demo>) -> Result<ExitCode> {
         bail!("unexpected argument {argument:?}; see console --help");
     }
     options.check_verb(verb.name)?;
+    if options.filter.is_some() && !verb.flags.contains(&"filter") {
+        bail!("--filter is for the verbs that print a list, such as console changes; see console --help");
+    }
     if options.help {
         print(&if verb.name.is_empty() { help::of_program() } else { help::of_verb(&verb) });
         return Ok(ExitCode::SUCCESS);
@@ -437,13 +444,14 @@ fn refuse_demo(_: &Options) -> Result<ExitCode> {
 }
 
 fn print_list(kind: &'static ObjectKind, verb: ListVerb, options: &Options) -> Result<ExitCode> {
+    let filter = options.filter.as_deref().map(tables::parse_filter).transpose()?.unwrap_or_default();
     let target = target(options)?;
     let recordings = replay::directories(options);
     if options.follow && verb.past == Some(PastRows::EventLog) {
-        tables::follow_events(&target, &recordings, options.json)?;
+        tables::follow_events(&target, &recordings, filter, options.json)?;
         return Ok(ExitCode::SUCCESS);
     }
-    Ok(print_report(tables::report(&target, kind, verb, &recordings, options.json)?))
+    Ok(print_report(tables::report(&target, kind, verb, &recordings, filter, options.json)?))
 }
 
 fn print_report(report: status::Report) -> ExitCode {

@@ -5,7 +5,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use color_eyre::eyre::Result;
+use color_eyre::eyre::{Result, bail};
 use console_client::REQUEST_TIMEOUT;
 use console_client::headless::{Observer, Target};
 use console_platform::clock;
@@ -16,13 +16,45 @@ use console_ui::kind::{ObjectKind, lists};
 use console_ui::model::Model;
 use console_ui::model::cluster::PastEvents;
 use console_ui::model::export::{self, Format};
+use console_ui::model::filter::Filter;
 use console_ui::model::list::SelectionMode;
 use console_ui::msg::{Screen, Source};
 use console_ui::subjects::events::kind::{EVENT_ROWS, EVENTS};
 use shared_text::format;
+use shared_text::row_filter::{RowFilter, TEXT_MAX};
 
 use crate::output::{remark, try_print};
 use crate::status::{Report, exit_code};
+
+/// Parses the value of `--filter`. The screen ignores a faulty term, since the user may be typing; a script must not.
+pub fn parse_filter(text: &str) -> Result<Filter> {
+    let mut filter = Filter::default();
+    if !filter.paste(text) {
+        bail!("--filter is longer than {TEXT_MAX} bytes");
+    }
+    if let Some(error) = &filter.error {
+        bail!("--filter has an invalid regular expression: {error}");
+    }
+    let has_no_value = |word: &&str| !word.eq_ignore_ascii_case("or") && !RowFilter::parse(*word).is_active();
+    if let Some(word) = text.split_whitespace().find(has_no_value) {
+        bail!("--filter needs a value after {word:?}");
+    }
+    if !filter.is_active() {
+        bail!("--filter needs a text, or a condition such as field=value");
+    }
+    Ok(filter)
+}
+
+/// Fails if the filter names a field that the list lacks.
+fn set_filter(model: &mut Model, kind: &'static ObjectKind, filter: Filter) -> Result<()> {
+    let Some(list) = kind.list else { return Ok(()) };
+    if let Some(field) = filter.fields().flatten().find(|field| !list.has_field(model, field)) {
+        let named = list.choices(model).into_iter().map(|column| list.name(model, column));
+        bail!("--filter has the unknown field {field:?}; the fields are {}", named.collect::<Vec<_>>().join(", "));
+    }
+    list.change(model).filter = filter;
+    Ok(())
+}
 
 /// Reports a list once. `recordings` may know elections and events that the agent
 /// does not report.
@@ -31,6 +63,7 @@ pub fn report(
     kind: &'static ObjectKind,
     verb: ListVerb,
     recordings: &[PathBuf],
+    filter: Filter,
     is_json: bool,
 ) -> Result<Report> {
     let mut model = match verb.past {
@@ -40,6 +73,9 @@ pub fn report(
     let mut code = (verb.exit_code)(&model, exit_code(model.cluster.verdict()));
     if model.is_filtered_by_acls(kind) {
         remark("the list is incomplete: ACLs hide rows that the token may not read");
+    }
+    if kind.lacks_mesh(&model) {
+        remark("there are none: Quorate has no service mesh");
     }
     if let Some(text) = (verb.remark)(&model) {
         remark(text);
@@ -55,6 +91,9 @@ pub fn report(
         lists::reveal_column(&mut model, kind, column);
     }
     arrange(&mut model, kind);
+    // The fields that are named after data, such as voters, are known once the rows are arranged.
+    set_filter(&mut model, kind, filter)?;
+    arrange(&mut model, kind);
     let mut text = export::of_kind(&model, kind, format(is_json)).unwrap_or_default();
     let refused = kind.request.filter(|_| model.cluster.is_forbidden(Source::List(kind)));
     match refused.map(|request| request.permission).or_else(|| (verb.missing_permission)(&model)) {
@@ -68,8 +107,9 @@ pub fn report(
 }
 
 /// Prints the past events, then new ones as they arrive, each on a line. Ends when nobody reads them.
-pub fn follow_events(target: &Target, recordings: &[PathBuf], is_json: bool) -> Result<()> {
+pub fn follow_events(target: &Target, recordings: &[PathBuf], filter: Filter, is_json: bool) -> Result<()> {
     let mut observer = observe_events(target, recordings)?;
+    set_filter(&mut observer.model, &EVENTS, filter)?;
     while write_new_events(&mut observer.model, is_json).is_ok() {
         observer.follow();
     }

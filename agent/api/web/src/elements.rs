@@ -169,7 +169,7 @@ pub(super) fn is_hidden(scene: &Scene<'_>, resources: &[Resource], total: u32) -
 
 /// In the place of an empty list: `none`, unless the token may not read all of these.
 pub(super) fn empty(scene: &Scene<'_>, resources: &[Resource], total: u32, none: &'static str) -> Markup {
-    let text = if is_hidden(scene, resources, total) { t!("the token can read none") } else { none };
+    let text = if is_hidden(scene, resources, total) { t!("none that your token may read") } else { none };
     html! { p .empty { (text) } }
 }
 

@@ -59,7 +59,7 @@ fn a_token_decides_what_the_pages_show() {
     browser.wait_for("Your token may not read the state of the servers");
     browser.follow("4 Keys");
     browser.wait_for("only what your token may read");
-    browser.wait_for("the token can read none");
+    browser.wait_for("none that your token may read");
     browser.follow("Sign in");
     sign_in(&browser, "00000000-0000-0000-0000-00000000000f");
     browser.wait_for("Nobody knows this token");

@@ -24,9 +24,9 @@ pub enum InquiryError {
     UnknownRules(String),
     #[error("{}", t!("{name} needs {usage}, such as {example}", name = .0.name(), usage = .0.usage(), example = .0.example()))]
     Usage(Question),
-    #[error("{}", t!("{name} is no valid DNS name: its labels have up to 63 letters, digits, - or _", name = .0))]
+    #[error("{}", t!("{name} is not a valid DNS name: its labels have up to 63 letters, digits, - or _", name = .0))]
     InvalidDnsName(String),
-    #[error("{}", t!("{name} is no datacenter, context or file; known are: {known}", name = .name, known = .known.join(", ")))]
+    #[error("{}", t!("{name} is not a datacenter, context or file; known are: {known}", name = .name, known = .known.join(", ")))]
     UnknownSide { name: String, known: Vec<String> },
     #[error("{}", t!("the name is ambiguous; use one of: {names}", names = .0.join(", ")))]
     AmbiguousSide(Vec<String>),

@@ -113,10 +113,10 @@ async fn execute(
         Ok(Ok(status)) if status.success() => return Ok(t!("the command for {node} has succeeded", node = subject)),
         Ok(status) => status.map_err(JobError::Start)?.to_string(),
         Err(_) if is_scheduled && cfg!(unix) => {
-            t!("no end within {time}, so it was killed", time = format::millis(shared_time::millis(limit)))
+            t!("timed out after {time}, so it was killed", time = format::millis(shared_time::millis(limit)))
         }
         Err(_) => t!(
-            "no end within {time}, and what it has started may still run",
+            "timed out after {time}, and what it has started may still run",
             time = format::millis(shared_time::millis(limit))
         ),
     };
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn a_command_ends_at_its_limit_and_not_with_its_background_processes() {
-        assert!(outcome("exec sleep 60", "a", Duration::from_millis(50)).contains("no end within 50ms"));
+        assert!(outcome("exec sleep 60", "a", Duration::from_millis(50)).contains("timed out after 50ms"));
         assert!(outcome("sleep 2 &", "a", Duration::from_secs(60)).ends_with("has succeeded"));
     }
 }

@@ -63,7 +63,7 @@ pub(super) async fn run(client: &Client, step: KeyringStep, new_key: &NewKey) ->
     if let Some(pool) = pools.iter().find(|pool| !is_done(pool)) {
         let pool = if pool.wan { "WAN" } else { &pool.datacenter };
         return Err(JobError::Refused(t!(
-            "not all members of the pool {pool} have followed: `keyring -list` shows them",
+            "not all members of the pool {pool} have applied the change: `keyring -list` shows them",
             pool
         )));
     }

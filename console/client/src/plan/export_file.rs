@@ -35,7 +35,7 @@ enum FormatError {
     Encoding(#[from] encoding::Error),
     #[error("{}", t!("invalid UTF-16 text"))]
     Utf16,
-    #[error("{}", t!("no JSON list of keys, as `kv export` writes it: see line {line}", line = .0))]
+    #[error("{}", t!("not a JSON list of keys, as `kv export` writes it: see line {line}", line = .0))]
     NoList(usize),
     #[error("{}", t!("entry {number} needs a key, numeric flags and a value in base64", number = .0))]
     Entry(usize),

@@ -134,7 +134,7 @@ async fn import(client: &Client, file: &str) -> Result<Plan, JobError> {
     let read = move || {
         // A part of the typed name can be a pipe or a device, whose read would never end.
         if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
-            return Err(JobError::Refused(t!("{path} is no regular file", path = path.display())));
+            return Err(JobError::Refused(t!("{path} is not a regular file", path = path.display())));
         }
         export_file::read(&path)
     };

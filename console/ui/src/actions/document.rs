@@ -24,5 +24,5 @@ pub(crate) fn conflict(mine: &str, theirs: &str, owner: &str) -> String {
 /// The objection to a text whose conflict is not resolved.
 pub(crate) fn unresolved(text: &str) -> Option<String> {
     let has_marker = text.lines().any(|line| line == MINE || line.starts_with(THEIRS));
-    has_marker.then(|| t!("both texts are still in it: edit it again, and keep one of them").to_owned())
+    has_marker.then(|| t!("the text still has conflict markers: edit it again, and keep one version").to_owned())
 }

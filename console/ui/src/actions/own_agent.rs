@@ -52,7 +52,7 @@ impl OwnAgent {
         let address = self.address.value();
         match &self.probe_result {
             _ if self.is_verified() => (Mark::Good, t!("its agent answers at {address}", address)),
-            None if view.withholds_token() => (Mark::Unknown, t!("{address} is not asked yet", address)),
+            None if view.withholds_token() => (Mark::Unknown, t!("{address} is not checked yet", address)),
             None => (Mark::Unknown, t!("checking {full} ...", full = address)),
             Some(ProbeResult::Unreachable(error)) => (Mark::Failed, format!("{address} {}", error.text())),
             Some(ProbeResult::Proxy) => (Mark::Failed, proxy_refusal(&self.node)),
@@ -83,7 +83,7 @@ impl OwnAgent {
         let address = self.address.value();
         let mut lines = vec![view.field(t!("HTTP address of its agent"), &self.address, ADDRESS)];
         lines.extend(match &self.probe_result {
-            None if view.withholds_token() => view.marked(Mark::Unknown, &t!("{address} is not asked yet", address)),
+            None if view.withholds_token() => view.marked(Mark::Unknown, &t!("{address} is not checked yet", address)),
             None => vec![vec![view.faint(t!("  checking which agent answers ..."))]],
             Some(ProbeResult::Agent(_)) if self.is_verified() => {
                 view.marked(Mark::Good, &t!("{node}'s own agent answers", node))

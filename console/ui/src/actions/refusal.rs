@@ -14,9 +14,9 @@ pub(crate) enum Refusal {
     NoCluster,
     #[error("{}", t!("this needs an agent of that datacenter: give its address with --addr"))]
     OtherDatacenter,
-    #[error("{}", t!("a proxy may lead a join to any agent: use a node's own address or ssh://"))]
+    #[error("{}", t!("a proxy may send the join to any agent: use a node's own address or ssh://"))]
     JoinThroughProxy,
-    #[error("{}", t!("this takes one row, and rows are marked: remove the marks with m"))]
+    #[error("{}", t!("this action takes a single row: unmark the rows with m"))]
     Marked,
     #[error("{}", t!("at most {count} rows can be changed at once", count = PARTS_MAX))]
     TooManyMarks,
@@ -42,7 +42,7 @@ pub(crate) enum Refusal {
     NoNode,
     #[error("{}", t!("no node or service instance is selected: press tab for the instances"))]
     WholeService,
-    #[error("{}", t!("the members are unknown, so an agent may live on this node"))]
+    #[error("{}", t!("the members are unknown, so an agent may be running on this node"))]
     MembersUnknown,
     #[error("{}", t!("{name} has a running agent, which would register it again: L makes it leave", name = .0))]
     AgentLives(String),
@@ -74,7 +74,7 @@ pub(crate) enum Refusal {
     NothingToUndo,
     #[error("{}", t!("no {object} is selected", object = .0.word()))]
     NoObject(ObjectType),
-    #[error("{}", t!("this list has nothing to write: open another one"))]
+    #[error("{}", t!("this list is read-only: open another one"))]
     NotWritable,
     #[error("{}", t!("a session cannot be changed: E creates another one"))]
     SessionIsFixed,
@@ -92,8 +92,8 @@ pub(crate) enum Refusal {
     AclsUnknown,
     #[error("{}", t!("{name} is built in: the servers refuse this", name = .0))]
     BuiltIn(String),
-    #[error("{}", t!("a login has created this token: log in again for another one"))]
+    #[error("{}", t!("an auth method created this token: log in again for a new one"))]
     LoginToken,
-    #[error("{}", t!("this token has rules of its own, from before Consul 1.4: create another one"))]
+    #[error("{}", t!("this is a legacy token, from before Consul 1.4: create a new one"))]
     LegacyToken,
 }

@@ -10,7 +10,7 @@ use shared_events::MemberStatus;
 use shared_i18n::{t, translate};
 
 use super::operations::without_keys;
-use super::{Binding, Group, TABLE, key_name};
+use super::{Binding, Group, TABLE, Valid, key_name};
 use crate::actions::{self, target};
 use crate::kind::ObjectKind;
 use crate::kind::detail::Field;
@@ -232,14 +232,14 @@ pub fn all(model: &Model) -> Vec<Command> {
             run: Run::Context,
             takes: Argument::Context,
             argument: None,
-            help: t!("open another cluster of console.toml").to_owned(),
+            help: t!("open another context from console.toml").to_owned(),
             key: String::new(),
         });
     }
     commands.extend(ObjectKind::all().filter(|kind| kind.request.is_some()).map(list));
     commands.extend(Question::ALL.into_iter().filter(|_| model.moment.is_none()).map(ask));
     commands.extend(without_keys(model));
-    // Everybody knows the keys that move, so they come last.
+    // The keys that move come last, so that they win only where nothing else matches as well.
     let (moving, other): (Vec<&Binding>, Vec<&Binding>) =
         TABLE.iter().partition(|binding| binding.group == Group::Move);
     let bindings = other.into_iter().chain(moving);
@@ -322,7 +322,9 @@ pub(super) fn takes(action: Action) -> Argument {
     match action {
         Action::OpenDialog(OperationKind::Join) => Argument::Address,
         Action::OpenDialog(OperationKind::Task(Task::Import | Task::RestoreSnapshot)) => Argument::Text("FILE"),
-        Action::OpenDialog(OperationKind::Task(_)) => Argument::None,
+        Action::OpenDialog(
+            OperationKind::Task(_) | OperationKind::WriteKey | OperationKind::CreateKey | OperationKind::DeleteKey,
+        ) => Argument::None,
         Action::OpenDialog(_) | Action::Demo(_) => Argument::Node,
         Action::FilterOpen => Argument::Filter,
         Action::Datacenter => Argument::Datacenter,
@@ -360,7 +362,21 @@ pub fn find(model: &Model, text: &str) -> Vec<Command> {
         commands.into_iter().filter_map(|command| Some((rank(&command, text)?, command))).chain(places).collect();
     // Stable, so that equal commands keep the order of the tables.
     found.sort_by_key(|(rank, _)| *rank);
-    found.into_iter().map(|(_, command)| command).collect()
+    // An unlisted command is still found by typing: it is shown when Enter would run it.
+    let is_shown = |(at, (_, command)): &(usize, (u8, Command))| *at == 0 || is_listed(model, command);
+    found.into_iter().enumerate().filter(is_shown).map(|(_, (_, command))| command).collect()
+}
+
+/// Whether the palette offers a command. It leaves out the keys that move, itself, and the twins of other commands.
+fn is_listed(model: &Model, command: &Command) -> bool {
+    let Run::Action(action) = command.run else { return true };
+    let is_unlisted = |binding: &Binding| {
+        // Events has a `freeze` of its own.
+        let is_other_freeze = matches!(binding.valid, Valid::Moving | Valid::Following) && !binding.is_valid(model);
+        binding.group == Group::Move || is_other_freeze || binding.is_overridden(model)
+    };
+    let mut bindings = TABLE.iter().filter(|binding| binding.presses.iter().any(|(_, _, it)| *it == action));
+    !matches!(action, Action::Palette | Action::Close) && !bindings.any(is_unlisted)
 }
 
 /// Whether the text of the palette has reached the name of a datacenter.

@@ -15,6 +15,7 @@ use std::borrow::Cow;
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use crate::actions;
+use crate::kind::ObjectKind;
 use crate::model::panes::Layout;
 use crate::model::place::Overlay;
 use crate::model::screens::{self, ScreenRow};
@@ -31,11 +32,56 @@ const NONE: KeyModifiers = KeyModifiers::NONE;
 const ALT: KeyModifiers = KeyModifiers::ALT;
 const CONTROL: KeyModifiers = KeyModifiers::CONTROL;
 
+/// The part of the screen that a key acts on. Help and footer list the keys in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Scope {
+    /// The pane in focus, or the present state of the screen, such as a lost quorum.
+    Focus,
+    General,
+    OtherPane,
+}
+
 impl Binding {
+    pub fn scope(&self, model: &Model) -> Scope {
+        match self.valid {
+            Valid::On(keys) | Valid::Reading(keys) | Valid::Change(_, keys) => {
+                if model.focused().has_keys(keys) {
+                    Scope::Focus
+                } else if ObjectKind::on(model.place.screen).any(|kind| kind.has_keys(keys)) {
+                    Scope::OtherPane
+                } else {
+                    Scope::General
+                }
+            }
+            Valid::Following
+            | Valid::Timeline
+            | Valid::Recovery
+            | Valid::Saving
+            | Valid::Notice
+            | Valid::Past
+            | Valid::Demo => Scope::Focus,
+            Valid::Always
+            | Valid::Without(_)
+            | Valid::SeveralAgents
+            | Valid::Present
+            | Valid::Moving
+            | Valid::Backup => Scope::General,
+        }
+    }
+
+    /// Whether this is an action for any object, and the kind in focus has its own on the same key.
+    pub fn is_overridden(&self, model: &Model) -> bool {
+        let is_own =
+            |other: &Self| matches!(other.valid, Valid::Change(_, keys) if model.focused().actions.contains(&keys));
+        matches!(self.valid, Valid::Change(_, KeySet::Objects))
+            && TABLE.iter().any(|other| other.keys == self.keys && is_own(other))
+    }
+
     /// Whether the footer lists the key: it works and applies to the selected row.
     pub fn is_offered(&self, model: &Model) -> bool {
         let applies = match self.valid {
             Valid::Change(kind, _) => actions::definition(kind).is_offered(model),
+            Valid::Reading(_) => self.scope(model) != Scope::OtherPane,
             Valid::Backup => model.place.screen != Screen::Backup,
             _ => true,
         };
@@ -239,7 +285,7 @@ mod tests {
 
     #[test]
     fn each_key_has_one_action_per_pane() {
-        for kind in crate::kind::ObjectKind::all() {
+        for kind in ObjectKind::all() {
             let mut model = model(kind.screen);
             model.cluster.agents.push(model.cluster.agents[0].clone());
             let is_of_other_pane =

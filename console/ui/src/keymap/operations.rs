@@ -141,7 +141,7 @@ pub(super) const OPERATIONS: &[Binding] = &[
     Binding {
         keys: "P",
         presses: &[c('P', Action::OpenDialog(OperationKind::Task(Task::RemoveNode)))],
-        help: "remove a ghost node from the catalog",
+        help: "deregister a node that has no agent",
         footer: Some("remove node"),
         group: Group::Change,
         valid: Valid::Change(OperationKind::Task(Task::RemoveNode), KeySet::CatalogNodes),
@@ -321,10 +321,10 @@ pub(super) const OPERATIONS: &[Binding] = &[
 pub(super) fn without_keys(model: &Model) -> impl Iterator<Item = Command> {
     let tasks = [
         (Task::Restart, t!("restart or upgrade the servers one by one")),
-        (Task::Migrate, t!("replace the servers of Consul by those of Quorate, or go back")),
+        (Task::Migrate, t!("migrate the servers from Consul to Quorate, or back")),
         (Task::Snapshot, t!("save a snapshot and verify it")),
-        (Task::Import, t!("write the keys of a file of `kv export`")),
-        (Task::RestoreSnapshot, t!("replace the whole state by that of a snapshot")),
+        (Task::Import, t!("import keys from a `kv export` file")),
+        (Task::RestoreSnapshot, t!("restore a snapshot, which replaces all state")),
         (Task::RotateKey, t!("rotate the gossip key, step by step")),
         (Task::Datacenters, t!("show all datacenters, and find a service in them")),
     ];

@@ -71,7 +71,7 @@ pub fn reason(model: &Model, binding: &Binding) -> String {
         Valid::SeveralAgents => t!("needs several agents (--addr), or contexts in console.toml").to_owned(),
         Valid::Past => t!("has no effect: this is the present").to_owned(),
         Valid::Backup => t!("needs `console --snapshot FILE`").to_owned(),
-        Valid::Recovery => t!("is for a lost quorum").to_owned(),
+        Valid::Recovery => t!("works only after the quorum is lost").to_owned(),
         Valid::Notice => t!("has no effect: no dead server was removed").to_owned(),
         Valid::Saving => t!("works in the recovery steps (o) after a lost quorum").to_owned(),
         Valid::Always | Valid::Present | Valid::Without(_) => t!("does not work here").to_owned(),

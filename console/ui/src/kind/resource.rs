@@ -30,6 +30,8 @@ pub(crate) trait Resource: Debug + Serialize + DeserializeOwned + Send + Sync + 
     const PATH: &'static str;
     /// Endpoints with more rows, read after each response of the first. An agent may lack some of them.
     const MORE_PATHS: &'static [&'static str] = &[];
+    /// The rows are picked from all keys below the path, which the agent sends with their values.
+    const IS_KEY_SCAN: bool = false;
     const PERMISSION: &'static str;
     /// The endpoint fails in a cluster without ACLs.
     const NEEDS_ACLS: bool;
@@ -79,6 +81,7 @@ impl ObjectKind {
             request: Some(ListRequest {
                 path: R::PATH,
                 more_paths: R::MORE_PATHS,
+                is_key_scan: R::IS_KEY_SCAN,
                 permission: R::PERMISSION,
                 needs_acls: R::NEEDS_ACLS,
                 decode: |body| R::decode(body).map(ListResponse::new),
@@ -119,6 +122,7 @@ pub(crate) fn selected<R: Resource>(model: &Model) -> Option<&R> {
 pub struct ListRequest {
     pub path: &'static str,
     pub more_paths: &'static [&'static str],
+    pub is_key_scan: bool,
     pub permission: &'static str,
     pub(crate) needs_acls: bool,
     pub decode: fn(&mut dyn Read) -> serde_json::Result<ListResponse>,
@@ -207,7 +211,8 @@ impl Resources {
     pub(crate) fn set(&mut self, response: ListResponse) {
         let list = self.0.entry(response.kind).or_default();
         list.response = Some(response);
-        list.table.invalidate();
+        // A column may show the rows of another list.
+        self.0.values_mut().for_each(|list| list.table.invalidate());
     }
 
     pub(crate) fn is_known(&self, kind: &ObjectKind) -> bool {

@@ -5,6 +5,7 @@ use console_objects::ObjectType;
 use super::ObjectKind;
 use super::resource::Resource;
 use crate::actions::marks;
+use crate::connection::AgentKind;
 use crate::keymap::KeySet;
 use crate::model::Model;
 
@@ -46,6 +47,13 @@ pub(crate) fn short_id(id: &str) -> &str {
 }
 
 impl ObjectKind {
+    /// Whether its objects belong to the service mesh, which the agent in use lacks.
+    pub fn lacks_mesh(&self, model: &Model) -> bool {
+        let is_of_mesh =
+            self.writable.is_some_and(|it| matches!(it.object, ObjectType::ConfigEntry | ObjectType::Intention));
+        is_of_mesh && model.cluster.agent().is_some_and(|agent| agent.kind == Some(AgentKind::Quorate))
+    }
+
     /// Whether these keys act on its rows.
     pub(crate) fn has_keys(&self, keys: KeySet) -> bool {
         if keys == KeySet::Objects { self.writable.is_some() } else { self.actions.contains(&keys) }

@@ -95,11 +95,11 @@ pub enum Move {
 pub enum PlanError {
     #[error("{}", t!("the voters are unknown: there must be a leader, and the token needs operator:read"))]
     VotersUnknown,
-    #[error("{}", t!("with fewer than three voters the cluster can never lose one"))]
+    #[error("{}", t!("with fewer than three voters, any restart loses the quorum"))]
     TooFewVoters,
-    #[error("{}", t!("{name} is no server of the Raft configuration", name = format!("{:?}", .0)))]
+    #[error("{}", t!("{name} is not a server in the Raft configuration", name = format!("{:?}", .0)))]
     NoServer(String),
-    #[error("{}", t!("the server {name} is refused: its name is no plain host name, or its address no IP address", name = format!("{:?}", .0)))]
+    #[error("{}", t!("the server {name} is refused: its name is not a plain host name, or its address is not an IP address", name = format!("{:?}", .0)))]
     UnsafeName(String),
     #[error("{}", t!("a restart of {names} cannot be seen from here. Connect to each server, with --send-token or with --addr ssh://HOST --ssh-servers; or add --trust-command if the command returns only after the restart", names = .0))]
     OutOfSight(String),

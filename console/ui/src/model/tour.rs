@@ -97,7 +97,7 @@ impl Tour {
             }
         };
         let Instruction { remark, order } = match self.stray_fault(model) {
-            Some(fault) => Instruction { remark: t!("the guide waits").to_owned(), order: Some(removal(fault)) },
+            Some(fault) => Instruction { remark: t!("the tour is paused").to_owned(), order: Some(removal(fault)) },
             None => self.instruction(model),
         };
         Some(match order {
@@ -152,7 +152,7 @@ impl Tour {
                     |node: &&str| !model.cluster.servers.iter().any(|row| row.node == *node && row.in_raft);
                 let remark = match killed_servers(model).count() {
                     1 => t!("one server is still missing"),
-                    _ => t!("no quorum, o shows the way back without them"),
+                    _ => t!("no quorum, o shows the recovery steps"),
                 };
                 let node = killed_servers(model).min_by_key(is_removed);
                 node.map_or_else(waiting, |node| (remark.to_owned(), undo(node, FaultKind::Killed)))

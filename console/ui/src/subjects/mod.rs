@@ -53,6 +53,7 @@ pub(crate) static KINDS: &[&ObjectKind] = &[
     &access::auth_methods::AUTH_METHODS,
     &access::roles::ROLES,
     &access::binding_rules::BINDING_RULES,
+    &access::locks::LOCKS,
     &catalog::nodes::CATALOG_NODES,
     &catalog::all_instances::ALL_INSTANCES,
     &catalog::queries::QUERIES,

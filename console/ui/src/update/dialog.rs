@@ -271,7 +271,9 @@ fn confirm(model: &mut Model) -> Vec<Effect> {
             with_form(model, |form, _| form.typed_confirmation.edit(Edit::Clear));
             reject(model, t!("that is not the number of the keys: y confirms").to_owned())
         }
-        Field::Cancel if awaits_unlocking => reject(model, t!("the action is still locked: esc cancels").to_owned()),
+        Field::Cancel if awaits_unlocking => {
+            reject(model, t!("the action is not confirmed yet: esc cancels").to_owned())
+        }
         Field::Cancel => {
             let text = t!("cancelled: nothing was changed").to_owned();
             model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Quiet, text });

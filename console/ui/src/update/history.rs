@@ -361,7 +361,7 @@ fn freeze(model: &mut Model) -> Vec<Effect> {
     let seq = model.history.seq_at(model.now).unwrap_or(0);
     frozen.moment = Some(Moment { at: model.now, back: 0, seq, is_recorded: false, speed: 0 });
     model.past = Some(Box::new(frozen));
-    report(model, t!("frozen: space or \\ goes on"))
+    report(model, t!("frozen: space or \\ resumes"))
 }
 
 fn return_to_present(model: &mut Model) -> Vec<Effect> {

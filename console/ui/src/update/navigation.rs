@@ -59,7 +59,7 @@ pub(crate) fn push(model: &mut Model, target: &ObjectRef) {
     let from = model.focused().selected(model);
     if model.place.trail.len() >= TRAIL_MAX {
         model.place.trail.remove(0);
-        warn(model, t!("the trail is full: its oldest step is forgotten"));
+        warn(model, t!("the navigation history is full: its oldest step is dropped"));
     }
     let is_from_details = model.place.overlay == Overlay::Detail;
     let title = (from.kind.detail)(model).filter(|_| is_from_details).map(|detail| detail.title);

@@ -79,7 +79,7 @@ fn take_turn(model: &mut Model, id: u64) -> Option<Effect> {
     } else if !is_recent {
         give_up(model, id, t!("the change before it was more than a minute ago"));
     } else if !is_effect_confirmed(model, id)? {
-        give_up(model, id, t!("its effect is worse now than the one that you confirmed"));
+        give_up(model, id, t!("its impact is now worse than the one that you confirmed"));
     } else {
         return send(model, id);
     }

@@ -28,7 +28,7 @@ pub(super) fn close_dialog(model: &mut Model) {
 
 /// Answers the key that was meant to close the dialog.
 pub(super) fn repeat(model: &mut Model, result: &str) {
-    let text = t!("closed already: {result}", result);
+    let text = t!("finished: {result}", result);
     model.place.status_message = Some(StatusMessage { at: model.now, mark: Mark::Good, text });
     model.dirty = true;
 }

@@ -199,7 +199,7 @@ pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
         Move::Authorize => return run(model, Job::AuthorizeTransfer),
         Move::RollCall => return run(model, Job::RollCall),
         Move::Returned { node, was_seen: false } => {
-            step(model, Mark::Warning, t!("{node} is healthy; its restart is taken on trust", node));
+            step(model, Mark::Warning, t!("{node} is healthy; its restart was not verified", node));
         }
         Move::Returned { node, .. } => {
             step(model, Mark::Good, t!("{node} is healthy, and the cluster can lose a server", node))
@@ -218,7 +218,7 @@ pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
             }
             step(model, Mark::Candidate, t!("restarting {node} ({address})", node, address));
             let Some(command) = command else {
-                let question = t!("Restart or upgrade {node} now. Go on when its process has started again.", node);
+                let question = t!("Restart or upgrade {node} now. Continue when its process has started again.", node);
                 set_state(model, TaskState::Asking { question, job: None });
                 return Vec::new();
             };

@@ -11,7 +11,7 @@ use shared_time::WallTime;
 
 use super::{Scene, filter_line};
 use crate::connection::AgentKind;
-use crate::keymap::{Binding, Group, TABLE, commands, user_commands};
+use crate::keymap::{Binding, Group, Scope, TABLE, commands, user_commands};
 use crate::kind::Open;
 use crate::model::discovery::Discover;
 use crate::model::place::Overlay;
@@ -71,7 +71,7 @@ fn last_action(scene: Scene<'_>) -> Option<(Mark, String)> {
         let name = commands::name(Action::OpenDialog(OperationKind::Task(run.task)));
         let progress = model.cluster.private.keys.application.as_ref().map(Application::progress);
         let last = progress.as_deref().or(run.steps.last().map(|step| step.text.as_str())).unwrap_or_default();
-        return Some((Mark::Candidate, t!("{title} goes on, :{name} shows it: {last}", title, name, last)));
+        return Some((Mark::Candidate, t!("{title} is running, :{name} shows it: {last}", title, name, last)));
     }
     if let Some(last) = model
         .cluster
@@ -156,7 +156,7 @@ fn reach(model: &Model) -> Option<String> {
             here = model.cluster.agent_node()
         )),
         _ => Some(
-            t!("The other servers are out of reach and may be running: recovery (o) could split the cluster.")
+            t!("The other servers are unreachable and may be running: recovery (o) could split the cluster.")
                 .to_owned(),
         ),
     }
@@ -166,7 +166,7 @@ fn reach(model: &Model) -> Option<String> {
 fn standby(model: &Model) -> Option<&'static str> {
     let needs_token = model.cluster.has_access_control() && model.setup.discover != Discover::WithToken;
     if public_status::is_only_source(model) {
-        return Some(t!("Agent lost: only quorum and leader are live. D sends the others the token."));
+        return Some(t!("Agent lost: only quorum and leader update. D sends other servers the token."));
     }
     let is_calm = model.cluster.is_live() && !model.cluster.raft.is_view_partial();
     if model.place.screen != Screen::Overview || !is_calm || !public_status::lacks_standby(model) {
@@ -175,9 +175,9 @@ fn standby(model: &Model) -> Option<&'static str> {
     if !model.cluster.discovery.public_status.answering.as_ref()?.is_empty() {
         needs_token.then(|| t!("If this agent fails, only the quorum stays live: D sends the others the token."))
     } else if address::is_ssh(&model.cluster.agent()?.address) {
-        Some(t!("If this agent fails, no other server is in reach: D logs in to them."))
+        Some(t!("If this agent fails, no other server is reachable: D logs in to them."))
     } else {
-        Some(t!("If this agent fails, no other server is in reach: give more with --addr."))
+        Some(t!("If this agent fails, no other server is reachable: give more with --addr."))
     }
 }
 
@@ -205,6 +205,8 @@ type Hint<'a> = (&'a str, &'a str);
 enum Rank {
     Always,
     Essential,
+    /// It acts on the pane in focus.
+    Focus,
     Other,
     /// It works alike on every screen.
     Common,
@@ -213,10 +215,11 @@ enum Rank {
 fn rank(model: &Model, binding: &Binding) -> Rank {
     match binding.footer {
         Some("help" | "quit") => Rank::Always,
-        Some("detail" | "leave" | "recovery") => Rank::Essential,
+        Some("detail" | "filter" | "leave" | "recovery") => Rank::Essential,
         _ if binding.group == Group::Demo => Rank::Essential,
         Some("sort" | "zoom") => Rank::Common,
         Some("step") if model.moment.is_none() => Rank::Common,
+        _ if binding.scope(model) == Scope::Focus => Rank::Focus,
         _ => Rank::Other,
     }
 }
@@ -243,10 +246,15 @@ fn modal_keys(scene: Scene<'_>) -> Option<Vec<Hint<'static>>> {
 fn screen_keys(model: &Model, width: u16) -> Vec<Hint<'_>> {
     let is_printed = |binding: &&Binding| binding.printed_keys(model) == binding.keys;
     let mut offered: Vec<_> = TABLE.iter().filter(|binding| binding.is_offered(model)).filter(is_printed).collect();
-    offered.sort_by_key(|binding| match binding.group {
-        Group::Move | Group::Look => 0,
-        Group::Demo => 1,
-        Group::Change | Group::Anywhere => 2,
+    offered.sort_by_key(|binding| match (binding.scope(model), binding.group) {
+        // `enter` opens the selected row.
+        (_, Group::Move) => 0,
+        (Scope::Focus, Group::Look) => 1,
+        (Scope::Focus, Group::Demo) => 2,
+        (Scope::Focus, _) => 3,
+        (Scope::OtherPane, _) => 4,
+        (Scope::General, Group::Look) => 5,
+        (Scope::General, _) => 6,
     });
     let word = |word| match word {
         "detail" if let Open::List(kind) = model.focused().open => (kind.words)(),
@@ -255,7 +263,7 @@ fn screen_keys(model: &Model, width: u16) -> Vec<Hint<'_>> {
     };
     let mut keys: Vec<(Rank, Hint<'_>)> = Vec::new();
     for (_, command) in user_commands::offered(model) {
-        keys.extend(command.key.as_deref().map(|key| (Rank::Other, (key, command.name.as_str()))));
+        keys.extend(command.key.as_deref().map(|key| (Rank::Focus, (key, command.name.as_str()))));
     }
     for binding in offered {
         keys.extend(binding.footer.map(|footer| (rank(model, binding), (first_key(binding.keys), word(footer)))));

@@ -7,7 +7,7 @@ use shared_i18n::{t, translate};
 
 use super::Scene;
 use super::popup::{Popup, WIDTH_MAX};
-use crate::keymap::{Group, TABLE, commands, user_commands};
+use crate::keymap::{Binding, Group, Scope, TABLE, commands, user_commands};
 use crate::model::screens;
 use crate::text_width;
 use crate::theme::Part;
@@ -19,13 +19,16 @@ type Line = Vec<Piece<'static>>;
 const COLUMN: u16 = 37;
 const KEY_WIDTH: usize = 11;
 
-const HEADS: [(Group, &str); 5] = [
-    (Group::Move, "MOVE"),
-    (Group::Look, "VIEW"),
-    (Group::Change, "CHANGE (asks first)"),
-    (Group::Demo, "DEMO (nodes of this demo)"),
-    (Group::Anywhere, "GENERAL"),
+/// The sections, each with its group and the scopes of its keys. The actions of the pane in focus come first.
+const SECTIONS: [(&str, Group, &[Scope]); 6] = [
+    ("CHANGE (asks first)", Group::Change, &[Scope::Focus, Scope::General]),
+    ("DEMO (nodes of this demo)", Group::Demo, ALL_SCOPES),
+    ("VIEW", Group::Look, ALL_SCOPES),
+    ("CHANGE in other panes (tab)", Group::Change, &[Scope::OtherPane]),
+    ("GENERAL", Group::Anywhere, ALL_SCOPES),
+    ("MOVE", Group::Move, ALL_SCOPES),
 ];
+const ALL_SCOPES: &[Scope] = &[Scope::Focus, Scope::General, Scope::OtherPane];
 
 const GLYPHS: [(Mark, &str); 8] = [
     (Mark::Good, "good: alive, passing"),
@@ -65,9 +68,13 @@ fn blocks(scene: Scene<'_>, width: usize) -> Vec<Vec<Line>> {
     let text = theme.part(Part::Text);
     let faint = theme.part(Part::Faint);
     let mut blocks = Vec::new();
-    for (group, head) in HEADS {
+    for (head, group, scopes) in SECTIONS {
         let mut block: Vec<Line> = vec![vec![piece(translate(head), faint)]];
-        for binding in TABLE.iter().filter(|binding| binding.group == group && binding.is_valid(scene.model)) {
+        let works = |binding: &&Binding| binding.is_valid(scene.model) && !binding.is_overridden(scene.model);
+        let of_scope = |scope: &'static Scope| {
+            TABLE.iter().filter(move |binding| binding.group == group && binding.scope(scene.model) == *scope)
+        };
+        for binding in scopes.iter().flat_map(of_scope).filter(works) {
             let keys = binding.printed_keys(scene.model);
             if keys.is_empty() {
                 continue;
@@ -98,7 +105,7 @@ fn blocks(scene: Scene<'_>, width: usize) -> Vec<Vec<Line>> {
     let glyph = |(mark, meaning): (Mark, &'static str)| {
         vec![piece(format!("{:KEY_WIDTH$}", theme.glyph(mark)), theme.mark(mark)), piece(translate(meaning), text)]
     };
-    blocks.push(std::iter::once(vec![piece(t!("GLYPHS"), faint)]).chain(GLYPHS.map(glyph)).collect());
+    blocks.push(std::iter::once(vec![piece(t!("SYMBOLS"), faint)]).chain(GLYPHS.map(glyph)).collect());
     blocks
 }
 

@@ -15,6 +15,7 @@ use super::{Scene, labels, placeholder};
 use crate::kind::ObjectKind;
 use crate::kind::column::{Emphasis, Heading, Value};
 use crate::kind::lists::List;
+use crate::model::Model;
 use crate::msg::Action;
 use crate::subjects::raft::short_names;
 use crate::text_width;
@@ -28,6 +29,8 @@ const BAR_WIDTH: usize = 12;
 const GROWTH_STEP: u16 = 16;
 /// Lines that one row can take.
 const WRAPPED_MAX: usize = 12;
+/// Rows beside the visible ones in which each frame looks for a value of a column.
+const SEARCHED_ROWS_MAX: usize = 500;
 
 /// Draws the visible rows. Lists on the Overview have no header.
 pub(crate) fn draw(scene: Scene<'_>, kind: &'static ObjectKind, area: Rect, buf: &mut Buffer) {
@@ -131,7 +134,7 @@ fn columns<'a>(
     let model = scene.model;
     let has_header = kind.pane.has_header;
     let shown = |(index, heading): (usize, &'static Heading)| {
-        if !list.is_visible(model, index) {
+        if !list.is_visible(model, index) || is_vacant(model, list, index, visible) {
             return None;
         }
         let (least, most) = heading.width;
@@ -170,6 +173,22 @@ fn columns<'a>(
         Some(Shown { index, heading, column, texts })
     };
     list.headings().into_iter().enumerate().filter_map(shown).collect()
+}
+
+/// Whether a column gives up its room, since no row has a value in it. One that never gives way in a narrow terminal
+/// stays, and so does one that the user has chosen or sorts by.
+fn is_vacant(model: &Model, list: &dyn List, column: usize, visible: &Range<usize>) -> bool {
+    let settings = list.settings(model);
+    let is_wanted = settings.toggled.contains(&column) || settings.sort == Some(column);
+    if is_wanted || list.rank(model, column) == 0 {
+        return false;
+    }
+    let mut rows = visible.clone().chain(0..list.len(model).min(SEARCHED_ROWS_MAX));
+    !visible.is_empty()
+        && rows.all(|at| match list.value(model, at, column) {
+            Value::Text(text) => text == "?",
+            value => matches!(value, Value::Unknown | Value::Empty | Value::Texts([])),
+        })
 }
 
 fn text<'a>(scene: Scene<'a>, value: Value<'a>) -> Styled<'a> {

@@ -30,7 +30,7 @@ pub(crate) fn waiting(scene: Scene<'_>) -> String {
 
 /// For panes without nodes.
 pub(crate) fn nodes(scene: Scene<'_>) -> String {
-    if scene.model.cluster.sees_no_members() { t!("the token can read none").to_owned() } else { waiting(scene) }
+    if scene.model.cluster.sees_no_members() { t!("none that your token may read").to_owned() } else { waiting(scene) }
 }
 
 /// Why a list is empty: refused by the agent, still unknown, filtered out, or `none`.

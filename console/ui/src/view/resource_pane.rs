@@ -33,6 +33,8 @@ pub(crate) fn draw(
     }
     let text = if model.moment.is_some() {
         t!("not in the history: \\ returns to the present").to_owned()
+    } else if kind.lacks_mesh(model) {
+        t!("none: Quorate has no service mesh").to_owned()
     } else if model.cluster.has_data() && !kind.can_be_requested(model) {
         t!("ACLs are off").to_owned()
     } else {

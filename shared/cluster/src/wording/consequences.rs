@@ -84,7 +84,7 @@ pub fn quorum_columns(node: &str, kind: OperationKind, impact: &QuorumImpact) ->
 pub fn safer(impact: &QuorumImpact) -> Option<Sentence> {
     let Some((Alternative::AfterRecovery { first }, with)) = &impact.later else { return None };
     let text = t!(
-        "first start {first} again, or force it out (X); then {up} of {voters} are up, {need} needed",
+        "first start {first} again, or force-leave it (X); then {up} of {voters} are up, {need} needed",
         first,
         up = with.up,
         voters = with.voters,

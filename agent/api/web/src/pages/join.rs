@@ -37,7 +37,7 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
                 div .field {
                     label for="address" { (t!("Address")) }
                     input #address name="address" value=(address) required autofocus autocomplete="off" spellcheck="false";
-                    span .faint { (t!("addresses with blanks between, each host or host:port")) }
+                    span .faint { (t!("addresses separated by spaces, each host or host:port")) }
                 }
                 @if scene.has_wan {
                     div .actions {

@@ -206,7 +206,7 @@ fn value_form(scene: &Scene<'_>, draft: &Draft, is_review: bool) -> Markup {
             div .actions {
                 @if is_review { button name="reviewed" value=(draft.fingerprint()) { (t!("Write")) } }
                 @else { button name="reviewed" value="" { (t!("Review the change")) } }
-                span .faint { (t!("refused if somebody else changes the key before")) }
+                span .faint { (t!("check-and-set: fails if the key changes meanwhile")) }
             }
         }
     }

@@ -331,7 +331,7 @@ fn impact_table(node: &str, kind: OperationKind, impact: &QuorumImpact) -> Marku
                     @for _ in 0..quorum.unseen.min(7) { (glyph(Mark::Unknown)) }
                     @for _ in 0..quorum.voters.saturating_sub(quorum.up + quorum.unseen).min(7) { (glyph(Mark::Failed)) }
                 } } }
-                tr { th scope="row" { (t!("needs / up")) } @for (_, quorum) in &columns { td { (quorum.need()) " / " (quorum.up) } } }
+                tr { th scope="row" { (t!("needed / up")) } @for (_, quorum) in &columns { td { (quorum.need()) " / " (quorum.up) } } }
                 tr { th scope="row" { (t!("can lose")) } @for (_, quorum) in &columns { td {
                     @if quorum.is_met() { (quorum.spare()) } @else { (marked(Mark::Failed, t!("no quorum"))) }
                 } } }

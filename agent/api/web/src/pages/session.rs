@@ -134,7 +134,7 @@ async fn end(request: PageRequest, session: Arc<Session>, locks: u32) -> PageRes
             h1 { (t!("End session")) " " (text(&name)) }
             form .dialog method="post" {
                 (scene.token.field())
-                p { (marked(Mark::Warning, t!("Its program loses its locks, maybe without noticing."))) }
+                p { (marked(Mark::Warning, t!("The application that uses it loses its locks, maybe without noticing."))) }
                 p {
                     (t!("Locks")) ": " (format::count(locks.into()))
                     @if locks > 0 { "; " (effect(&session)) "; " (t!("locked again after {delay} at the earliest", delay)) }

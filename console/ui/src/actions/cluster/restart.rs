@@ -100,8 +100,10 @@ impl Restart {
 }
 
 fn notes(rollout: &Rollout) -> Vec<(Mark, String)> {
-    let order =
-        t!("In this order, each when the cluster can lose one: {servers}", servers = rollout.remaining().join(", "));
+    let order = t!(
+        "In this order, each once the quorum has a spare voter: {servers}",
+        servers = rollout.remaining().join(", ")
+    );
     let how = match rollout.options.command {
         Some(_) => t!("The command runs here for each server, without a terminal."),
         None => t!("Without a command, you restart each server by hand when asked."),

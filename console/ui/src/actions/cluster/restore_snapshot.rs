@@ -144,18 +144,15 @@ impl DialogAction for RestoreSnapshot {
 impl SnapshotPreview {
     pub(crate) fn lines(&self, model: &Model) -> Vec<(Mark, String)> {
         let time = self.time.map_or("?".to_owned(), |at| format::when(at, model.now, model.setup.utc_offset_s));
-        let text = t!(
-            "Replaces everything by the state of {time}, index {index}. There is no undo.",
-            time,
-            index = self.index
-        );
+        let text =
+            t!("Replaces all state with that of {time}, index {index}. There is no undo.", time, index = self.index);
         let mut lines = vec![(Mark::Warning, text)];
         if !self.datacenter.is_empty() && model.cluster.datacenter.as_ref() != Some(&self.datacenter) {
             let other = format::clean(&self.datacenter);
-            lines.push((Mark::Failed, t!("The snapshot is of another datacenter: {other}.", other)));
+            lines.push((Mark::Failed, t!("The snapshot is from another datacenter: {other}.", other)));
         }
         lines.extend(self.token.line());
-        lines.push((Mark::Warning, t!("Locks return to their holders of that time.").to_owned()));
+        lines.push((Mark::Warning, t!("Locks return to the sessions that held them in the snapshot.").to_owned()));
         lines
     }
 }

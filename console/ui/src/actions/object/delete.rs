@@ -104,7 +104,7 @@ impl DialogAction for DeleteObjects {
 
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line> {
         let warning = match self.object {
-            ObjectType::Session => t!("Its program loses its locks, maybe without noticing."),
+            ObjectType::Session => t!("The application that uses it loses its locks, maybe without noticing."),
             ObjectType::AuthMethod => t!("Its binding rules and its tokens are deleted too. There is no undo."),
             _ => t!("There is no undo."),
         };

@@ -14,7 +14,6 @@ use crate::actions::forecast::{Change, Forecast};
 use crate::actions::own_agent::node_agent_address;
 use crate::actions::{Definition, DialogAction, Marks, Opening, Plan, Refusal, Stakes, Title};
 use crate::change_request::{AddressProbe, ProbeResult};
-use crate::connection::AgentKind;
 use crate::job::{Job, ObjectWrite};
 use crate::kind::ObjectKind;
 use crate::kind::writable::{Named, Writable};
@@ -80,9 +79,7 @@ fn check_kind(model: &Model, kind: &ObjectKind) -> Result<Writable, Refusal> {
     let agent = model.cluster.agent().ok_or(Refusal::NoCluster)?;
     let needs_acls = kind.request.is_some_and(|request| request.needs_acls);
     match writable.object {
-        ObjectType::ConfigEntry | ObjectType::Intention if agent.kind == Some(AgentKind::Quorate) => {
-            Err(Refusal::NoMesh)
-        }
+        _ if kind.lacks_mesh(model) => Err(Refusal::NoMesh),
         ObjectType::Node | ObjectType::Instance if agent.is_remote() => Err(Refusal::OtherDatacenter),
         _ if needs_acls && !model.cluster.resources.is_known(kind) => Err(Refusal::AclsUnknown),
         _ => Ok(writable),
@@ -215,7 +212,7 @@ impl DialogAction for WriteObject {
 
     fn blocked_reason(&self, model: &Model) -> Option<String> {
         if self.theirs.is_some() {
-            return Some(t!("somebody else changed it meanwhile: edit again to see both texts").to_owned());
+            return Some(t!("somebody else changed it meanwhile: edit again to see both versions").to_owned());
         }
         let draft = match self.draft() {
             Ok(draft) => draft,
@@ -347,7 +344,7 @@ impl WriteObject {
         }
         let old = old?;
         let new = self.object.id_in(draft)?;
-        (old != new).then(|| t!("{old} cannot become {new}: E creates another one", old, new))
+        (old != new).then(|| t!("{old} cannot be renamed to {new}: E creates a new one", old, new))
     }
 
     fn note(&self) -> (Mark, String) {
@@ -363,7 +360,7 @@ impl WriteObject {
                 (Mark::Warning, text)
             }
             (ObjectType::Instance, None) => {
-                (Mark::Good, t!("In the catalog, since no agent lives on {node}. Nothing runs its checks.", node))
+                (Mark::Good, t!("In the catalog, since no agent runs on {node}. Nothing runs its checks.", node))
             }
             _ => (Mark::Good, t!("The JSON is valid. The servers check its fields.").to_owned()),
         }

@@ -53,7 +53,7 @@ impl Resource for BindingRule {
 
     fn detail(&self) -> Detail {
         let fields = vec![
-            Field::new(t!("login by"), &self.auth_method).linked(AUTH_METHODS.object(&self.auth_method)),
+            Field::new(t!("auth method"), &self.auth_method).linked(AUTH_METHODS.object(&self.auth_method)),
             Field::new("selector", &self.selector),
             Field::new(t!("description"), &self.description),
             Field::new("ID", &self.id),

@@ -12,7 +12,7 @@ use crate::kind::detail::Field;
 use crate::model::Model;
 
 #[derive(Debug, thiserror::Error)]
-#[error("{}", t!("{label} is no policy, role, identity or template", label = .0))]
+#[error("{}", t!("{label} is not a policy, role, identity or template", label = .0))]
 pub(super) struct UnknownGrant(String);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

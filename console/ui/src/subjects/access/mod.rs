@@ -4,6 +4,7 @@ pub mod actions;
 pub mod auth_methods;
 pub mod binding_rules;
 mod grants;
+pub mod locks;
 pub mod policies;
 pub mod roles;
 pub mod sessions;

@@ -7,6 +7,7 @@ use shared_api::session::Session;
 use shared_cluster::locks;
 use shared_i18n::t;
 
+use super::locks::{LOCKS, Lock, keys_of};
 use crate::keymap::KeySet;
 use crate::kind::ObjectKind;
 use crate::kind::column::{Column, Value};
@@ -23,7 +24,14 @@ use crate::subjects::members::kind::node_ref;
 const LISTED: ObjectKind = super::definition::<Session>("sessions", || t!("sessions and locks"));
 
 pub static SESSIONS: ObjectKind = ObjectKind {
-    // Consul has no way from a session to its keys but through all of them.
+    // Finding the locks costs a read of all keys, so only a pane in focus that has sessions asks for them.
+    watch: |model, watch| {
+        let is_shown = !model.setup.is_headless && model.focused() == &SESSIONS;
+        if is_shown && !model.cluster.resources.rows::<Session>().is_empty() {
+            watch.lists.push(&LOCKS);
+        }
+    },
+    // The list of locks may be some seconds old.
     detail_request: Some(DetailRequest {
         path: |_| "/v1/kv/".to_owned(),
         query: |_| Some(("recurse", "")),
@@ -60,8 +68,15 @@ impl Resource for Session {
             .strong()
             .searched(),
         Column::<Self>::new("NODE", &["node"], (6, 32), |_, row| row.node.as_str().into()).searched(),
-        Column::<Self>::new("TTL", &["ttl"], (3, 8), |_, row| row.ttl.as_str().into()).right().rank(1),
-        Column::<Self>::new("AT ITS END", &["behavior"], (10, 10), |_, row| row.behavior.as_str().into()).rank(3),
+        Column::<Self>::new("LOCKS", &["locks", "lock", "key"], (12, 48), |model, row| {
+            Value::known(keys_of(model, &row.id), Value::Texts)
+        })
+        .title(|model| (!model.setup.is_headless).then_some("LOCKS".into()))
+        .searched()
+        .shrinks()
+        .rank(1),
+        Column::<Self>::new("TTL", &["ttl"], (3, 8), |_, row| row.ttl.as_str().into()).right().rank(2),
+        Column::<Self>::new("BEHAVIOR", &["behavior"], (8, 8), |_, row| row.behavior.as_str().into()).rank(3),
         Column::<Self>::new("CHECKS", &["check", "checks"], (6, 32), |_, row| {
             Value::Texts(row.node_checks.as_deref().unwrap_or(&row.checks))
         })
@@ -74,7 +89,7 @@ impl Resource for Session {
     }
 
     fn title_and_hint() -> (&'static str, &'static str) {
-        (t!("Sessions"), t!("enter shows its locks"))
+        (t!("Sessions"), t!("enter detail"))
     }
 
     fn id(&self) -> &str {
@@ -105,16 +120,8 @@ impl Resource for Session {
     }
 }
 
-/// A key without its value.
-#[derive(Default, serde::Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct HeldKey {
-    key: String,
-    session: String,
-}
-
-fn held_keys(id: &str, body: &[u8]) -> serde_json::Result<Vec<Field>> {
-    let all = serde_json::from_slice::<Option<Vec<HeldKey>>>(body)?.unwrap_or_default();
+fn held_keys(id: &str, mut body: &[u8]) -> serde_json::Result<Vec<Field>> {
+    let all = Lock::decode(&mut body)?;
     let held = all.iter().filter(|it| it.session == id);
     Ok(Field::list(t!("holds"), held.map(|it| (it.key.clone(), Some(key_ref(&it.key))))))
 }

@@ -83,7 +83,7 @@ impl Resource for TokenRow {
             Field::new("accessor", &self.accessor),
             Field::new(t!("name"), &self.name),
             Field::new(t!("in use"), if self.is_in_use { t!("by this console") } else { "" }),
-            Field::new(t!("login by"), &self.auth_method).linked(AUTH_METHODS.object(&self.auth_method)),
+            Field::new(t!("auth method"), &self.auth_method).linked(AUTH_METHODS.object(&self.auth_method)),
             Field::new(t!("created"), &self.create_time),
             Field::new(t!("expires"), self.expiration_time.clone().unwrap_or_default()),
         ];

@@ -5,6 +5,7 @@ use ratatui::layout::Rect;
 
 use crate::kind::ObjectKind;
 use crate::model::Model;
+use crate::model::pane_heights::{self, Content};
 use crate::msg::Screen;
 use crate::theme::Part;
 use crate::view::Scene;
@@ -14,15 +15,19 @@ const WIDE_LISTS: usize = 2;
 /// The last row shows one list for so many columns, and scrolls to the focused one.
 const COLUMNS_PER_LIST: u16 = 40;
 
-/// Without ACLs, the lists below the sessions need one line each.
 pub(super) fn height(model: &Model, kind: &ObjectKind) -> u16 {
     let body = model.body_height();
-    let (middle, last) = if model.cluster.has_access_control() { (body * 3 / 8, body * 3 / 10) } else { (3, 3) };
-    match ObjectKind::on(Screen::Access).position(|it| it == kind) {
-        Some(0) => body.saturating_sub(middle + last),
-        Some(1) => middle,
-        _ => last,
-    }
+    let middle = body * 3 / 8;
+    let last = body * 3 / 10;
+    let counts = || ObjectKind::on(Screen::Access).map(|kind| kind.list.map_or(0, |list| list.total(model)));
+    let rows = |count: Option<usize>| Content::Rows(count.unwrap_or(0));
+    let heights = pane_heights::fit([
+        (body - middle - last, rows(counts().next())),
+        (middle, rows(counts().nth(1))),
+        (last, rows(counts().skip(WIDE_LISTS).max())),
+    ]);
+    let at = ObjectKind::on(Screen::Access).position(|it| it == kind);
+    heights[at.map_or(WIDE_LISTS, |at| at.min(WIDE_LISTS))]
 }
 
 pub(crate) fn draw(scene: Scene<'_>, mut area: Rect, buf: &mut Buffer) {

@@ -28,7 +28,7 @@ pub(super) fn summary(model: &Model) -> Vec<(Option<Mark>, String)> {
     let most = usize::from(model.body_height() / 2);
     let count = lines.len().saturating_sub(most);
     lines.truncate(most);
-    lines.push((None, if count > 0 { t!("a higher terminal shows {count} more lines", count) } else { String::new() }));
+    lines.push((None, if count > 0 { t!("a taller terminal shows {count} more lines", count) } else { String::new() }));
     lines
 }
 

@@ -29,7 +29,9 @@ pub static CATALOG_NODES: ObjectKind = ObjectKind {
     command: |_| Some(("catalog nodes", " -detailed".to_owned())),
     writable: Some(Writable::of::<Node>(ObjectType::Node)),
     verb: Some(ListVerb::new("catalog-nodes", "list the nodes of the catalog, also those without an agent")),
-    ..ObjectKind::of_resource::<Node>("catalog-nodes", Screen::List(&CATALOG_NODES), || t!("nodes and ghosts"))
+    ..ObjectKind::of_resource::<Node>("catalog-nodes", Screen::List(&CATALOG_NODES), || {
+        t!("catalog nodes, with or without an agent")
+    })
 };
 
 impl Resource for Node {
@@ -56,7 +58,7 @@ impl Resource for Node {
     }
 
     fn title_and_hint() -> (&'static str, &'static str) {
-        (t!("Nodes of the catalog"), t!("enter instances"))
+        (t!("Catalog nodes"), t!("enter instances"))
     }
 
     #[expect(clippy::misnamed_getters, reason = "a node is identified by its name; external ones have no ID")]

@@ -78,10 +78,10 @@ impl Rows for ChangeRows {
             .strong()
             .searched()
             .grows(),
-        Column::<Change>::new("WHAT", &["what", "action"], (7, 12), |_, row| action_word(row).into())
+        Column::<Change>::new("ACTION", &["what", "action"], (7, 12), |_, row| action_word(row).into())
             .mark(|_, row| (row.action == Action::Deleted).then_some(Mark::Warning))
             .searched(),
-        Column::<Change>::new("TIMES", &["times", "count"], (5, 11), |_, row| Value::Count(row.count)).right(),
+        Column::<Change>::new("COUNT", &["times", "count"], (5, 11), |_, row| Value::Count(row.count)).right(),
         Column::<Change>::new("AUTHOR", &["author"], (6, 28), |_, row| authors(row))
             .more(|row, test| row.authors().any(|author| test(&author.description) || test(&author.accessor_id)))
             .title(|model| (!model.cluster.private.changes.is_compared()).then_some("AUTHOR".into()))
@@ -194,7 +194,7 @@ fn detail(model: &Model) -> Option<Detail> {
         Kind::Node | Kind::Key => {}
     }
     let time = |at| format::when(at, model.now, model.setup.utc_offset_s);
-    let time_label = if model.cluster.private.changes.is_compared() { t!("noticed") } else { t!("time") };
+    let time_label = if model.cluster.private.changes.is_compared() { t!("first seen") } else { t!("time") };
     detail.push(Field::new(time_label, time(change.time)));
     if change.count > 1 {
         let text =
@@ -206,7 +206,7 @@ fn detail(model: &Model) -> Option<Detail> {
         Field::new(label, format!("{}  {}", author.description, author.accessor_id).trim()).linked(link(model, &token))
     };
     detail.extend(change.author.iter().map(|author| by(t!("author"), author)));
-    detail.extend(change.earlier_authors.iter().map(|author| by(t!("earlier by"), author)));
+    detail.extend(change.earlier_authors.iter().map(|author| by(t!("earlier author"), author)));
     Some(detail)
 }
 

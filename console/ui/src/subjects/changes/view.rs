@@ -52,10 +52,10 @@ fn notes(model: &Model) -> Vec<String> {
     }
     let Some(Report { origin, recent }) = &model.cluster.private.changes.coverage else { return notes };
     if let Origin::Comparison { unobserved } = origin {
-        notes.push(t!("These servers keep no changes: times and counts are those this console saw.").to_owned());
+        notes.push(t!("These servers keep no change history: times and counts are as seen here.").to_owned());
         if !unobserved.is_empty() {
             let lists: Vec<&str> = unobserved.iter().copied().map(subject_words).collect();
-            notes.push(t!("Refused, failed or too large: {lists}.", lists = lists.join(t!(", "))));
+            notes.push(t!("Not watched (denied, failed or too large): {lists}.", lists = lists.join(t!(", "))));
         }
     }
     if recent.filtered {
@@ -72,7 +72,7 @@ fn subject_words(subject: Subject) -> &'static str {
     match subject {
         Subject::Registrations => t!("registrations"),
         Subject::KeyNames => t!("keys"),
-        Subject::KeyUpdates => t!("updates of keys"),
+        Subject::KeyUpdates => t!("key updates"),
         Subject::Tokens => t!("tokens"),
         Subject::Policies => t!("policies"),
         Subject::Roles => t!("roles"),

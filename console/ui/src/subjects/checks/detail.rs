@@ -105,7 +105,7 @@ fn report(model: &Model, node: &str, check: &InstanceCheck, lines_max: usize) ->
     if !target.is_empty() {
         fields.push(Field::new(t!("target"), target));
     }
-    fields.push(Field::new(t!("policy"), policy(model, node, check)));
+    fields.push(Field::new(t!("config"), policy(model, node, check)));
     fields
 }
 
@@ -146,9 +146,9 @@ pub(crate) fn policy(model: &Model, node: &str, check: &InstanceCheck) -> String
     match check.kind.as_str() {
         _ if is_maintenance(&check.id) => return t!("set by an operator until disabled").to_owned(),
         _ if check.id == SERF_HEALTH => return t!("updated by gossip, no interval").to_owned(),
-        "alias" => parts.push(t!("follows another service or node").to_owned()),
+        "alias" => parts.push(t!("mirrors the health of another service or node").to_owned()),
         _ if interval_ms.is_none() && ttl_ms.is_none() => {
-            parts.push(t!("interval unknown: it is not in the catalog").to_owned())
+            parts.push(t!("interval unknown (only the node's agent has it)").to_owned())
         }
         _ => {}
     }

@@ -154,7 +154,8 @@ fn verdict(scene: Scene<'_>, finding: &Finding, views: [Option<&View>; 2]) -> Ve
         Finding::Split => (Mark::Failed, t!("SPLIT: each side considers the other one failed").to_owned()),
         Finding::Partial { common } => {
             let common = common.join(" ");
-            let text = t!("the agents miss each other, but both see {common}: a partial or a new partition", common);
+            let text =
+                t!("the agents cannot reach each other, but both see {common}: a partial or new partition", common);
             (Mark::Failed, text)
         }
         Finding::OneWay { blind, missed } => {
@@ -186,10 +187,11 @@ fn verdict(scene: Scene<'_>, finding: &Finding, views: [Option<&View>; 2]) -> Ve
             let alive = alive.join(" ");
             let (mark, text) = match view.can_elect() {
                 Some(true) => (Mark::Good, t!("{side}'s side can elect a leader and write: {alive}", side, alive)),
-                Some(false) => {
-                    (Mark::Failed, t!("{side}'s side cannot elect: no writes, reads may be old: {alive}", side, alive))
-                }
-                None => (Mark::Unknown, t!("{side}'s side voters unknown: {alive}", side, alive)),
+                Some(false) => (
+                    Mark::Failed,
+                    t!("{side}'s side cannot elect: no writes, reads may be stale: {alive}", side, alive),
+                ),
+                None => (Mark::Unknown, t!("the voters on {side}'s side are unknown: {alive}", side, alive)),
             };
             vec![piece(format!("   {} ", theme.glyph(mark)), theme.mark(mark)), piece(text, theme.part(Part::Text))]
         }));

@@ -3,7 +3,9 @@
 use shared_cluster::diagnosis::Finding;
 use shared_time::WallTime;
 
+use crate::model::pane_heights::EMPTY_HEIGHT;
 use crate::model::table_state::TableState;
+use crate::subjects::members::state::StatusCounts;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Diagnosis {
@@ -17,12 +19,27 @@ pub enum Diagnosis {
     Failed(String),
 }
 
+/// The figures whose change outdates an examination.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterSummary {
+    pub is_live: bool,
+    pub leader: Option<String>,
+    pub members: StatusCounts,
+    pub critical_checks: usize,
+    /// The warnings and failures of the Overview.
+    pub problems: usize,
+}
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Doctor {
     pub last: Option<(WallTime, Diagnosis)>,
     /// The screen was opened, or refreshed.
     pub is_wanted: bool,
     pub is_running: bool,
+    /// The cluster when the last examination ended.
+    pub examined: Option<ClusterSummary>,
+    /// The cluster has differed from that since.
+    pub is_outdated: bool,
     pub table: TableState<(String, String)>,
 }
 
@@ -31,7 +48,11 @@ impl Doctor {
         if let Some((_, Diagnosis::Made { findings, .. })) = &self.last { findings } else { &[] }
     }
 
+    /// The passed checks, unless the cluster has changed or is being examined again.
     pub fn well(&self) -> &[String] {
+        if self.is_running || self.is_outdated {
+            return &[];
+        }
         if let Some((_, Diagnosis::Made { well, .. })) = &self.last { well } else { &[] }
     }
 
@@ -41,6 +62,9 @@ impl Doctor {
 
     /// Height of the list, which leaves at least half of the body to the selected finding.
     pub fn list_height(&self, body: u16) -> u16 {
+        if self.findings().is_empty() {
+            return EMPTY_HEIGHT;
+        }
         // Borders, header and filter.
         let wanted = u16::try_from(self.findings().len() + 4).unwrap_or(u16::MAX);
         wanted.min(body * 2 / 5).max(5)

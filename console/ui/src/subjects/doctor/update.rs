@@ -1,20 +1,39 @@
 //! Starts the doctor for its screen, and takes the findings.
 
+use shared_cluster::health::Health;
+use shared_cluster::mark::Mark;
 use shared_time::WallTime;
 
-use super::state::Diagnosis;
+use super::state::{ClusterSummary, Diagnosis};
 use crate::model::Model;
+use crate::model::cluster::Cluster;
 use crate::msg::{Effect, Screen};
 
 /// Opening the screen repeats an examination of this age. None runs unasked, since it queries all members.
 const OUTDATED_US: u64 = 30_000_000;
 
 pub(crate) fn opened(model: &mut Model) {
-    model.cluster.doctor.is_wanted =
-        model.cluster.doctor.last.as_ref().is_none_or(|(at, _)| model.now.micros_since(*at) > OUTDATED_US);
+    let doctor = &mut model.cluster.doctor;
+    let is_old = doctor.last.as_ref().is_none_or(|(at, _)| model.now.micros_since(*at) > OUTDATED_US);
+    doctor.is_wanted = is_old || doctor.is_outdated;
 }
 
+fn summary(cluster: &Cluster) -> ClusterSummary {
+    ClusterSummary {
+        is_live: cluster.is_live(),
+        leader: cluster.raft.leader_name().map(str::to_owned),
+        members: cluster.members.counts,
+        critical_checks: cluster.checks.count(Health::Critical),
+        problems: cluster.attention.rows.iter().filter(|row| matches!(row.mark, Mark::Warning | Mark::Failed)).count(),
+    }
+}
+
+/// Notes whether the last examination is outdated, and starts one that is wanted.
 pub(crate) fn examine(model: &mut Model) -> Option<Effect> {
+    if model.cluster.doctor.examined.as_ref().is_some_and(|examined| *examined != summary(&model.cluster)) {
+        model.cluster.doctor.examined = None;
+        model.cluster.doctor.is_outdated = true;
+    }
     let is_due = std::mem::take(&mut model.cluster.doctor.is_wanted) && model.place.screen == Screen::Doctor;
     if !is_due || model.cluster.doctor.is_running {
         return None;
@@ -26,6 +45,8 @@ pub(crate) fn examine(model: &mut Model) -> Option<Effect> {
 pub(crate) fn examined(model: &mut Model, at: WallTime, diagnosis: Diagnosis) -> bool {
     model.cluster.doctor.last = Some((at, diagnosis));
     model.cluster.doctor.is_running = false;
+    model.cluster.doctor.examined = Some(summary(&model.cluster));
+    model.cluster.doctor.is_outdated = false;
     model.cluster.doctor.table.invalidate();
     true
 }

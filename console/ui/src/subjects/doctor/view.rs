@@ -1,4 +1,4 @@
-//! The Doctor screen: the findings, evidence and fix of the selected one, and what was found well.
+//! The Doctor screen: the findings, evidence and fix of the selected one, and the checks that passed.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -32,7 +32,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         text_panel(scene, &detail.title, &lines, Rect { height, ..rest }, buf);
         rest = Rect { y: rest.y + height, height: rest.height - height, ..rest };
     }
-    if rest.height > 0 {
+    if rest.height > 0 && !scene.model.cluster.doctor.well().is_empty() {
         let mark = piece(format!(" {} ", scene.theme.glyph(Mark::Good)), scene.theme.mark(Mark::Good));
         let lines: Vec<_> = scene
             .model
@@ -42,7 +42,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
             .iter()
             .flat_map(|text| hanging(scene, mark.clone(), text, area.width))
             .collect();
-        text_panel(scene, t!("Found well"), &lines, rest, buf);
+        text_panel(scene, t!("Checks passed"), &lines, rest, buf);
     }
 }
 
@@ -54,16 +54,25 @@ pub(crate) fn findings(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         title.push(piece(format!(" {count}"), theme.part(Part::Text)));
         title.extend(list::order(scene, &FINDINGS));
     }
-    let state = match &model.cluster.doctor.last {
+    let doctor = &model.cluster.doctor;
+    let faint = theme.part(Part::Faint);
+    let outdated = t!("outdated: the cluster has changed; r examines again");
+    let note = match &doctor.last {
         None => None,
-        Some(_) if model.cluster.doctor.is_running => Some(t!("examining ...").to_owned()),
-        Some((at, _)) => Some(t!("{age} ago; r examines again", age = format::age_whole(model.now.micros_since(*at)))),
+        Some(_) if count == 0 && (doctor.is_running || doctor.is_outdated) => None,
+        Some(_) if doctor.is_running => Some(piece(t!("examining ..."), faint)),
+        Some(_) if doctor.is_outdated => Some(piece(outdated, theme.mark(Mark::Warning))),
+        Some((at, _)) => {
+            Some(piece(t!("{age} ago; r examines again", age = format::age_whole(model.now.micros_since(*at))), faint))
+        }
     };
-    let note = state.into_iter().map(|state| piece(state, theme.part(Part::Faint))).collect();
-    let hint = if count > 0 { t!("enter goes to its subject") } else { "" };
+    let note = note.into_iter().collect();
+    let hint = if count > 0 { t!("enter opens the subject") } else { "" };
     let inner = Panel { title, note, hint, focused: scene.focused(&FINDINGS) }.draw(theme, area, buf);
     let text = match &model.cluster.doctor.last {
         _ if count > 0 => return list::draw(scene, &FINDINGS, inner, buf),
+        Some(_) if doctor.is_running => t!("examining ..."),
+        Some(_) if doctor.is_outdated => outdated,
         Some((_, Diagnosis::Failed(why))) => why.as_str(),
         Some(_) => t!("none"),
         None if model.moment.is_some() => t!("the doctor examines only the present"),

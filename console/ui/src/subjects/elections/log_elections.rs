@@ -66,7 +66,7 @@ pub(crate) fn apply(model: &mut Model, from: &Reporter<'_>, fact: Fact<'_>) -> b
         Fact::NoAnswer { voter, is_refused } => no_answer(model, from, voter, is_refused),
         Fact::PreVoteAnswered { from: voter, is_granted, tally } => pre_vote(model, from, voter, is_granted, tally),
         Fact::PreVoteUnsupported { voter } => {
-            let text = t!("{voter} has no pre-votes and counts as granting", voter = name_of(model, voter));
+            let text = t!("{voter} does not support pre-vote, which counts as granted", voter = name_of(model, voter));
             step(&mut model.cluster.raft.elections, from, text);
         }
         Fact::PreVoteFailed => step(&mut model.cluster.raft.elections, from, t!("pre-vote failed").to_owned()),

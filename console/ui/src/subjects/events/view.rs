@@ -26,7 +26,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
     let focused = scene.focused(&EVENTS);
     let text = theme.part(Part::Text);
-    let counts = t!("{count} kept of {most}", count = count(event_log.len()), most = count(ENTRIES_MAX));
+    let counts = t!("{count} kept, limit {most}", count = count(event_log.len()), most = count(ENTRIES_MAX));
     let mut title = vec![
         piece(t!("Events"), theme.part(Part::Strong)),
         piece(format!("   {counts}"), text),

@@ -61,7 +61,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         } else if model.moment.is_some() && !instances.known {
             t!("not observed at that time").to_owned()
         } else if is_hidden && instances.known {
-            t!("the token can read none").to_owned()
+            t!("none that your token may read").to_owned()
         } else {
             let is_filtered = instances.table.settings.filter.is_active() && instances.count() > 0;
             let none = if model.cluster.services.known && !is_listed {
@@ -115,7 +115,7 @@ fn selected_instance(scene: Scene<'_>, instance: &Instance, area: Rect, buf: &mu
         put_line(scene, if at == 1 { label } else { "" }, line, text, row(area, at), buf);
         at += 1;
     }
-    put_line(scene, t!("policy"), &policy(scene.model, &instance.node, check), text, row(area, at), buf);
+    put_line(scene, t!("config"), &policy(scene.model, &instance.node, check), text, row(area, at), buf);
     if let Some(time_left) = detail::deregistration(scene.model, instance) {
         put_line(scene, t!("removal"), &time_left, theme.mark(Mark::Warning), row(area, at + 1), buf);
     }

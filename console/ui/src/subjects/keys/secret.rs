@@ -11,7 +11,7 @@ use crate::update::dialog;
 
 /// The text in place of a hidden value or line.
 pub(crate) fn cover() -> &'static str {
-    t!("hidden, since it may be a secret: u uncovers it")
+    t!("hidden, since it may be a secret: u reveals it")
 }
 
 /// The part of the value on screen that is hidden now.

@@ -26,7 +26,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if members.shown() == 0 {
         let text = match (members.known, members.table.settings.filter.is_active()) {
             (_, true) => t!("no member matches the filter").to_owned(),
-            (true, false) => t!("the token can read none").to_owned(),
+            (true, false) => t!("none that your token may read").to_owned(),
             (false, false) => placeholder::waiting(scene),
         };
         return placeholder::draw(scene, inner, &text, buf);

@@ -24,9 +24,21 @@ pub struct Sample {
     pub sync_ms: Option<f64>,
     pub sync_max_ms: Option<f64>,
     pub requests_per_s: f64,
+    /// The writes that this agent has made as the leader.
     pub writes_per_s: f64,
+    /// The writes of the cluster. Derived when the sample arrives, since a follower counts none.
+    #[serde(skip)]
+    pub cluster_writes_per_s: Option<f64>,
     pub blocking_queries: Option<f64>,
     pub memory_bytes: Option<f64>,
+}
+
+/// The agents that measure a figure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Measurer {
+    AnyAgent,
+    Server,
+    Leader,
 }
 
 /// A row of [`CHARTS`].
@@ -36,6 +48,9 @@ pub struct Chart {
     pub field: &'static str,
     pub title: fn() -> &'static str,
     pub value: fn(&Sample) -> Option<f64>,
+    /// Replaces the agent's own value in the chart.
+    pub of_cluster: Option<fn(&Sample) -> Option<f64>>,
+    pub measurer: Measurer,
     /// The agents' values are added; otherwise the highest counts.
     pub is_sum: bool,
     pub text: fn(f64) -> String,
@@ -50,19 +65,39 @@ fn rate(per_second: f64) -> String {
 }
 
 pub const CHARTS: [Chart; 6] = [
-    Chart { field: "commit_ms", title: || t!("Commit time"), value: |it| it.commit_ms, is_sum: false, text: time },
-    Chart { field: "sync_ms", title: || t!("Sync time"), value: |it| it.sync_ms, is_sum: false, text: time },
+    Chart {
+        field: "commit_ms",
+        title: || t!("Commit time"),
+        value: |it| it.commit_ms,
+        of_cluster: None,
+        measurer: Measurer::Leader,
+        is_sum: false,
+        text: time,
+    },
+    Chart {
+        field: "sync_ms",
+        title: || t!("Disk sync time"),
+        value: |it| it.sync_ms,
+        of_cluster: None,
+        measurer: Measurer::Server,
+        is_sum: false,
+        text: time,
+    },
     Chart {
         field: "writes_per_s",
         title: || t!("Writes"),
         value: |it| Some(it.writes_per_s),
-        is_sum: true,
+        of_cluster: Some(|it| it.cluster_writes_per_s),
+        measurer: Measurer::Server,
+        is_sum: false,
         text: rate,
     },
     Chart {
         field: "requests_per_s",
         title: || t!("HTTP requests"),
         value: |it| Some(it.requests_per_s),
+        of_cluster: None,
+        measurer: Measurer::AnyAgent,
         is_sum: true,
         text: rate,
     },
@@ -70,6 +105,8 @@ pub const CHARTS: [Chart; 6] = [
         field: "blocking_queries",
         title: || t!("Blocking queries"),
         value: |it| it.blocking_queries,
+        of_cluster: None,
+        measurer: Measurer::Server,
         is_sum: true,
         text: |count| format::count(count as u64),
     },
@@ -77,6 +114,8 @@ pub const CHARTS: [Chart; 6] = [
         field: "memory_bytes",
         title: || t!("Memory"),
         value: |it| it.memory_bytes,
+        of_cluster: None,
+        measurer: Measurer::AnyAgent,
         is_sum: false,
         text: |bytes| format!("{} MiB", format::count(bytes as u64 >> 20)),
     },
@@ -123,7 +162,7 @@ impl Metrics {
             let last = samples.partition_point(|(at, _)| *at < end).min(samples.len().saturating_sub(1));
             let is_near = |at: WallTime| at.micros_since(end).max(start.micros_since(at)) <= COVERED_US;
             let near = samples.iter().take(last + 1).skip(first).filter(|(at, _)| is_near(*at));
-            near.filter_map(|(_, sample)| (chart.value)(sample)).reduce(f64::max)
+            near.filter_map(|(_, sample)| chart.of_cluster.unwrap_or(chart.value)(sample)).reduce(f64::max)
         };
         self.samples.values().filter_map(of_node).reduce(|a, b| if chart.is_sum { a + b } else { a.max(b) })
     }
@@ -141,11 +180,11 @@ mod tests {
             metrics.add(
                 node.into(),
                 second(at),
-                Sample { sync_ms: Some(value), writes_per_s: value, ..Sample::default() },
+                Sample { sync_ms: Some(value), requests_per_s: value, ..Sample::default() },
             );
         }
         let at = |chart: usize, start, end| metrics.value(&CHARTS[chart], second(start), second(end));
-        assert_eq!([at(1, 5, 6), at(2, 5, 6), at(1, 5, 95)], [Some(2.0), Some(3.0), Some(5.0)]);
+        assert_eq!([at(1, 5, 6), at(3, 5, 6), at(1, 5, 95)], [Some(2.0), Some(3.0), Some(5.0)]);
         assert_eq!([at(1, 50, 51), at(1, 105, 106), at(1, 120, 121), at(0, 5, 6)], [None, Some(3.0), None, None]);
     }
 }

@@ -9,8 +9,10 @@ use shared_i18n::t;
 use shared_text::format;
 use shared_time::WallTime;
 
-use super::state::{CHARTS, Chart};
+use super::state::{CHARTS, Chart, Measurer};
+use crate::model::Model;
 use crate::msg::Source;
+use crate::subjects::members::state::Member;
 use crate::theme::Part;
 use crate::view::{Scene, placeholder};
 use crate::widget::panel::Panel;
@@ -20,8 +22,6 @@ use crate::widget::{chart, line, piece, put, row};
 const LOW: u16 = 15;
 /// The highest value stays below the top.
 const HEADROOM: f64 = 1.1;
-/// The figures that a client measures too.
-const CLIENT_CHARTS: [&str; 2] = ["requests_per_s", "memory_bytes"];
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
@@ -33,31 +33,54 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let head = match nodes.as_slice() {
         [node] => t!("last {span} of {node}", span, node),
         nodes => {
-            t!("last {span} of {nodes}: the highest time and memory, the sum of counts", span, nodes = nodes.join(" "))
+            t!("last {span} of {nodes}: requests and queries are sums, the rest maxima", span, nodes = nodes.join(" "))
         }
     };
     line(buf, row(area, 0), &[piece(format!(" {head}"), scene.theme.part(Part::Faint))], scene.ellipsis());
-    let area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
-    let (columns, rows) = if area.height < LOW { (3, 2) } else { (2, 3) };
-    for (at, chart) in (0..).zip(&CHARTS) {
+    let mut area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
+    let (charts, missing): (Vec<_>, Vec<_>) = (0..).zip(&CHARTS).partition(|(_, chart)| is_measured(model, chart));
+    if !missing.is_empty() {
+        let titles = missing.iter().map(|(_, chart)| (chart.title)()).collect::<Vec<_>>().join(t!(", "));
+        let text = if missing.iter().all(|(_, chart)| chart.measurer == Measurer::Leader) {
+            t!("{titles}: measured only by the leader, whose metrics are not read", titles)
+        } else {
+            t!("{titles}: measured only by servers", titles)
+        };
+        line(buf, row(area, 0), &[piece(format!(" {text}"), scene.theme.part(Part::Faint))], scene.ellipsis());
+        area = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
+    }
+    let count = u16::try_from(charts.len()).unwrap_or(u16::MAX);
+    let across = if area.height < LOW { 3 } else { 2 };
+    let rows = count.div_ceil(across);
+    for (at, (number, chart)) in (0..).zip(charts) {
+        // The charts of the last row share its whole width.
+        let columns = (count - at / across * across).min(across);
         let edge = |length: u16, part: u16, parts: u16| length / parts * part + (length % parts).min(part);
-        let x = edge(area.width, at % columns, columns);
-        let y = edge(area.height, at / columns, rows);
-        let right = edge(area.width, at % columns + 1, columns);
-        let bottom = edge(area.height, at / columns + 1, rows);
-        panel(scene, chart, usize::from(at / 2), Rect::new(area.x + x, area.y + y, right - x, bottom - y), buf);
+        let x = edge(area.width, at % across, columns);
+        let y = edge(area.height, at / across, rows);
+        let right = edge(area.width, at % across + 1, columns);
+        let bottom = edge(area.height, at / across + 1, rows);
+        panel(scene, chart, number / 2, Rect::new(area.x + x, area.y + y, right - x, bottom - y), buf);
+    }
+}
+
+/// Whether an agent that measures this figure is read, or was within the time of the charts.
+fn is_measured(model: &Model, chart: &Chart) -> bool {
+    let cluster = &model.cluster;
+    let mut nodes = cluster.metrics.latest().map(|(node, ..)| node);
+    match chart.measurer {
+        Measurer::AnyAgent => true,
+        Measurer::Server => nodes.any(|node| cluster.members.find(Pool::Lan, node).is_none_or(Member::is_server)),
+        Measurer::Leader => {
+            let has_values = cluster.metrics.value(chart, WallTime::from_micros(0), model.now).is_some();
+            has_values || nodes.any(|node| cluster.raft.leader_name() == Some(node))
+        }
     }
 }
 
 fn panel(scene: Scene<'_>, chart: &Chart, hue: usize, area: Rect, buf: &mut Buffer) {
     let model = scene.model;
     let theme = scene.theme;
-    let is_client = |node: &str| model.cluster.members.find(Pool::Lan, node).is_some_and(|member| !member.is_server());
-    if !CLIENT_CHARTS.contains(&chart.field) && model.cluster.metrics.latest().all(|(node, ..)| is_client(node)) {
-        let title = vec![piece((chart.title)(), theme.part(Part::Strong))];
-        let inner = Panel { title, note: Vec::new(), hint: "", focused: false }.draw(theme, area, buf);
-        return placeholder::draw(scene, inner, t!("only servers measure this"), buf);
-    }
     let span_us = model.cluster.metrics.span_us(model.now).cast_signed();
     let points = i64::from(area.width.saturating_sub(2)) * 2;
     let time = |point: i64| WallTime::from_micros(model.now.micros() - span_us + span_us * point / points.max(1));

@@ -2,6 +2,7 @@
 
 use super::kind::ROUND_TRIPS;
 use crate::model::Model;
+use crate::model::pane_heights::{self, Content};
 use crate::model::panes::bounded;
 use crate::subjects::compare::kind::COMPARE;
 
@@ -32,5 +33,12 @@ pub fn network(model: &Model) -> Network {
     } else {
         rest
     };
-    Network { compare: compare.min(body), suspicions, round_trips: rest - suspicions }
+    let network = &model.cluster.network;
+    // A line with the conclusion follows the nodes.
+    let lines = network.nodes.len() + 1;
+    let [suspicions, round_trips] = pane_heights::fit([
+        (suspicions, Content::Rows(lines)),
+        (rest - suspicions, Content::Rows(if network.has_coordinates() { lines } else { 0 })),
+    ]);
+    Network { compare: compare.min(body), suspicions, round_trips }
 }

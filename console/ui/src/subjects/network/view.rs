@@ -132,17 +132,17 @@ fn finding(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let theme = scene.theme;
     let text = match network.culprit() {
         None if network.has_suspicions() => {
-            return vec![piece(t!(" no node is usually wrong"), theme.part(Part::Faint))];
+            return vec![piece(t!(" no node stands out for false suspicions"), theme.part(Part::Faint))];
         }
         None => return vec![piece(t!(" no suspicions since this console started"), theme.part(Part::Faint))],
         Some(Culprit::Accuser { node, refuted, total, targets: 1 }) => t!(
-            "{node} is usually wrong: {refuted} of {total} refuted, about one node; check its CPU",
+            "{node} suspects falsely: {refuted} of {total} refuted, about one node; check its CPU",
             node,
             refuted,
             total
         ),
         Some(Culprit::Accuser { node, refuted, total, targets }) => t!(
-            "{node} is usually wrong: {refuted} of {total} refuted, about {targets} nodes; check its CPU",
+            "{node} suspects falsely: {refuted} of {total} refuted, about {targets} nodes; check its CPU",
             node,
             refuted,
             total,

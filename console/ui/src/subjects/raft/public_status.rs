@@ -114,7 +114,7 @@ pub(crate) fn answered(model: &mut Model, at: WallTime, statuses: &[ServerStatus
     let is_first = model.cluster.discovery.public_status.answering.is_none();
     if is_first && !answering.is_empty() && model.cluster.has_access_control() && lacks_standby(model) {
         let text = t!(
-            "{names} tell only their leader. They get the token with D or --send-token, or over https:// if --ca-file proves them servers of this datacenter",
+            "Without a token, {names} report only who leads. They get the token with D or --send-token, or over https:// if --ca-file verifies them as servers of this datacenter",
             names = answering.join(", ")
         );
         log_entries::console(model, at, Mark::Quiet, text);

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 
-use shared_cluster::election::OutageDuration;
+use shared_cluster::election::{OutageDuration, Outcome};
 use shared_cluster::quorum::LostVoters;
 use shared_cluster::raft::{Leader, LeaderInfo, ObservedRaft, Peer};
 use shared_cluster::timeline::Timeline;
@@ -127,10 +127,20 @@ impl Raft {
 
     /// Records the time without writes that ended at `at`.
     pub fn record_outage(&mut self, at: WallTime, outage: Option<OutageDuration>) {
-        if let Some(OutageDuration::Millis(ms)) = outage {
+        // The timeline keeps the first report of an outage, so an empty one would hide the leader's measurement.
+        if let Some(OutageDuration::Millis(ms @ 1..)) = outage {
             self.timeline.record_outage(at, ms);
         }
         self.last_outage = outage.or(self.last_outage);
+    }
+
+    /// The time without writes of the last won election, as its row has it. [`Self::last_outage`] may be a later
+    /// estimate of this console, and counts only if the election of the leader has no row.
+    pub fn election_outage(&self) -> Option<OutageDuration> {
+        match self.elections.newest().find(|election| election.outcome == Outcome::Won) {
+            Some(won) if self.leader_name().is_none_or(|leader| leader == won.candidate) => won.outage,
+            _ => self.last_outage,
+        }
     }
 
     /// The start of a period without a leader that is noticed now: the last contact with the leader, if the agents
@@ -196,6 +206,14 @@ impl Raft {
         }
     }
 
+    /// Commits per second over the last `seconds`, or over the time with samples if that is shorter.
+    pub fn commit_rate(&self, seconds: u32) -> Option<f64> {
+        let (end, last) = self.commits.back()?;
+        let span_us = u64::from(seconds) * 1_000_000;
+        let (start, first) = self.commits.iter().find(|(at, _)| end.micros_since(*at) <= span_us)?;
+        (start < end).then(|| last.saturating_sub(*first) as f64 * 1e6 / end.micros_since(*start) as f64)
+    }
+
     /// Commits per second between consecutive samples, oldest first.
     pub fn commit_rates(&self) -> Vec<f64> {
         let pairs = self.commits.iter().zip(self.commits.iter().skip(1));
@@ -231,5 +249,6 @@ mod tests {
             raft.sample(WallTime::from_micros(s * 1_000_000));
         }
         assert_eq!(raft.commit_rates(), [2.0, 0.0]);
+        assert_eq!([0, 1, 10].map(|seconds| raft.commit_rate(seconds)), [None, Some(0.0), Some(4.0 / 3.0)]);
     }
 }

@@ -8,7 +8,7 @@ use shared_cluster::wording;
 use shared_i18n::t;
 use shared_text::format;
 
-use super::kind::REPLICATION;
+use super::kind::{REPLICATION, heights};
 use super::state::Raft;
 use super::timeline::{TimelineView, Window};
 use super::{public_status, short_names};
@@ -25,7 +25,7 @@ use crate::widget::{line, line_right, piece, put, row, sparkline};
 const CONTACT_MS_MAX: u64 = 200;
 
 pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
-    let heights = panes::raft(area.height, scene.model.layout(), scene.model.row_counts());
+    let heights = heights(scene.model);
     let mut y = area.y;
     let mut band = |height: u16| {
         let band = Rect { y, height, ..area };
@@ -119,7 +119,7 @@ fn commit_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let mut pieces = vec![piece(t!("commits "), faint), piece(bars, theme.mark(Mark::Good)), piece(words, text)];
     let snapshot = raft.local.snapshot.filter(|snapshot| *snapshot > 0);
     let snapshot = snapshot.map(|snapshot| (t!("   snapshot "), t!("at {index}", index = format::count(snapshot))));
-    let gap = raft.last_outage.map(|gap| wording::gap(Some(gap)));
+    let gap = raft.election_outage().map(|gap| wording::gap(Some(gap)));
     let gap = gap.map(|gap| (t!("   last election "), t!("no writes for {gap}", gap)));
     let width = |text: &str| u16::try_from(text_width::of(text)).unwrap_or(u16::MAX);
     let mut room = area.width.saturating_sub(pieces.iter().map(|(text, _)| width(text)).sum());

@@ -123,7 +123,7 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if services.shown() == 0 {
         let is_filtered = services.table.settings.filter.is_active();
         let text = if is_hidden && services.known {
-            t!("the token can read none").to_owned()
+            t!("none that your token may read").to_owned()
         } else {
             placeholder::reason(scene, Source::Services, services.known, is_filtered, t!("no services"))
         };
@@ -159,7 +159,7 @@ pub(crate) fn checks(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let inner = Panel { title, note: Vec::new(), hint: "", focused }.draw(theme, area, buf);
     if rows.is_empty() {
         let words = if is_hidden {
-            t!("the token can read none").to_owned()
+            t!("none that your token may read").to_owned()
         } else if model.cluster.checks.known {
             t!("no checks").to_owned()
         } else {

@@ -320,7 +320,7 @@ fn hint(form: &Form) -> &'static str {
         Some(_) if form.is_sent_by_enter() => t!("tab next field"),
         Some(field) if field == form.focus => t!("enter or tab leaves the field"),
         Some(_) => t!("type into the field, or tab skips it"),
-        None if form.needs_words() && form.has_field(Field::Remark) => t!("tab leads to the reason"),
+        None if form.needs_words() && form.has_field(Field::Remark) => t!("tab goes to the reason field"),
         None => t!("tab next field"),
     }
 }

@@ -58,11 +58,11 @@ impl DialogView<'_> {
             }
             TaskState::Asking { question, .. } => {
                 footer.extend(self.marked(Mark::Candidate, question));
-                t!("y goes on   s stops   esc hides this")
+                t!("y continues   s stops   esc hides this")
             }
             TaskState::Planned => {
                 footer.extend(self.marked(Mark::Candidate, t!("Carry out this plan?")));
-                t!("y goes on   s stops   esc hides this")
+                t!("y continues   s stops   esc hides this")
             }
             TaskState::Ended { has_failed, .. } => return self.task_result(run, self.offers(dialog, *has_failed)),
         };

@@ -73,7 +73,7 @@ impl DialogView<'_> {
         vec![
             head,
             row(t!("voters"), &|quorum| self.voters(quorum)),
-            row(t!("needs / up"), &|quorum| vec![self.text(format!("{} / {}", quorum.need(), quorum.up))]),
+            row(t!("needed / up"), &|quorum| vec![self.text(format!("{} / {}", quorum.need(), quorum.up))]),
             row(t!("can lose"), &|quorum| self.spare_voters(quorum)),
         ]
     }

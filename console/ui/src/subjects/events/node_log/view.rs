@@ -41,7 +41,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         _ if !log.lines.is_empty() => t!("no row matches the filter"),
         Link::Connecting => t!("connecting"),
         Link::Open { .. } => t!("no new line yet; l shows more levels"),
-        Link::Failed(_) => t!("the agent of this node is out of reach"),
+        Link::Failed(_) => t!("the agent of this node is unreachable"),
     };
     placeholder::draw(scene, inner, text, buf);
 }
@@ -50,7 +50,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 fn notes(model: &Model) -> Vec<String> {
     let Link::Failed(attempts) = &model.cluster.private.node_log.link else { return Vec::new() };
     let advice = match host(model) {
-        None => t!("This node is no member of the LAN pool, so its agent is unknown.").to_owned(),
+        None => t!("This node is not a member of the LAN pool, so its agent is unknown.").to_owned(),
         Some(host) if asks_for_consent(model) => t!("D tries {host} with your token, and then by ssh.", host),
         Some(host) => t!("The log needs agent:read, and the HTTP port of {host} or ssh without a prompt.", host),
     };

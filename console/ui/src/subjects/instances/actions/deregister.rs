@@ -116,6 +116,6 @@ fn place(InstanceAt { node, id, agent }: &InstanceAt) -> (Mark, String) {
         Some(address) => {
             (Mark::Warning, t!("{id} on {node}: at its agent, {address}, which gets the token", id, node, address))
         }
-        None => (Mark::Warning, t!("{id} on {node}: in the catalog, since no agent lives there", id, node)),
+        None => (Mark::Warning, t!("{id} on {node}: in the catalog, since no agent runs there", id, node)),
     }
 }

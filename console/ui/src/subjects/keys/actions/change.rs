@@ -136,7 +136,7 @@ impl ChangeKeys {
         let to = if is_folder { format!("{name}/") } else { name.to_owned() };
         let is_inside = to == from || is_folder && to.starts_with(&from);
         if is_inside {
-            return Err(t!("give a name outside of the original"));
+            return Err(t!("give a destination outside the source"));
         }
         name_error(name).map_or(Ok(Intent::Copy { from, to, removes: self.task == Task::MoveKeys }), Err)
     }
@@ -180,7 +180,7 @@ impl ChangeKeys {
         let Input::Nothing(Intent::Restore(Origin::Backup { backup, .. })) = &self.input else { return None };
         let there = &backup.datacenter;
         let here = model.cluster.datacenter.as_ref().filter(|here| !there.is_empty() && *here != there)?;
-        Some((Mark::Warning, t!("The backup is of {there}, and this cluster is {here}.", there, here)))
+        Some((Mark::Warning, t!("The backup is from {there}, and this cluster is {here}.", there, here)))
     }
 
     fn delete_command(&self, names: &[String], shell: Shell<'_>) -> Option<String> {

@@ -25,14 +25,14 @@ pub(crate) fn conflict(request: &ChangeRequest, response: &Response) -> Option<&
     match request {
         ChangeRequest::WriteKey { index: 0, .. } => Some(t!("not created: a key with this name exists already")),
         ChangeRequest::WriteKey { .. } => {
-            Some(t!("not written: somebody else changed the key meanwhile; press e to see both texts"))
+            Some(t!("not written: somebody else changed the key meanwhile; press e to see both versions"))
         }
         _ => None,
     }
 }
 
 fn index_note(view: &DialogView<'_>) -> Vec<Line> {
-    view.note_unless_blocked(Mark::Good, t!("refused if somebody else changes the key before"))
+    view.note_unless_blocked(Mark::Good, t!("check-and-set: fails if the key changes meanwhile"))
 }
 
 /// Ends a change with its response, and offers it for an undo.

@@ -136,7 +136,7 @@ impl BackupBrowser {
             (row.missing > 0, t!("only the backup has it")),
             (row.new > 0, t!("only the cluster has it")),
             (row.changed > 0, t!("- in the cluster, + in the backup")),
-            (live.is_some_and(|live| live.is_locked), t!("a session holds it in the cluster")),
+            (live.is_some_and(|live| live.is_locked), t!("a session has locked it in the cluster")),
         ];
         let notes = notes.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect();
         let content = |entry: &Entry| Content { value: entry.value.clone(), flags: entry.flags };

@@ -30,7 +30,7 @@ impl Proposal {
         let mut lines = vec![(if self.counts.lost() > 0 { Mark::Warning } else { Mark::Good }, counts)];
         if !self.locked.is_empty() {
             let keys = names(self.locked.iter().map(String::as_str));
-            lines.push((Mark::Failed, t!("Sessions hold {keys}; no undo restores a lock.", keys)));
+            lines.push((Mark::Failed, t!("Sessions have locked {keys}; undo cannot restore a lock.", keys)));
         }
         lines.extend(self.notes.iter().cloned());
         lines
@@ -74,7 +74,7 @@ impl Application {
     pub(crate) fn sentences(&self) -> Vec<(Mark, String)> {
         let mut lines = vec![(Mark::Quiet, self.progress())];
         if let Some(Exit::Asked(_)) = self.exit {
-            let text = t!("Leave with a part of the plan applied? y stops it and leaves; quitting forgets the undo.");
+            let text = t!("The plan is only partly applied. y stops it and leaves; after quitting there is no undo.");
             lines.push((Mark::Candidate, text.to_owned()));
         }
         lines

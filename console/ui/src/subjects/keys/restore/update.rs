@@ -57,7 +57,7 @@ pub(crate) fn next_list(model: &mut Model) -> Vec<Effect> {
     } else if model.cluster.private.keys.history.keys.is_prefix {
         model.cluster.private.keys.history.next_view();
     } else {
-        return dialog::reject(model, t!("a key has one list: H opens its folder").to_owned());
+        return dialog::reject(model, t!("a single key has no other list: H opens its folder's history").to_owned());
     }
     model.cluster.private.keys.reading = None;
     Vec::new()

@@ -152,7 +152,7 @@ pub(crate) fn backup_note(model: &Model) -> String {
         parts.push(t!("keys left out, since their names are not UTF-8: {count}", count = backup.keys_omitted));
     }
     if model.cluster.has_access_control() {
-        parts.push(t!("what your token may not read counts as missing").to_owned());
+        parts.push(t!("keys that your token may not read count as missing").to_owned());
     }
     parts.join("; ")
 }

@@ -109,7 +109,7 @@ impl DialogAction for Join {
         match join_addresses(self.addresses.value()) {
             Err(error) => lines.extend(view.marked(Mark::Failed, &error.text())),
             Ok(addresses) if addresses.is_empty() => {
-                lines.push(vec![view.faint(t!("addresses with blanks between, each host or host:port"))]);
+                lines.push(vec![view.faint(t!("addresses separated by spaces, each host or host:port"))]);
             }
             Ok(addresses) => {
                 lines.extend(

@@ -138,7 +138,7 @@ impl DialogAction for Transfer {
         } else {
             lines.extend(view.sentences(&consequences::successor(None)));
         }
-        let last_gap = match model.cluster.raft.last_outage {
+        let last_gap = match model.cluster.raft.election_outage() {
             Some(OutageDuration::Millis(ms)) => Some(ms),
             Some(OutageDuration::Unknown) | None => None,
         };

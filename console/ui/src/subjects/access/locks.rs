@@ -1,0 +1,93 @@
+//! The keys that sessions have locked. Consul has no way from a session to its keys but through all of them.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use shared_api::session::Session;
+use shared_i18n::t;
+
+use super::sessions::SESSIONS;
+use crate::kind::ObjectKind;
+use crate::kind::column::Column;
+use crate::kind::detail::{Detail, Field};
+use crate::kind::json::JsonRequest;
+use crate::kind::resource::{self, Resource};
+use crate::model::Model;
+use crate::msg::Screen;
+use crate::subjects::keys::kind::key_ref;
+
+pub static LOCKS: ObjectKind = ObjectKind::of_resource::<Lock>("locks", Screen::List(&LOCKS), || t!("locked keys"));
+
+/// A key without its value.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct Lock {
+    pub(super) key: String,
+    pub(super) session: String,
+    /// All keys of that session.
+    #[serde(skip)]
+    session_keys: Arc<[String]>,
+}
+
+/// The keys that a session has locked, if the locks are known.
+pub(super) fn keys_of<'a>(model: &'a Model, session: &str) -> Option<&'a [String]> {
+    let resources = &model.cluster.resources;
+    let locks = resources.rows::<Lock>();
+    let found = locks.binary_search_by(|lock| lock.session.as_str().cmp(session));
+    resources.is_known(&LOCKS).then(|| found.map_or(&[][..], |at| &locks[at].session_keys))
+}
+
+impl Resource for Lock {
+    const PATH: &'static str = "/v1/kv/";
+    const IS_KEY_SCAN: bool = true;
+    const PERMISSION: &'static str = "key:read";
+    const NEEDS_ACLS: bool = false;
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::<Self>::new("KEY", &["key"], (16, 16), |_, row| row.key.as_str().into()).strong().searched().grows(),
+        Column::<Self>::new("SESSION", &["session"], (36, 36), |_, row| row.session.as_str().into()).searched(),
+    ];
+
+    fn kind() -> &'static ObjectKind {
+        &LOCKS
+    }
+
+    fn title_and_hint() -> (&'static str, &'static str) {
+        (t!("Locks"), t!("enter detail"))
+    }
+
+    fn id(&self) -> &str {
+        &self.key
+    }
+
+    fn detail(&self) -> Detail {
+        let key = Field::new(t!("lock"), &self.key).linked(key_ref(&self.key));
+        let session = Field::new(t!("session"), &self.session).linked(SESSIONS.object(&self.session));
+        Detail::new(&self.key, vec![key, session])
+    }
+
+    fn copied(&self) -> Vec<String> {
+        vec![self.key.clone(), self.session.clone()]
+    }
+
+    /// The session, since the key has a value that may be a secret.
+    fn json(&self) -> JsonRequest {
+        JsonRequest::new(Session::PATH).with("ID", &self.session)
+    }
+
+    /// The locked keys, in the order of their sessions.
+    fn decode(body: &mut dyn Read) -> serde_json::Result<Vec<Self>> {
+        let mut by_session: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for lock in resource::decode_list::<Self>(body)?.into_iter().filter(|lock| !lock.session.is_empty()) {
+            by_session.entry(lock.session).or_default().push(lock.key);
+        }
+        let mut locks = Vec::new();
+        for (session, keys) in by_session {
+            let keys: Arc<[String]> = keys.into();
+            let lock = |key: &String| Self { key: key.clone(), session: session.clone(), session_keys: keys.clone() };
+            locks.extend(keys.iter().map(lock));
+        }
+        Ok(locks)
+    }
+}
