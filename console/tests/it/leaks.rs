@@ -325,7 +325,7 @@ fn values_stay_hidden_in_pane_history_editor_and_dialog() {
 
         console.press("v");
         console.wait_for_text("AUTHOR");
-        console.wait_until("the diff", |screen| [SECRET, "uncovers"].iter().any(|it| screen.contents().contains(it)));
+        console.wait_until("the diff", |screen| [SECRET, "reveals"].iter().any(|it| screen.contents().contains(it)));
         search.watch(&format!("the history of {key}"), &console);
         go(&console, "members");
     }
