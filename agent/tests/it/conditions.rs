@@ -127,12 +127,19 @@ fn the_troubles_of_one_agent_are_its_conditions() {
         (Kind::MeshRequested, "a sidecar for api", "no service mesh"),
         (Kind::Recursor, "127.0.0.1:1", "does not answer"),
         (Kind::RequestsFailing, "PUT /v1/session/create", "decode failed"),
-        (Kind::EmptyLookup, "wbe", "NXDOMAIN"),
+        (Kind::DnsEmpty, "wbe", "NXDOMAIN"),
+        (Kind::DnsEmpty, "job", "NXDOMAIN"),
+        (Kind::DnsEmpty, "new", "for v2.new.service.consul"),
+        (Kind::EmptyLookup, "com", "NXDOMAIN"),
+        (Kind::EmptyLookup, "none", "no instance"),
         (Kind::RepeatedError, "Check failed to start", "check=service:job"),
     ];
     let found = expect(&agent, &[&curable[..], &others[..]].concat(), || {
         resolve(&agent, "example.test A");
-        resolve(&agent, "wbe.service.consul A");
+        for name in ["wbe", "job", "v2.new", "example.com"] {
+            resolve(&agent, &format!("{name}.service.consul A"));
+        }
+        agent.get("/v1/health/service/none");
         agent.put("/v1/session/create", "{");
     });
     assert_eq!(found.len(), curable.len() + others.len(), "{found:?}");
@@ -240,20 +247,20 @@ fn a_new_cluster_with_a_restart_port_checks_and_a_weak_console_has_none() {
     };
     let leader = eventually("a leader", find_leader, Option::is_some).expect("a leader");
     let follower = (leader + 1) % 3;
-    eventually("the first token", || servers[follower].get(&format!("/v1/acl/tokens?{ROOT}")).status, |it| *it == 200);
     let data = format!("-data-dir={}", dirs[3].path().join("data").display());
     let join = format!("-retry-join={}", servers[follower].address);
     let client = Agent::start(dirs[3].path(), &["-node=client", &data, &join, ACL, AGENT_TOKEN]);
-    let ask_as_console = || {
+    let ask_as_console = |target: &str| {
         let headers = format!("User-Agent: {CONSOLE_USER_AGENT}\r\n");
-        let answer = http_request_with(&client.http(), "GET /v1/kv/weak", &headers, "", Duration::from_secs(60));
+        let answer = http_request_with(&client.http(), &format!("GET {target}"), &headers, "", Duration::from_secs(60));
         answer.expect("an answer").status
     };
-    eventually("the refusal", ask_as_console, |status| *status == 403);
+    eventually("the first token", || ask_as_console(&format!("/v1/acl/tokens?{ROOT}")), |status| *status == 200);
+    assert_eq!(ask_as_console("/v1/kv/weak"), 403);
     servers[leader].stop(Signal::TERM);
     servers[leader].start_again();
     let ask = || {
-        ask_as_console();
+        ask_as_console("/v1/kv/weak");
         for port in [8300, 8301, 8500, 8600] {
             drop(TcpStream::connect((servers[follower].address.as_str(), port)).expect("connected"));
         }

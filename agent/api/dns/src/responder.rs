@@ -544,7 +544,7 @@ impl Responder {
         if live.is_for_client && is_filtered && instances.is_empty() {
             self.log_denial(service);
         }
-        if live.is_for_client {
+        if live.is_for_client && !super::tally::is_of_search_domain(service, query.tag.as_deref()) {
             let denial = if instances.is_empty() { backend.lookup_denial(service).boxed().await } else { None };
             match denial {
                 Some(denial) => report_denial(service, denial.cause()),
@@ -603,7 +603,7 @@ impl Responder {
 /// The denial explains the empty answer, which is therefore no condition of its own.
 fn report_denial(service: &str, cause: &str) {
     conditions::hold(Kind::DnsDenied, service, DENIAL_TIME, || format!("DNS answers NXDOMAIN: {cause}"));
-    conditions::clear(Kind::EmptyLookup, service);
+    conditions::clear(Kind::DnsEmpty, service);
 }
 
 /// Like [`read`], from the agent cache with `use_cache`.

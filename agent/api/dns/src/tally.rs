@@ -36,10 +36,12 @@ impl Exchange<'_> {
             let describe = || (self.attempt(zone), code());
             backend.note_ending(Ending { outcome: self.outcome(&header), took }, sample, &describe);
             if header.metadata.response_code == ResponseCode::NXDomain
-                && let Lookup::Service { service, .. } = zone.parse(&request.name, request.record_type)
+                && let Lookup::Service { service, tag, .. } = zone.parse(&request.name, request.record_type)
             {
                 let evidence = || format!("DNS answers NXDOMAIN to {client} for {}", request.name);
-                conditions::recur(Kind::EmptyLookup, &service, evidence);
+                let kind =
+                    if is_of_search_domain(&service, tag.as_deref()) { Kind::EmptyLookup } else { Kind::DnsEmpty };
+                conditions::recur(kind, &service, evidence);
             }
         }
         let Some(sample) = sample else { return };
@@ -76,6 +78,13 @@ impl Exchange<'_> {
             _ => Some(Outcome::Failed),
         }
     }
+}
+
+/// Whether a resolver has likely appended its search domain to a complete name, as in `example.com.service.consul`.
+pub(super) fn is_of_search_domain(service: &str, tag: Option<&str>) -> bool {
+    const TOP_LEVEL: [&str; 12] =
+        ["arpa", "cn", "com", "consul", "de", "dev", "internal", "io", "local", "localdomain", "net", "org"];
+    tag.is_some_and(|tag| tag.contains('.') || TOP_LEVEL.contains(&service))
 }
 
 fn subject_of(lookup: &Lookup) -> Option<Subject> {
