@@ -286,7 +286,9 @@ pub(super) fn without_cause(answer: &str) -> &str {
 }
 
 fn is_refused(answer: &str) -> bool {
-    REFUSALS.iter().any(|text| answer.contains(text))
+    // The conditions are those of the process, and quote the refusals of other tests.
+    let lists_conditions = answer.starts_with(r#"{"Collector":"#);
+    !lists_conditions && REFUSALS.iter().any(|text| answer.contains(text))
 }
 
 /// A server with a node, a service, a session, a prepared query and a key.
