@@ -100,7 +100,7 @@ fn guide_leads_through_three_failures_and_a_drain_by_its_own_keys() {
         ("both sides; C reconnects ", "C", "is reconnected"),
         ("a lost quorum; K kills ", "K", "was killed"),
         ("still a quorum; K kills ", "K", "was killed"),
-        ("without them; B starts ", "B", "was started again"),
+        ("the recovery steps; B starts ", "B", "was started again"),
         ("still missing; B starts ", "B", "was started again"),
     ] {
         let node = guided_node(&console, words);

@@ -20,7 +20,7 @@ use crate::text_width;
 use crate::theme::Part;
 use crate::widget::{Piece, line, line_right, piece};
 
-/// Counts of problems that are shown even if the verdict must be shortened for them.
+/// Counts that are shown even if the verdict must be shortened for them. Of warnings, only a first one is.
 const COUNTS_MIN: usize = 2;
 
 pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
@@ -151,7 +151,8 @@ fn problems<'a>(scene: Scene<'a>, width: u16, short: bool) -> Vec<Piece<'a>> {
             piece(format!("{gap}{}", many(n, one, more)), text),
         ];
         let room = width.saturating_sub(columns(&pieces));
-        if at >= COUNTS_MIN && columns(&verdict(scene, room)) + columns(&count) > room {
+        let gives_way = at >= COUNTS_MIN || (at > 0 && mark == Mark::Warning);
+        if gives_way && columns(&verdict(scene, room)) + columns(&count) > room {
             break;
         }
         pieces.extend(count);

@@ -84,10 +84,10 @@ pub(super) fn no_leader(facts: &Facts<'_>) -> Vec<Finding> {
                 need = quorum.need(),
                 missing = missing()
             );
-            Finding::new(Critical, CLUSTER, evidence, start).since(since)
+            Finding::new(Critical, CLUSTER, evidence, start).since(since).listed("quorum")
         }
         Verdict::NoLeader { quorum, since } if !quorum.is_met() => {
-            Finding::new(Critical, CLUSTER, t!("no agent in reach has a leader"), start).since(since)
+            Finding::new(Critical, CLUSTER, t!("no agent in reach has a leader"), start).since(since).listed("leader")
         }
         Verdict::NoLeader { since, .. } => Finding::new(
             Critical,
@@ -95,7 +95,8 @@ pub(super) fn no_leader(facts: &Facts<'_>) -> Vec<Finding> {
             t!("enough voters run, and have elected no leader"),
             t!("open port 8300 between the servers; `console elections` has the refused votes"),
         )
-        .since(since),
+        .since(since)
+        .listed("leader"),
         Verdict::Waiting | Verdict::Unclear(_) | Verdict::NotInRaft if is_unled && !facts.raft.has_leader() => {
             Finding::new(Critical, CLUSTER, t!("no agent in reach has a leader"), start)
         }
