@@ -414,7 +414,9 @@ def one_agent_has_other_dns_settings(cluster: Cluster) -> str:
     return "client"
 
 
-@trouble("configuration-not-applied", "n4: its configuration has changed", only_ours="Consul does not tell what it has read")
+@trouble(
+    "configuration-not-applied", "n4: its configuration has changed", only_ours="Consul does not tell what it has read"
+)
 def reload_forgotten(cluster: Cluster) -> str:
     cluster.form(QUICK)
     cluster.configure(CLIENT, QUICK | {"services": [{"name": "web"}]})

@@ -19,7 +19,6 @@ use shared_api::conditions::Kind;
 use shared_cluster::diagnosis::{AgentFacts, FINDINGS_MAX, Finding, diagnose, merge_effects, passed_checks};
 use shared_cluster::health::SERF_HEALTH;
 use shared_cluster::server::ServerRole;
-use shared_events::CertificateExpiry;
 use shared_events::consul_server::keeps_conditions;
 use shared_i18n::t;
 use shared_time::WallTime;
@@ -142,12 +141,6 @@ fn findings_of(model: &Model, Surveyed { survey, .. }: &mut Surveyed) -> Vec<Fin
         node.serf_health = model.cluster.checks.find(&node.name, SERF_HEALTH).map(|check| check.health);
     }
     survey.checks = model.cluster.checks.known.then(|| model.cluster.checks.rows().len());
-    // Our agents name the files.
-    let own = survey.agents.iter_mut().find(|agent| agent.node == model.cluster.agent_node());
-    if let Some((agent, reported)) = own.zip(model.cluster.agent().filter(|agent| !agent.certificates.is_empty())) {
-        agent.certificates.retain(|expiry| expiry.file == CertificateExpiry::CA_ROOT);
-        agent.certificates.extend_from_slice(&reported.certificates);
-    }
     diagnose(&attention::facts(model, survey))
 }
 

@@ -7,7 +7,7 @@ use shared_i18n::t;
 use shared_text::format;
 
 use super::Severity::{Advice, Critical, Warning};
-use super::{AgentFacts, Facts, Finding, remedies};
+use super::{AgentFacts, Disk, Facts, Finding, remedies};
 
 /// A mean sync that takes half of autopilot's limit for the contact with a server.
 const SLOW_SYNC_MS: f64 = 100.0;
@@ -37,11 +37,8 @@ pub(super) fn slow_disk(facts: &Facts<'_>) -> Vec<Finding> {
 
 pub(super) fn disk_nearly_full(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |agent: &AgentFacts| {
-        let disk = agent
-            .process
-            .disk
-            .as_ref()
-            .filter(|it| it.used_percent >= DISK_PERCENT_MAX && it.free_bytes < DISK_BYTES_ENOUGH)?;
+        let is_short = |it: &&Disk| it.used_percent >= DISK_PERCENT_MAX && it.free_bytes < DISK_BYTES_ENOUGH;
+        let disk = agent.process.disk.as_ref().filter(is_short)?;
         let is_urgent = disk.free_bytes < DISK_BYTES_MIN && agent.is_server == Some(true);
         let path = &disk.path;
         let percent = disk.used_percent.round();

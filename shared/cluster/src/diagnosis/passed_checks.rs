@@ -5,12 +5,8 @@ use shared_events::{MemberStatus, Protection};
 use shared_i18n::t;
 use shared_text::format;
 
-use super::Rule::{
-    AccessWithoutToken, AgentSilent, AgentTokenRefused, CertificateExpiring, CheckFlapping, DnsDenied, DnsMismatch,
-    FollowerLagging, FrequentElections, GossipUdpBlocked, MembershipMismatch, NoKnownServers, NodeNotSynced,
-    PathFailed, RateLimit, ScriptChecksOpen, ServerOfAnotherCluster, ServerUnreachable, ServiceNotSynced, StateDiffers,
-    TlsMismatch, TooManyRecords, TwoLeaders, WrongSuspicions,
-};
+#[expect(clippy::enum_glob_use, reason = "each line names the rules that contradict it")]
+use super::Rule::*;
 use super::security::{allows_plain_gossip, allows_unverified_rpc};
 use super::{AgentFacts, Facts, Finding, Record, Rule, Severity, names};
 use crate::quorum::Verdict;

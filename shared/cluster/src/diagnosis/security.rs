@@ -112,10 +112,7 @@ pub(super) fn binding_rules(facts: &Facts<'_>) -> Vec<Finding> {
         if existing.iter().any(|name| can_bind(&rule.bind_name, name)) {
             return None;
         }
-        let evidence = t!(
-            "a binding rule grants {target}, which does not exist",
-            target = format!("{}:{}", rule.bind_type, rule.bind_name)
-        );
+        let evidence = t!("a binding rule grants {target}, which does not exist", target = rule.target());
         let fix = t!(
             "create it with `{program} acl {kind} create`, or `{program} acl binding-rule delete -id {id}`",
             program,
