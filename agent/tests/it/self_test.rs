@@ -213,6 +213,11 @@ fn a_service_that_is_removed_behind_the_agent_returns_with_a_warning() {
     put(&server, "/v1/agent/token/default", &json!({"Token": "root"}));
     let is_warning = |line: &str| line.contains(WARNING) && line.ends_with("service=web others=0");
     eventually("the warning", || server.log(), |log| log.lines().any(is_warning));
+    let conditions = server.get("/v1/operator/conditions?token=root").body;
+    assert!(
+        conditions.contains(r#""Type":"registration-undone","Severity":"warning","Subject":"web""#),
+        "{conditions}"
+    );
     eventually("the service", || server.get("/v1/catalog/service/web").json(), |rows| rows[0]["ServiceID"] == "web");
 }
 

@@ -143,6 +143,8 @@ kinds! {
     RegistrationToken = "registration-token", Warning;
     /// The catalog lacks changes of this agent for another reason than a token.
     CatalogSync = "catalog-sync", Warning;
+    /// Anti-entropy has undone what somebody else wrote to the catalog. The subject is the ID of the service.
+    RegistrationUndone = "registration-undone", Warning;
     /// Connections are refused at a limit for each address. The subject is that address.
     ConnectionLimit = "connection-limit", Warning;
     /// Requests are refused at a rate limit. The subject is the configuration key of the limit.
@@ -154,7 +156,7 @@ kinds! {
     /// DNS returns nothing for the service that is the subject, since its token may not read it. Without a subject, the
     /// token is unknown.
     DnsDenied = "dns-denied", Warning;
-    /// DNS finds no instance of the service that is the subject, again and again.
+    /// DNS finds nothing for the subject, again and again: a service, `NAME.node` or `NAME.query`.
     DnsEmpty = "dns-empty", Warning;
     /// The recursor that is the subject does not answer, or sends queries back.
     Recursor = "recursor", Warning;

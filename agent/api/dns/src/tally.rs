@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use agent_backend::Backend;
 use agent_backend::traffic::{Attempt, Counted, Direction, Ending, Source, Subject, SubjectKind, Target};
+use agent_backend::{Backend, id};
 use agent_runtime::conditions;
 use hickory_proto::op::{Header, ResponseCode};
 use hickory_proto::rr::RecordType;
@@ -35,13 +35,8 @@ impl Exchange<'_> {
             let code = || format!("{:?}", header.metadata.response_code).to_ascii_uppercase();
             let describe = || (self.attempt(zone), code());
             backend.note_ending(Ending { outcome: self.outcome(&header), took }, sample, &describe);
-            if header.metadata.response_code == ResponseCode::NXDomain
-                && let Lookup::Service { service, tag, .. } = zone.parse(&request.name, request.record_type)
-            {
-                let evidence = || format!("DNS answers NXDOMAIN to {client} for {}", request.name);
-                let kind =
-                    if is_of_search_domain(&service, tag.as_deref()) { Kind::EmptyLookup } else { Kind::DnsEmpty };
-                conditions::recur(kind, &service, evidence);
+            if header.metadata.response_code == ResponseCode::NXDomain {
+                self.note_missing_name(zone);
             }
         }
         let Some(sample) = sample else { return };
@@ -49,6 +44,23 @@ impl Exchange<'_> {
         let operation = if matches!(lookup, Lookup::OutsideZone) { "DNS recursion" } else { "DNS" };
         let subject = subject_of(&lookup);
         backend.count(sample, Counted { operation, subject, source: Source::Program(client), bytes: packet.len() });
+    }
+
+    fn note_missing_name(&self, zone: &Zone) {
+        let Request { name, record_type, .. } = self.request;
+        let (kind, subject) = match zone.parse(name, *record_type) {
+            Lookup::Service { service, tag, .. } if is_of_search_domain(&service, tag.as_deref()) => {
+                (Kind::EmptyLookup, service)
+            }
+            Lookup::Service { service, .. } => (Kind::DnsEmpty, service),
+            // A dot is the sign of a search domain here, and the ID of a query is a secret.
+            Lookup::Node { node, .. } if node.contains('.') => return,
+            Lookup::PreparedQuery { name, .. } if name.contains('.') || id::parse(&name, "query").is_ok() => return,
+            Lookup::Node { node, .. } => (Kind::DnsEmpty, format!("{node}.node")),
+            Lookup::PreparedQuery { name, .. } => (Kind::DnsEmpty, format!("{name}.query")),
+            _ => return,
+        };
+        conditions::recur(kind, &subject, || format!("DNS answers NXDOMAIN to {} for {name}", self.client));
     }
 
     fn attempt(&self, zone: &Zone) -> Attempt {

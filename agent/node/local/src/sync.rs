@@ -203,7 +203,7 @@ impl Syncer {
             compare(&mut state, reply.answer.as_ref());
             // The first sync finds what an earlier run has left, and ACLs may hide services that are there.
             if self.has_compared && !reply.is_filtered && reply.answer.is_some() {
-                log_undone(pending_services(&state).difference(&pending));
+                report_undone(pending_services(&state).difference(&pending));
             }
             self.has_compared = true;
             log_in_sync(&state);
@@ -400,9 +400,10 @@ fn pending_services(state: &LocalState) -> BTreeSet<String> {
     state.out_of_sync().chain(state.orphans()).filter_map(id).collect()
 }
 
-fn log_undone<'a>(mut services: impl Iterator<Item = &'a String>) {
+fn report_undone<'a>(mut services: impl Iterator<Item = &'a String>) {
     if let Some(service) = services.next() {
-        warn!(target: "agent.anti_entropy", %service, others = services.count(),
+        sync_conditions::report_undone(service);
+        warn!(name: EXPLAINED, target: "agent.anti_entropy", %service, others = services.count(),
             "undoing a change of this node's services in the catalog: register and deregister them at this agent");
     }
 }

@@ -1,5 +1,7 @@
 //! Sets the conditions of anti-entropy after each of its runs.
 
+use std::time::Duration;
+
 use agent_backend::Error;
 use agent_runtime::conditions;
 use agent_store::command::CheckStatus;
@@ -7,6 +9,14 @@ use shared_api::conditions::Kind;
 
 use super::state::{EntryId, EntryToken, LocalState};
 use super::sync_status::SyncFailure;
+
+/// Outlasts the pause between two comparisons with the catalog in a small pool.
+const UNDONE_TIME: Duration = Duration::from_secs(150);
+
+pub(super) fn report_undone(service_id: &str) {
+    let evidence = || "the catalog differed from this agent's services, and anti-entropy has corrected it".to_owned();
+    conditions::hold(Kind::RegistrationUndone, service_id, UNDONE_TIME, evidence);
+}
 
 /// `denials` has the writes that are still needed and that ACLs refuse; `failure` is one that is no chance.
 pub(super) fn report<'a>(

@@ -28,12 +28,15 @@ pub(super) fn cause(kind: Kind) -> &'static str {
         Kind::AgentToken => t!("the servers refuse its agent token"),
         Kind::RegistrationToken => t!("ACLs block the registration"),
         Kind::CatalogSync => t!("the sync with the catalog fails"),
+        Kind::RegistrationUndone => {
+            t!("its services were changed in the catalog and not at the agent, which has undone that")
+        }
         Kind::ConnectionLimit => t!("it refuses connections from an address that has too many"),
         Kind::RateLimit => t!("requests exceed its rate limit"),
         Kind::CallerRefused => t!("ACLs refuse a program again and again"),
         Kind::RequestsFailing => t!("the requests of a program fail again and again"),
         Kind::WatchFailed => t!("a watch or its handler fails"),
-        Kind::DnsEmpty | Kind::EmptyLookup => t!("programs look for a service, and find no instance"),
+        Kind::DnsEmpty | Kind::EmptyLookup => t!("programs look for a name, and find no instance"),
         Kind::DnsDenied => t!("ACLs keep its DNS from answering"),
         Kind::Recursor => t!("a recursor does not answer its DNS queries"),
         Kind::CheckFlapping => t!("a check passes and fails in turn"),
@@ -98,6 +101,9 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
         Kind::CatalogSync => {
             t!("remove the cause in this error; until then the catalog has old services and checks of this node")
         }
+        Kind::RegistrationUndone => t!(
+            "register and deregister by `/v1/agent/service` on that host, or use a node without an agent; after a restore of a snapshot, do nothing"
+        ),
         Kind::ConnectionLimit => t!(
             "find the program that keeps them (`ss -tnp`), or raise `limits.http_max_conns_per_client` (for port 8300: `limits.rpc_max_conns_per_client`)"
         ),
@@ -110,7 +116,7 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
         Kind::RequestsFailing => t!("correct that program's request, or remove the cause that this error names"),
         Kind::WatchFailed => t!("run the handler by hand as the agent's user, and check the watch's `token`"),
         Kind::DnsEmpty | Kind::EmptyLookup => {
-            t!("compare the name, tag and datacenter that they ask for with `console services`")
+            t!("correct the name, tag or datacenter that they ask for, or create that service, node or prepared query")
         }
         Kind::DnsDenied => t!(
             "give it a token with node:read and service:read: `{program} acl set-agent-token dns TOKEN`; before Consul 1.17, `default` for `dns`"

@@ -83,6 +83,7 @@ rules! {
     MembershipMismatch = "membership-mismatch", gossip::mismatch;
     PathFailed = "path-failed", paths::failed => ServerUnreachable;
     AgentSilent = "agent-silent" => Silent;
+    RegistrationUndone = "registration-undone" => RegistrationUndone;
     ServiceNotSynced = "service-not-synced", catalog::service_not_synced => RegistrationToken | CatalogSync;
     NodeNotSynced = "node-not-synced", catalog::node_not_synced;
     CheckFlapping = "check-flapping", checks::flapping => CheckFlapping;

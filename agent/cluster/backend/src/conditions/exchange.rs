@@ -102,7 +102,13 @@ impl Backend {
     /// Serves the call of [`Self::call_with`].
     pub(crate) fn serve_report(&self, arguments: &[u8]) -> Result<Response, Error> {
         self.accept_report(payload::decode_untrusted(arguments).map_err(|error| Error::Refused(error.to_string()))?);
-        Ok(Response::Reply { index: 0, answer: Bytes::new(), known_leader: false, last_contact_ms: 0, is_filtered: false })
+        Ok(Response::Reply {
+            index: 0,
+            answer: Bytes::new(),
+            known_leader: false,
+            last_contact_ms: 0,
+            is_filtered: false,
+        })
     }
 
     fn accept_report(&self, report: Report) {

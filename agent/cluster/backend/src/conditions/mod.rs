@@ -35,7 +35,7 @@ use crate::wire::{Request, Response, expected};
 use crate::{AttemptError, Backend, Consistency, Error, ReadOptions, RequestKind};
 
 /// A client that gets no answer in this time lists only its own conditions.
-const ANSWER_TIME_MAX: Duration = Duration::from_millis(1_000);
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The table of one server.
 #[derive(Clone, Default)]
@@ -63,7 +63,7 @@ impl Backend {
             let mut own = Listing::new(Some(&token));
             own.add(node, conditions::current().iter(), 0);
             let own = own.finish();
-            let asking = tokio::time::timeout(self.widen(ANSWER_TIME_MAX), self.perform(ListConditions));
+            let asking = tokio::time::timeout(ANSWER_TIME_MAX, self.perform(ListConditions));
             Ok(match asking.await {
                 Ok(Ok(collected)) => collected.with_own(node, own),
                 Ok(Err(error)) => Conditions { error: error.to_string(), ..own },

@@ -105,7 +105,7 @@ mod tests {
             ..Condition::default()
         };
         let conditions = kinds.iter().flat_map(|kind| (0..of_each).map(move |number| condition(kind, number)));
-        Report { node: "n".repeat(128), conditions: conditions.collect(), ..Report::default() }.limited()
+        Report { node: "n".repeat(20), conditions: conditions.collect(), ..Report::default() }.limited()
     }
 
     #[test]
@@ -123,10 +123,15 @@ mod tests {
             let Ok(Message::Report(report)) = payload::decode_untrusted(&packet) else { panic!("no report") };
             report
         };
-        let few = sent(report(&[Kind::ServerUnreachable, Kind::RegistrationToken], 2));
+        let few = sent(report(&[Kind::ServerUnreachable, Kind::RegistrationToken], 3));
         let rows: Vec<_> = few.conditions.iter().map(|it| (it.kind, &*it.subject, it.evidence.is_empty())).collect();
         let unreachable = Kind::ServerUnreachable;
-        let expected = [(unreachable, "name-0", false), (unreachable, "name-1", true), (Kind::RegistrationToken, "", true)];
+        let expected = [
+            (unreachable, "name-0", false),
+            (unreachable, "name-1", false),
+            (unreachable, "name-2", true),
+            (Kind::RegistrationToken, "", true),
+        ];
         assert_eq!(rows, expected);
         let all = sent(report(Kind::ALL, 1));
         assert_eq!(all.conditions.len() + all.omitted, Kind::ALL.len());

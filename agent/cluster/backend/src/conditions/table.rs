@@ -104,7 +104,9 @@ impl Table {
     /// Stores a report. Returns false if it answers no poll of this server.
     pub(super) fn accept(&mut self, report: Report, now: Moment, wall: WallTime) -> bool {
         let record = self.records.get_mut(report.node.as_str());
-        let Some(record) = record.filter(|it| it.address.is_some() && it.nonce == report.poll.nonce) else { return false };
+        let Some(record) = record.filter(|it| it.address.is_some() && it.nonce == report.poll.nonce) else {
+            return false;
+        };
         if record.report.as_ref().is_some_and(|newest| newest.poll.sent_us > report.poll.sent_us) {
             return true;
         }
@@ -356,14 +358,19 @@ mod tests {
         table.follow(&[member(0, "quorate-0.10.1"), member(1, "quorate-0.4.0"), member(2, "")], || 7);
         let forged = |_, report| Some(troubled(Report { poll: Poll::default(), ..report }, &[Kind::Tls]));
         assert_eq!(run(&mut table, 0..6, forged), 2);
-        assert!(!table.accept(Report { node: "n1".to_owned(), ..Report::default() }, Moment::default(), WallTime::default()));
+        assert!(!table.accept(
+            Report { node: "n1".to_owned(), ..Report::default() },
+            Moment::default(),
+            WallTime::default()
+        ));
         let list = table.list(Vec::new(), None);
         assert_eq!((list.conditions.len(), list.reporting, list.pending, list.unsupported), (0, 1, 1, 2));
     }
 
     #[test]
     fn the_clock_that_differs_from_most_is_skewed_even_if_it_is_the_servers() {
-        let ahead = |report: Report| Report { now: WallTime::from_micros(report.now.micros() + 60 * SECOND_US), ..report };
+        let ahead =
+            |report: Report| Report { now: WallTime::from_micros(report.now.micros() + 60 * SECOND_US), ..report };
         let mut table = table(3);
         run(&mut table, 0..5, |number, report| Some(if number == 1 { ahead(report) } else { report }));
         assert_eq!(rows(&table), ["n1 clock-skew 0"]);
