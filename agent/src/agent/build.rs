@@ -19,7 +19,7 @@ use agent_raft::bootstrap::{BootstrapConfig, BootstrapCoordinator, JoinTargets, 
 use agent_raft::{OnApplied, Raft};
 use agent_runtime::connection_limit::ConnectionLimit;
 use agent_runtime::tasks::Tasks;
-use agent_runtime::{clock, sockets};
+use agent_runtime::{clock, conditions, sockets};
 use agent_snapshots::Backups;
 use agent_store::command::AutopilotFields;
 use agent_stream::{Bus, Relay, Sources, pump, session_events};
@@ -379,6 +379,9 @@ fn start_workers(
     let config = &start.config;
     let style = if config.server { LogStyle::ServerLan } else { LogStyle::Client };
     workers.spawn("lan servers", servers::log_changes(lan.members(), style, workers.token()));
+    if config.http.block_endpoints.iter().any(|prefix| "/v1/agent/monitor".starts_with(prefix)) {
+        conditions::withhold_names();
+    }
     backend.exchange_conditions(lan, workers);
     if let Some(wan) = wan {
         workers.spawn("wan servers", servers::log_changes(wan.members(), LogStyle::ServerWan, workers.token()));

@@ -26,7 +26,9 @@ fn conditions(asked: &Agent) -> Vec<Condition> {
 }
 
 fn matches(condition: &Condition, (kind, subject, evidence): &Expected<'_>) -> bool {
-    condition.kind == *kind && condition.subject == *subject && condition.evidence.contains(evidence)
+    // The subject of a watch ends with a hash.
+    let named = condition.subject.split(" #").next();
+    condition.kind == *kind && named == Some(*subject) && condition.evidence.contains(evidence)
 }
 
 /// Calls `provoke` again and again, until the agent has all of these.

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::agent_session::{AgentSession, sleep_or_refresh};
 use crate::backoff::{Backoff, LONGEST_PAUSE};
-use crate::poll_timer::FORBIDDEN_PAUSE;
+use crate::poll_timer::FORBIDDEN_PAUSE_MAX;
 use crate::request_error::{RequestError, poll_error};
 
 /// Longer lines are cut.
@@ -95,7 +95,7 @@ fn pause(stream: Result<Duration, PollError>, backoff: &mut Backoff, rng: &mut S
     match stream {
         Ok(lasted) if lasted >= LASTING => Some(Duration::ZERO),
         Ok(_) | Err(PollError::Failed) => Some(backoff.failed(rng, LONGEST_PAUSE)),
-        Err(PollError::Forbidden) => Some(FORBIDDEN_PAUSE),
+        Err(PollError::Forbidden) => Some(FORBIDDEN_PAUSE_MAX),
         Err(PollError::NotOffered) => None,
     }
 }

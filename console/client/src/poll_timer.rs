@@ -12,8 +12,10 @@ use crate::agent_session::{AgentSession, sleep_or_refresh};
 use crate::backoff::{self, Backoff};
 use crate::request_error::RequestError;
 
-/// Pause after a 403. The policies of a token can change, but the agent logs each refusal as an error. A refresh ends it.
-pub(crate) const FORBIDDEN_PAUSE: Duration = Duration::from_secs(15 * 60);
+/// The pause after a 403 doubles within these limits. The policies of a token can change, and an outage can cause a 403
+/// too, but the agent logs each refusal as an error. A refresh ends the pause.
+const FORBIDDEN_PAUSE_MIN: Duration = Duration::from_secs(30);
+pub(crate) const FORBIDDEN_PAUSE_MAX: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Debug)]
 pub(crate) struct PollTimer {
@@ -22,6 +24,7 @@ pub(crate) struct PollTimer {
     /// The period of the configuration file.
     configured: Option<Duration>,
     backoff: Backoff,
+    forbidden_pause: Duration,
     rng: SmallRng,
     refresh: Receiver<u64>,
 }
@@ -36,6 +39,7 @@ impl PollTimer {
             period: configured.unwrap_or(period),
             configured,
             backoff,
+            forbidden_pause: Duration::ZERO,
             rng,
             refresh: session.refresh_signal(),
         }
@@ -53,6 +57,7 @@ impl PollTimer {
 
     pub(crate) fn reset_backoff(&mut self) {
         self.backoff.succeeded();
+        self.forbidden_pause = Duration::ZERO;
     }
 
     /// Reports a refusal or failure and waits until the next poll. Fails when the connection to the agent is lost.
@@ -95,7 +100,10 @@ impl PollTimer {
         Ok(match poll_error {
             // Only a new connection can reach another version of the agent.
             PollError::NotOffered => std::future::pending().await,
-            PollError::Forbidden => FORBIDDEN_PAUSE,
+            PollError::Forbidden => {
+                self.forbidden_pause = (2 * self.forbidden_pause).clamp(FORBIDDEN_PAUSE_MIN, FORBIDDEN_PAUSE_MAX);
+                self.forbidden_pause
+            }
             PollError::Failed => self.backoff.failed(&mut self.rng, backoff::LONGEST_PAUSE).max(self.period),
         })
     }

@@ -174,7 +174,9 @@ impl RecursorClient<'_> {
             match answer {
                 Ok((Verdict::Answer { .. }, packet)) => {
                     tracing::debug!(target: "agent.dns", question, ?rtt, %recursor, "recurse succeeded for question");
-                    conditions::clear(Kind::Recursor, &recursor.to_string());
+                    if conditions::is_present(Kind::Recursor) {
+                        conditions::clear(Kind::Recursor, &recursor.to_string());
+                    }
                     return Some(packet);
                 }
                 Ok((verdict, _)) => {

@@ -435,7 +435,7 @@ impl Responder {
     fn invalid(&self, live: &LiveSettings, builder: &AnswerBuilder<'_>) -> Response {
         let name = &builder.request.name;
         if live.is_for_client && !self.zone.has_names_below(name) {
-            tracing::warn!(target: "agent.dns", qname = self.zone.subdomain(name), "QName invalid");
+            tracing::warn!(name: EXPLAINED, target: "agent.dns", qname = self.zone.subdomain(name), "QName invalid");
         }
         builder.no_such_name()
     }
@@ -547,9 +547,9 @@ impl Responder {
         if live.is_for_client && !super::tally::is_of_search_domain(service, query.tag.as_deref()) {
             let denial = if instances.is_empty() { backend.lookup_denial(service).boxed().await } else { None };
             match denial {
-                Some(denial) => report_denial(service, denial.cause()),
+                Some(denial) => report_denial(service, denial.cause(), is_filtered),
                 None if is_filtered && instances.is_empty() => {
-                    report_denial(service, "the token of DNS may read none of its nodes");
+                    report_denial(service, "the token of DNS may read none of its nodes", is_filtered);
                 }
                 None => conditions::retain(Kind::DnsDenied, |denied| !denied.is_empty() && denied != service),
             }
@@ -600,9 +600,15 @@ impl Responder {
     }
 }
 
-/// The denial explains the empty answer, which is therefore no condition of its own.
-fn report_denial(service: &str, cause: &str) {
-    conditions::hold(Kind::DnsDenied, service, DENIAL_TIME, || format!("DNS answers NXDOMAIN: {cause}"));
+/// The denial explains the empty answer, which is therefore no condition of its own. Unless the service is known to
+/// exist, one query may be a slip.
+fn report_denial(service: &str, cause: &str, exists: bool) {
+    let evidence = || format!("DNS answers NXDOMAIN: {cause}");
+    if exists {
+        conditions::hold(Kind::DnsDenied, service, DENIAL_TIME, evidence);
+    } else {
+        conditions::recur(Kind::DnsDenied, service, evidence);
+    }
     conditions::clear(Kind::DnsEmpty, service);
 }
 

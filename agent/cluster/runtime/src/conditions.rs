@@ -4,10 +4,12 @@
 //! kind and its subject. Its evidence is formatted at most once a second, so a call is cheap even for each request.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use shared_api::conditions::{Condition, Kind};
+use shared_text::stray_tokens;
 use shared_time::{Moment, Recurrence, WallTime};
 
 use crate::clock;
@@ -26,6 +28,9 @@ pub const EVIDENCE_BYTES_MAX: usize = 400;
 const EVIDENCE_REFRESH: Duration = Duration::from_secs(1);
 
 static TABLE: Mutex<Table> = Mutex::new(Table(BTreeMap::new()));
+/// Whether the table has entries of each kind. Requests that succeed clear conditions, and must not share a lock for it.
+static IS_PRESENT: [AtomicBool; Kind::ALL.len() + 1] = [const { AtomicBool::new(false) }; _];
+static ARE_NAMES_WITHHELD: AtomicBool = AtomicBool::new(false);
 
 /// Sets a condition that lasts until [`clear`].
 pub fn set(kind: Kind, subject: &str, evidence: impl Fn() -> String) {
@@ -43,16 +48,23 @@ pub fn recur(kind: Kind, subject: &str, evidence: impl Fn() -> String) {
     observe(kind, subject, Lifetime::WhileRepeating, &evidence);
 }
 
+/// Whether there may be anything of this kind to clear.
+pub fn is_present(kind: Kind) -> bool {
+    IS_PRESENT[kind as usize].load(Ordering::Relaxed)
+}
+
 pub fn clear(kind: Kind, subject: &str) {
-    if let Some(subjects) = TABLE.lock().0.get_mut(&kind) {
-        subjects.remove(cut(subject, SUBJECT_BYTES_MAX));
-    }
+    retain(kind, |known| known != cut(subject, SUBJECT_BYTES_MAX));
 }
 
 /// Clears the conditions of a kind, but for the subjects that `lasts` accepts. `lasts` must not call this module.
 pub fn retain(kind: Kind, lasts: impl Fn(&str) -> bool) {
-    if let Some(subjects) = TABLE.lock().0.get_mut(&kind) {
-        subjects.retain(|subject, _| lasts(subject));
+    if is_present(kind)
+        && let Some(subjects) = TABLE.lock().0.get_mut(&kind)
+    {
+        let now = clock::now();
+        subjects.retain(|subject, entry| lasts(subject) && !entry.is_over(now));
+        IS_PRESENT[kind as usize].store(!subjects.is_empty(), Ordering::Relaxed);
     }
 }
 
@@ -64,15 +76,57 @@ pub fn replace(kind: Kind, found: &[(String, String)]) {
     }
 }
 
-/// Lists the conditions in force, without the name of the node.
+/// Lists the conditions in force, without the name of the node and without secrets.
 pub fn current() -> Vec<Condition> {
-    TABLE.lock().list(clock::now(), clock::wall())
+    let mut conditions = TABLE.lock().list(clock::now(), clock::wall());
+    for condition in &mut conditions {
+        condition.subject = stray_tokens::hide(&condition.subject).into_owned();
+        condition.evidence = shorten_ids(&stray_tokens::hide(&condition.evidence));
+        if are_names_withheld() {
+            condition.withhold_names();
+        }
+    }
+    conditions
+}
+
+/// Keeps subjects and evidence in this process from now on. For an agent whose log is closed, since they quote it.
+pub fn withhold_names() {
+    ARE_NAMES_WITHHELD.store(true, Ordering::Relaxed);
+}
+
+pub fn are_names_withheld() -> bool {
+    ARE_NAMES_WITHHELD.load(Ordering::Relaxed)
+}
+
+/// Leaves the first group of each UUID that is not known to be public: that of a session or a query is a secret.
+fn shorten_ids(text: &str) -> String {
+    const SHAPE: &[u8] = b"xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx";
+    const FIRST_GROUP_BYTES: usize = 9;
+    const BEFORE_PUBLIC: [&str; 3] = ["AccessorID '", "accessorID=", "node ID '"];
+    let fits = |(byte, shape): (&u8, &u8)| if *shape == b'x' { byte.is_ascii_hexdigit() } else { byte == shape };
+    let is_id = |bytes: &[u8]| bytes.iter().zip(SHAPE).all(fits);
+    let mut shown = String::new();
+    let mut rest = text;
+    while let Some(start) = rest.as_bytes().windows(SHAPE.len()).position(is_id) {
+        let (before, from_id) = rest.split_at(start);
+        let (id, after) = from_id.split_at(SHAPE.len());
+        if BEFORE_PUBLIC.iter().any(|words| before.ends_with(words)) {
+            shown.extend([before, id]);
+        } else {
+            shown.extend([before, &id[..FIRST_GROUP_BYTES], "…"]);
+        }
+        rest = after;
+    }
+    shown + rest
 }
 
 /// Formats the evidence without the lock, since a `Display` may log, and the log sets conditions.
 fn observe(kind: Kind, subject: &str, lifetime: Lifetime, evidence: &dyn Fn() -> String) {
     let subject = cut(subject, SUBJECT_BYTES_MAX);
-    let needs_evidence = TABLE.lock().observe(clock::now(), kind, subject, lifetime);
+    let mut table = TABLE.lock();
+    let needs_evidence = table.observe(clock::now(), kind, subject, lifetime);
+    IS_PRESENT[kind as usize].store(true, Ordering::Relaxed);
+    drop(table);
     if needs_evidence {
         let evidence = evidence();
         TABLE.lock().describe(kind, subject, &evidence);
@@ -198,6 +252,17 @@ mod tests {
         check(Lifetime::WhileRepeating, &[1], 1, None);
         check(Lifetime::WhileRepeating, &[1, 31, 61], 70, Some((1, 3)));
         check(Lifetime::WhileRepeating, &[1, 31, 61], 200, None);
+    }
+
+    #[test]
+    fn a_listed_condition_has_no_token_and_no_secret_id() {
+        const ID: &str = "5f0c11a2-0000-4000-8000-00000000000a";
+        set(Kind::Other, "web&token=hush", || format!("é /v1/session/renew/{ID}?token=hush: AccessorID '{ID}'"));
+        let listed = current().into_iter().find(|it| it.kind == Kind::Other).expect("a condition");
+        assert_eq!(listed.subject, "web&token=<hidden>");
+        assert_eq!(listed.evidence, format!("é /v1/session/renew/5f0c11a2-…?token=<hidden> AccessorID '{ID}'"));
+        clear(Kind::Other, "web&token=hush");
+        assert!(!is_present(Kind::Other));
     }
 
     #[test]

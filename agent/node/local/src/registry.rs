@@ -422,7 +422,7 @@ fn warn_of_dns_names(service: &ServiceFields) {
         }
     };
     if let Some(problem) = problem(&service.name) {
-        warn!(target: "agent", service = %service.name, "Service name will not be discoverable via DNS {problem}");
+        warn!(name: conditions::EXPLAINED, target: "agent", service = %service.name, "Service name will not be discoverable via DNS {problem}");
     }
     for tag in &service.tags {
         if let Some(problem) = problem(tag) {
@@ -436,14 +436,14 @@ fn warn_of_durations(check: &Check) {
     let id = &check.id;
     for (field, number, meant) in check.durations_without_unit() {
         let meant = shared_go::duration::format(meant);
-        warn!(target: "agent", check = %id,
+        warn!(name: conditions::EXPLAINED, target: "agent", check = %id,
             "{field} = {number} has no unit and means {number} nanoseconds; for {meant} write \"{meant}\"");
     }
     if check.interval < INTERVAL_MIN && !check.interval.is_zero() {
-        warn!(target: "agent", check = %id, minimum_interval = "1s", "check has interval below minimum");
+        warn!(name: conditions::EXPLAINED, target: "agent", check = %id, minimum_interval = "1s", "check has interval below minimum");
     }
     let after = check.deregister_critical_service_after;
     if after < DEREGISTER_AFTER_MIN && !after.is_zero() {
-        warn!(target: "agent", check = %id, minimum_interval = "1m0s", "check has deregister interval below minimum");
+        warn!(name: conditions::EXPLAINED, target: "agent", check = %id, minimum_interval = "1m0s", "check has deregister interval below minimum");
     }
 }

@@ -74,7 +74,7 @@ impl Watches {
         };
         self.tasks.spawn("watch", async move {
             watch.run().await;
-            conditions::clear(Kind::WatchFailed, super::handler::subject(&watch.definition));
+            conditions::clear(Kind::WatchFailed, &super::handler::subject(&watch.definition));
         });
         Running { definition, stop, restart }
     }

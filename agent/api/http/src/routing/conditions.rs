@@ -7,7 +7,6 @@ use agent_runtime::conditions::{self, cut};
 use axum::http::{Method, StatusCode};
 use shared_acl::Denial;
 use shared_api::conditions::Kind;
-use shared_text::stray_tokens;
 
 use super::request_log::{RequestLog, redacted_error};
 use crate::endpoints::table::Endpoint;
@@ -26,7 +25,7 @@ pub(super) fn note_error(endpoint: &Endpoint, request: &RequestLog<'_>, error: &
     if matches!(error, Error::Backend(error) if error.report_rate_limit(|| describe(request))) {
         return;
     }
-    let evidence = || format!("{}: {}", describe(request), stray_tokens::hide(&redacted_error(error, request.path)));
+    let evidence = || format!("{}: {}", describe(request), redacted_error(error, request.path));
     if let Some(feature) = error.mesh_feature() {
         conditions::hold(Kind::MeshRequested, &feature, MESH_TIME, evidence);
     } else if error.status() == StatusCode::FORBIDDEN {
@@ -96,10 +95,5 @@ fn service_of<'a>(request: &RequestLog<'a>) -> Option<&'a str> {
 
 fn describe(request: &RequestLog<'_>) -> String {
     let url = request.url();
-    format!(
-        "{:.16} {} from {}",
-        request.method.as_str(),
-        cut(&stray_tokens::hide(&url), URL_BYTES_MAX),
-        request.peer.ip()
-    )
+    format!("{:.16} {} from {}", request.method.as_str(), cut(&url, URL_BYTES_MAX), request.peer.ip())
 }

@@ -48,6 +48,8 @@ pub(super) struct Tally<'a> {
     kind: Kind,
     /// False for a request of the console, also a relayed one.
     is_of_program: bool,
+    /// It is for another datacenter, whose ACLs this agent does not know.
+    is_remote: bool,
     /// A blocking query has this token, which is cancelled when its caller is gone.
     caller_gone: Option<CancellationToken>,
     unread: Option<Unread>,
@@ -93,6 +95,7 @@ impl<'a> Tally<'a> {
             response_bytes: 0,
             kind,
             is_of_program: !is_relayed && !log.is_from_console,
+            is_remote: request.backend.is_remote(),
             caller_gone: is_blocking.then(|| request.stop.clone()),
             unread: request.params.unread(),
             status: None,
@@ -136,7 +139,7 @@ impl<'a> Tally<'a> {
     /// Returns the work of setting a condition, if a completed request has got a program no rows.
     pub(super) fn note_empty_answer(&self, response: &mut Response) -> Option<BoxFuture<'a, ()>> {
         let is_filtered = match self.outcome? {
-            Outcome::Empty if self.is_of_program => false,
+            Outcome::Empty if self.is_of_program && !self.is_remote => false,
             Outcome::Filtered if self.is_of_program && outcome::lacks_rows(self.log.path, response) => true,
             _ => return None,
         };

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use agent_store::Store;
 use agent_store::command::{PreparedQueryFields, Secret};
@@ -16,6 +17,9 @@ use crate::acl::permission::{Extent, Permission};
 use crate::routing::secondary::Resolved;
 use crate::server::LocalServer;
 use crate::{ACL_DISABLED, AccessControl, AccessSettings, Backend, Error, ReadOptions};
+
+/// The time in which [`Backend::lookup_denial`] must know the token.
+const DENIAL_TIME_MAX: Duration = Duration::from_millis(200);
 
 #[derive(Clone)]
 pub(crate) enum Identity {
@@ -260,7 +264,8 @@ impl Backend {
         if self.is_remote() {
             return None;
         }
-        let token = self.authorizer().await.ok()?;
+        // The answer waits for this, and may have come from a cache while no server answers.
+        let token = tokio::time::timeout(DENIAL_TIME_MAX, self.authorizer()).await.ok()?.ok()?;
         let reads_a_node = || token.as_prefixes(Resource::Node).values().any(|access| *access >= Access::Read);
         match token.require(Resource::Service, service, Access::Read) {
             Err(denial) => Some(denial),

@@ -22,7 +22,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use shared_acl::{Authorizer, Denial};
-use shared_api::conditions::{Conditions, Kind};
+use shared_api::conditions::{Condition, Conditions, Kind};
 use shared_time::WallTime;
 
 pub(crate) use self::report::Report;
@@ -55,22 +55,29 @@ impl Backend {
     /// Lists the conditions of the datacenter, as far as the token may see them. Fails only if the token is unknown.
     pub fn conditions(&self) -> BoxFuture<'_, Result<Conditions, Error>> {
         async move {
-            let token = self.authorizer().await?;
-            if let Some(server) = self.local_server() {
-                return Ok(server.collector.list(Some(&token)));
+            let mut list = self.collected(&*self.authorizer().await?).await;
+            // An agent whose log is closed does not relay the logs of others either.
+            if conditions::are_names_withheld() {
+                list.conditions.iter_mut().for_each(Condition::withhold_names);
             }
-            let node = self.access.node_name();
-            let mut own = Listing::new(Some(&token));
-            own.add(node, conditions::current().iter(), 0);
-            let own = own.finish();
-            let asking = tokio::time::timeout(ANSWER_TIME_MAX, self.perform(ListConditions));
-            Ok(match asking.await {
-                Ok(Ok(collected)) => collected.with_own(node, own),
-                Ok(Err(error)) => Conditions { error: error.to_string(), ..own },
-                Err(_) => Conditions { error: "no server has answered in time".to_owned(), ..own },
-            })
+            Ok(list)
         }
         .boxed()
+    }
+
+    async fn collected(&self, token: &Authorizer) -> Conditions {
+        if let Some(server) = self.local_server() {
+            return server.collector.list(Some(token));
+        }
+        let node = self.access.node_name();
+        let mut own = Listing::new(Some(token));
+        own.add(node, conditions::current().iter(), 0);
+        let own = own.finish();
+        match tokio::time::timeout(ANSWER_TIME_MAX, self.perform(ListConditions)).await {
+            Ok(Ok(collected)) => collected.with_own(node, own),
+            Ok(Err(error)) => Conditions { error: error.to_string(), ..own },
+            Err(_) => Conditions { error: "no server has answered in time".to_owned(), ..own },
+        }
     }
 
     /// Counts for each kind the agents that have it. None on a client.

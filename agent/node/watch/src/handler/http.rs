@@ -39,6 +39,18 @@ pub(super) enum HttpError {
     Timeout(Operation),
 }
 
+impl HttpError {
+    /// The URL of a handler may be its secret.
+    pub(super) fn without_url(&self) -> String {
+        match self {
+            Self::InvalidUrl(_) => "its URL is invalid".to_owned(),
+            Self::Failed(_, failure) => failure.to_string(),
+            Self::Timeout(_) => "no response in time".to_owned(),
+            other => other.to_string(),
+        }
+    }
+}
+
 /// A request as Go names it in errors: `Post "URL"`.
 #[derive(Debug)]
 pub(super) struct Operation {

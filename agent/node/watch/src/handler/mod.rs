@@ -3,6 +3,8 @@
 mod http;
 mod program;
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+
 use agent_runtime::conditions::{self, EXPLAINED};
 use agent_runtime::output_tail::Tail;
 use agent_runtime::subprocess::shell_words;
@@ -51,18 +53,25 @@ impl Caller {
                 () = end.cancelled() => None,
             },
         };
-        let Some(failure) = failure else { return conditions::clear(Kind::WatchFailed, subject(watch)) };
+        let Some(failure) = failure else { return conditions::clear(Kind::WatchFailed, &subject(watch)) };
         metrics::counter!("quorate.watch.failed_calls").increment(1);
         let evidence = || format!("the handler of a {} watch has failed: {failure}", watch.plan.name);
-        conditions::set(Kind::WatchFailed, subject(watch), evidence);
+        conditions::set(Kind::WatchFailed, &subject(watch), evidence);
     }
 }
 
+/// The short hash tells watches with the same program apart.
+pub(super) fn subject(watch: &Definition) -> String {
+    let mut hasher = DefaultHasher::new();
+    format!("{watch:?}").hash(&mut hasher);
+    format!("{} #{:04x}", handler_name(&watch.handler), hasher.finish() as u16)
+}
+
 /// Names the handler by its program or its host, since arguments and the rest of a URL may have secrets.
-pub(super) fn subject(watch: &Definition) -> &str {
-    match &watch.handler {
+fn handler_name(handler: &Handler) -> &str {
+    match handler {
         Handler::Program(words) => words.first().map_or("", String::as_str),
-        Handler::Shell(line) => line.split_whitespace().find(|word| !word.contains('=')).unwrap_or_default(),
+        Handler::Shell(line) => line.split_whitespace().next().filter(|word| !word.contains('=')).unwrap_or("sh"),
         Handler::Http(handler) => {
             let rest = handler.url.split_once("://").map_or(handler.url.as_str(), |(_, rest)| rest);
             rest.split(['/', '?']).next().and_then(|authority| authority.rsplit('@').next()).unwrap_or_default()
@@ -91,7 +100,7 @@ fn log_response(watch: &str, result: &Result<reqwest::StatusCode, HttpError>, ta
         }
         Err(error) => {
             tracing::error!(name: EXPLAINED, target: "agent", watch, %error, "Failed to invoke http watch handler");
-            Some(error.to_string())
+            Some(error.without_url())
         }
     }
 }

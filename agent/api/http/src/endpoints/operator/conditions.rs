@@ -10,12 +10,7 @@ use crate::handler::request::ApiRequest;
 use crate::handler::response;
 
 pub(crate) async fn list(request: ApiRequest) -> Result<Response, ErrorResponse> {
-    let mut list = request.backend.conditions().await?;
-    // The evidence quotes logs.
-    if request.context.is_blocked("/v1/agent/monitor") {
-        list.conditions.iter_mut().for_each(shared_api::conditions::Condition::withhold_names);
-    }
-    response::json(&request, &list)
+    response::json(&request, &request.backend.conditions().await?)
 }
 
 /// The number of agents with each kind of condition. Only servers have these gauges.
