@@ -18,12 +18,13 @@ use console_ui::subjects::overview::attention;
 use shared_api::conditions::Kind;
 use shared_cluster::diagnosis::{AgentFacts, FINDINGS_MAX, Finding, diagnose, merge_effects, passed_checks};
 use shared_cluster::health::SERF_HEALTH;
+use shared_cluster::member::{is_server, is_up};
 use shared_cluster::server::ServerRole;
 use shared_events::consul_server::keeps_conditions;
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use crate::survey::{Depth, Gaps, Surveyed};
+use crate::survey::{CONDITIONS, Depth, Gaps, Surveyed};
 
 /// The first look uses what has arrived after this time.
 const FIRST_LOOK: Duration = Duration::from_millis(2_500);
@@ -80,6 +81,7 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
     if findings.iter().any(|finding| finding.id.is_transient()) {
         let mut second = look_again(target, observer.as_mut(), second_look)?;
         second.survey.services.clone_from(&first.survey.services);
+        second.survey.conditions = second.survey.conditions.take().or_else(|| first.survey.conditions.clone());
         let model = observer.as_ref().map_or(&unobserved, |observer| &observer.model);
         findings = confirmed(findings, findings_of(model, &mut second));
         first.gaps.merge(second.gaps);
@@ -89,10 +91,7 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
         first.gaps.add("further findings", why, "", t!("run it again when these are fixed"));
     }
     let model = observer.map_or(unobserved, |observer| observer.model);
-    if first.survey.conditions.as_ref().is_some_and(|all| !all.collector.is_empty()) {
-        let reporting = model.cluster.members.lan().filter(|member| keeps_conditions(&member.state.tags));
-        first.gaps.remove_agents(&reporting.map(|member| member.state.name.as_str()).collect());
-    }
+    weigh_conditions(&model, &mut first);
     let facts = attention::facts(&model, &first.survey);
     let mut findings = merge_effects(&facts, findings);
     let well = passed_checks(&facts, &findings);
@@ -156,6 +155,25 @@ fn confirmed(first: Vec<Finding>, second: Vec<Finding>) -> Vec<Finding> {
     first.into_iter().filter_map(newer).collect()
 }
 
+/// Collected conditions stand in for the agents out of reach. Missing ones leave no evidence that the agents are well.
+fn weigh_conditions(model: &Model, Surveyed { survey, gaps, .. }: &mut Surveyed) {
+    let reporting = || model.cluster.members.lan().map(|it| &it.state).filter(|state| keeps_conditions(&state.tags));
+    let is_missing = match &survey.conditions {
+        Some(all) if all.collector.is_empty() => reporting().any(|state| is_server(state) && is_up(state.status)),
+        Some(_) => {
+            gaps.remove_agents(&reporting().map(|state| state.name.as_str()).collect());
+            false
+        }
+        None => survey
+            .agents
+            .first()
+            .is_some_and(|here| here.log.has_conditions || reporting().any(|state| state.name == here.node)),
+    };
+    if is_missing {
+        gaps.add_serious(CONDITIONS, t!("without them, most troubles of agents stay unseen"), t!("run it again"));
+    }
+}
+
 /// Adds what the observer could not see.
 fn add_gaps(model: &Model, gaps: &mut Gaps) {
     let other_token = t!("give a token with read permissions for agents, nodes, services and operators");
@@ -195,6 +213,17 @@ mod tests {
     use shared_cluster::diagnosis::Severity;
 
     use super::*;
+
+    #[test]
+    fn unread_conditions_are_a_warning_at_an_agent_that_keeps_them() {
+        for (has_conditions, expected) in [(true, Some(Severity::Warning)), (false, None)] {
+            let mut surveyed = Surveyed::default();
+            surveyed.survey.agents.push(AgentFacts::default());
+            surveyed.survey.agents[0].log.has_conditions = has_conditions;
+            weigh_conditions(&Model::new(Setup::default()), &mut surveyed);
+            assert_eq!(surveyed.gaps.into_findings().next().map(|gap| gap.severity), expected);
+        }
+    }
 
     #[test]
     fn a_transient_finding_counts_only_if_both_looks_have_it() {

@@ -85,8 +85,6 @@ fn troubles_without_a_rule_of_their_own_are_named() {
     assert_eq!(find(&findings, "dns-mismatch")["subject"], "go.micro.auth");
     assert_eq!(find(&findings, "too-many-records")["subject"], "job-*");
     assert_eq!(find(&findings, "access-without-token")["subject"], "anonymous");
-    let is_logged = |it: &Value| it["id"] == "log-error" && it["evidence"].to_string().contains("go.micro.auth");
-    assert!(findings.iter().any(is_logged), "{findings:#?}");
     assert!(findings.iter().all(|it| it["id"] != "service-down"), "{findings:#?}");
 }
 

@@ -28,7 +28,7 @@ const CLOCK_ROUND_TRIP_US: u64 = 1_000_000;
 /// A smaller offset of a clock may be the error of its measurement.
 const CLOCK_ERROR_MS: i64 = 1_500;
 /// A local answer within this time shows that the agent itself is not slow.
-const PROMPT: Duration = Duration::from_millis(400);
+pub(super) const PROMPT: Duration = Duration::from_millis(400);
 
 /// An agent that has answered.
 pub(super) struct Contact<'a> {

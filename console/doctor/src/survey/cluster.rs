@@ -85,6 +85,7 @@ async fn hidden_rows(here @ Contact { api, .. }: &Contact<'_>) {
     match json::token(api.get("/v1/acl/token/self")).await {
         Ok(token) if reads_all(&token) => {}
         Err(error) if error.status() == Some(401) => {}
+        Err(error) if error.status().is_none() => api.or_gap("tokens", "", Err(error)).unwrap_or_default(),
         _ => {
             let fix = t!("only a token with `global-management` or `builtin/global-read-only` is known to see all");
             api.run.gap("services, checks and keys that the token may not read", t!("ACLs hide them"), "", fix);

@@ -4,14 +4,19 @@ use shared_api::conditions::{Conditions, PATH};
 use shared_i18n::t;
 
 use super::agent::Contact;
-use super::{AgentApi, BUFFER_LIMIT};
+use super::{AgentApi, BUFFER_LIMIT, Depth};
 
-const WHAT: &str = "conditions of agents";
+pub(crate) const WHAT: &str = "conditions of agents";
 
-/// `None` if the agent keeps none.
+/// They are the best evidence, so the read may take the rest of the survey. `None` if the agent keeps none.
 pub(super) async fn read(api: &AgentApi<'_>) -> Option<Conditions> {
-    match api.get(PATH).within(BUFFER_LIMIT.min(api.run.time_left())).json().await {
+    let ask = async || api.wait_for(PATH).json::<Conditions>().await;
+    match ask().await {
+        // The first look has a report to fall back on, or a gap.
+        response if api.run.depth == Depth::Transient => response.ok().filter(|it| !it.collector.is_empty()),
         Err(error) if matches!(error.status(), Some(404 | 405 | 501)) => None,
+        // A client waits only briefly for a server.
+        Ok(own) if own.collector.is_empty() && api.run.time_left() > BUFFER_LIMIT => Some(ask().await.unwrap_or(own)),
         response => api.or_gap(WHAT, "node:read", response),
     }
 }

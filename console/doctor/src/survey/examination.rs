@@ -35,7 +35,7 @@ pub(super) struct Examined {
     pub(super) conditions: Option<Conditions>,
 }
 
-/// The catalog is read through `here`.
+/// The catalog is read through `here`, whose conditions the survey has asked for before.
 pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> Examined {
     let Contact { api, agent_self, members, .. } = contact;
     let is_whole = api.run.depth == Depth::Whole;
@@ -50,7 +50,7 @@ pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> Examin
         }
         Examined { facts, ..Examined::default() }
     };
-    let may_have_conditions = std::ptr::eq(contact, here) || !api.is_relayed() && !agent_self.is_null();
+    let may_have_conditions = !std::ptr::eq(contact, here) && !api.is_relayed() && !agent_self.is_null();
     let conditions = async { if may_have_conditions { conditions::read(api).await } else { None } };
     let (mut examined, request, registrations, raft, conditions) =
         tokio::join!(details, paths::request(api), registrations(contact, here), read_leader(contact), conditions);
@@ -66,10 +66,6 @@ async fn read_details(contact: &Contact<'_>, here: &Contact<'_>) -> Examined {
     let is_here = std::ptr::eq(contact, here);
     let mut facts = contact.facts.clone();
     let denies = facts.protection.is_some_and(|protection| protection.access_control);
-    if denies && !is_here {
-        let fix = t!("the doctor checks it at the first `--addr`");
-        api.run.gap("default tokens", t!("nothing was asked without a token at"), &api.node, fix);
-    }
     let tokenless = async { if denies && is_here { tokenless::examine(api).await } else { None } };
     let of_programs = async {
         match contact.self_test().await {

@@ -33,6 +33,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, bail};
+pub(crate) use conditions::WHAT as CONDITIONS;
 use console_client::headless::Target;
 use console_client::json;
 use console_client::member_status::{ALIVE, LEFT};
@@ -63,7 +64,7 @@ const SERVERS_MAX: usize = 32;
 const CLIENTS_MAX: usize = 32;
 /// For each request. An agent that is slower than this is a finding or a gap.
 const REQUEST_LIMIT: Duration = Duration::from_millis(1_500);
-/// For the reads of an agent's buffers, and of conditions.
+/// For the reads of an agent's buffers.
 const BUFFER_LIMIT: Duration = Duration::from_secs(4);
 /// For finding the agent behind an address, and for all requests of a second look.
 const LOOK_LIMIT: Duration = Duration::from_millis(2_500);
@@ -266,26 +267,33 @@ async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<Surv
     };
     errors.iter().for_each(|(address, error)| run.gaps.borrow_mut().add_unreachable(address, &classify(error)));
     let at_limit = std::mem::take(&mut survey.agents);
-    let nodes: Option<Vec<Node>> = here.api.or_gap(
-        "nodes of the catalog",
-        "node:read",
-        json::nodes(here.api.get("/v1/catalog/nodes").query("stale", "")).await,
-    );
-    let known: HashSet<&str> = contacts.iter().map(|(_, contact)| contact.api.node.as_str()).collect();
-    let chosen = choose(run, target.discover, here, &known, nodes.as_deref().unwrap_or_default());
-    let others = chosen.into_iter().map(|member| async move {
-        let with_token = target.discover == Discover::WithToken;
-        let api = reach::member(run, settings, vantage, member, with_token).await;
-        let contact = agent::contact_member(run, api, member).await?;
-        Some(examination::examine(&contact, here).await)
-    });
-    let given = contacts.iter().map(|(_, contact)| examination::examine(contact, here));
-    survey.catalog = nodes.as_ref().map(|all| all.iter().map(catalog_node).collect());
-    let (given, others, ()) =
-        tokio::join!(join_all(given), join_all(others), cluster::examine(here, settings, target.discover, &mut survey));
+    let rest = async {
+        let nodes: Option<Vec<Node>> = here.api.or_gap(
+            "nodes of the catalog",
+            "node:read",
+            json::nodes(here.api.get("/v1/catalog/nodes").query("stale", "")).await,
+        );
+        let known: HashSet<&str> = contacts.iter().map(|(_, contact)| contact.api.node.as_str()).collect();
+        let chosen = choose(run, target.discover, here, &known, nodes.as_deref().unwrap_or_default());
+        let others = chosen.into_iter().map(|member| async move {
+            let with_token = target.discover == Discover::WithToken;
+            let api = reach::member(run, settings, vantage, member, with_token).await;
+            let contact = agent::contact_member(run, api, member).await?;
+            Some(examination::examine(&contact, here).await)
+        });
+        let given = contacts.iter().map(|(_, contact)| examination::examine(contact, here));
+        survey.catalog = nodes.as_ref().map(|all| all.iter().map(catalog_node).collect());
+        let (given, others, ()) = tokio::join!(
+            join_all(given),
+            join_all(others),
+            cluster::examine(here, settings, target.discover, &mut survey)
+        );
+        (given, others)
+    };
+    let (report, (given, others)) = tokio::join!(conditions::read(&here.api), rest);
     let mut events = given.first().and_then(|first| first.events.as_ref()).map(|_| Vec::new());
     let mut lines = BTreeMap::new();
-    let mut reports = Vec::new();
+    let mut reports: Vec<_> = report.map(|report| (here.api.node.clone(), report)).into_iter().collect();
     for examined in given.into_iter().chain(others.into_iter().flatten()) {
         lines.insert(examined.facts.node.clone(), examined.lines);
         reports.extend(examined.conditions.map(|report| (examined.facts.node.clone(), report)));

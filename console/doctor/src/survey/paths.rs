@@ -17,8 +17,8 @@ use shared_i18n::t;
 use tokio::net::TcpSocket;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::agent::Contact;
-use super::{AgentApi, REQUEST_LIMIT, SERVERS_MAX, sample};
+use super::agent::{Contact, PROMPT};
+use super::{AgentApi, SERVERS_MAX, sample};
 
 /// Longer than the first retransmission of a SYN takes.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(2);
@@ -69,8 +69,9 @@ pub(super) async fn request(api: &AgentApi<'_>) -> Option<Probe> {
         Ok(_) => None,
         Err(Error::Status { code: 500, body }) => Some(format!("{:.200}", body.trim())),
         Err(error) if is_unanswered(&error) => {
-            // An agent that does not answer at all has no particular path at fault.
-            api.client.get("/v1/").within(REQUEST_LIMIT).send_any().await.ok()?;
+            // An agent that is slow to answer by itself has no particular path at fault.
+            let own = api.client.get("/v1/").within(PROMPT).send_any().await;
+            api.or_gap("contact with the leader", "", own)?;
             Some(t!("a read from the leader {error}", error = classify(&error)))
         }
         Err(_) => return None,

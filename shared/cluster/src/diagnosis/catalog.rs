@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 
+use shared_api::conditions::Kind;
 use shared_events::MemberStatus;
+use shared_events::consul_server::keeps_conditions;
 use shared_i18n::t;
 use shared_text::format;
 
@@ -60,7 +62,13 @@ pub(super) fn node_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
     }
     let program = facts.program();
     let has_acls = facts.members.iter().any(|it| it.state.tags.get("acls").is_some_and(|mode| mode != "0"));
-    let fix = if has_acls {
+    let is_collected = facts.survey.conditions.as_ref().is_some_and(|all| !all.collector.is_empty() && !all.filtered);
+    let has_good_token = |name: &String| {
+        facts.member(name).is_some_and(|it| keeps_conditions(&it.tags)) && !facts.reports(name, &[Kind::AgentToken])
+    };
+    let fix = if is_collected && unregistered.names.iter().all(has_good_token) {
+        t!("they report no refused token; if a program overwrites their nodes by `/v1/catalog/register`, let it use `/v1/agent/service` there").to_owned()
+    } else if has_acls {
         t!(
             "ACLs probably block them and their services; on each: `{program} acl set-agent-token agent TOKEN`, with node:write",
             program

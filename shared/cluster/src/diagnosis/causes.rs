@@ -77,13 +77,15 @@ const EFFECTS: &[(&[Rule], &[Rule], Link)] = &[
     (&[SlowDisk], &[FollowerLagging], Link::Subject),
     (EXHAUSTED, &[ServerUnreachable, FollowerLagging, ServiceNotSynced, LogError], Link::Subject),
     (&[AgentTokenRefused], &[NodeNotSynced], Link::Subject),
+    (&[RegistrationUndone], &[NodeNotSynced, OrphanedCatalogEntry], Link::Subject),
     (&[NoKnownServers, TlsMismatch, DuplicateIdentity], NOT_SYNCED, Link::Subject),
-    (&[TlsMismatch], &[NoKnownServers, ServerUnreachable], Link::Subject),
+    (&[TlsMismatch], &[NoKnownServers, ServerUnreachable, MemberFailed, MemberLeft], Link::Subject),
     (&[DuplicateIdentity], &[MembershipMismatch, NodeNotSynced], Link::NodeId),
     (&[CertificateExpiring], &[TlsMismatch, PathFailed, NoKnownServers, ServerUnreachable], Link::Subject),
-    (CANNOT_JOIN, &[NoKnownServers, MemberFailed, ServerUnreachable, AgentSilent], Link::Subject),
+    (CANNOT_JOIN, &[NoKnownServers, MemberFailed, MemberLeft, ServerUnreachable, AgentSilent], Link::Subject),
     (&[GossipUdpBlocked], &[WrongSuspicions, AgentSilent], Link::Subject),
-    (NO_ADDRESS, &[MemberFailed, GossipUdpBlocked, WrongSuspicions, CheckFailing, AgentSilent], Link::Subject),
+    (NO_ADDRESS, &[MemberFailed, MemberLeft, ServerUnreachable], Link::Subject),
+    (NO_ADDRESS, &[GossipUdpBlocked, WrongSuspicions, CheckFailing, AgentSilent], Link::Subject),
     (&[LoopbackAdvertised], &[AdvertisedAddressUnreachable], Link::Subject),
 ];
 

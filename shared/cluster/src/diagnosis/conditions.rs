@@ -8,7 +8,7 @@ use shared_i18n::t;
 use shared_time::WallTime;
 
 use super::remedies::{cause, fix};
-use super::{FINDINGS_MAX, Facts, Finding, Rule, joined, log, names};
+use super::{FINDINGS_MAX, Facts, Finding, Rule, Severity, joined, log, names};
 use crate::member::is_server;
 
 /// Both ends of a path see these, and the subject is the other end.
@@ -17,13 +17,17 @@ const OF_PATHS: [Kind; 4] = [Kind::GossipKey, Kind::UdpBlocked, Kind::Tls, Kind:
 const OF_PEERS: [Kind; 5] =
     [Kind::WrongDatacenter, Kind::NodeIdConflict, Kind::NodeNameConflict, Kind::Stranger, Kind::WrongAddress];
 
+/// The subject of these is a name that programs do not find.
+const LOOKUPS: [Kind; 2] = [Kind::DnsEmpty, Kind::EmptyLookup];
+
 /// One finding for each kind and culprit.
 pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
     let logged = log::conditions(facts);
     let mut by_kind: BTreeMap<Kind, Vec<&Condition>> = BTreeMap::new();
     // The misses of an agent in reach have more about its lookups.
     let is_read = |node: &str| facts.agent(node).is_some_and(|agent| agent.log.is_read);
-    let is_known_better = |it: &Condition| it.kind == Kind::EmptyLookup && is_read(&it.node);
+    let is_known_better =
+        |it: &Condition| it.kind == Kind::EmptyLookup && is_read(&it.node) && severity(facts, it) == Severity::Advice;
     for condition in facts.reported().filter(|it| !is_known_better(it)).chain(&logged) {
         by_kind.entry(condition.kind).or_default().push(condition);
     }
@@ -117,7 +121,7 @@ fn by_culprit<'a>(pool: &Pool<'a>, kind: Kind, all: &[&'a Condition]) -> BTreeMa
 
 /// All conditions are of one kind.
 fn finding<'a>(facts: &Facts<'_>, pool: &Pool<'a>, culprit: &str, all: &[&'a Condition]) -> Option<Finding> {
-    let sample = all.iter().min_by_key(|it| (it.severity, it.evidence.is_empty()))?;
+    let sample = all.iter().min_by_key(|it| (severity(facts, it), it.evidence.is_empty()))?;
     let kind = sample.kind;
     let is_withheld = sample.evidence.is_empty() && sample.subject.is_empty();
     let mut reason = if is_withheld && (OF_PATHS.contains(&kind) || OF_PEERS.contains(&kind)) {
@@ -140,14 +144,25 @@ fn finding<'a>(facts: &Facts<'_>, pool: &Pool<'a>, culprit: &str, all: &[&'a Con
     let only_witness = witnesses.first().copied().filter(|_| kind == Kind::RepeatedError && witnesses.len() == 1);
     let evidence = joined([
         Some(reason),
-        if kind == Kind::DnsEmpty { similar_service(facts, culprit) } else { None },
+        if LOOKUPS.contains(&kind) { similar_service(facts, &sample.subject) } else { None },
         (!witnesses.is_empty()).then(|| t!("seen by {agents}", agents = names(witnesses))),
         is_withheld.then(|| t!("the details need agent:read, and its path to the servers").to_owned()),
     ]);
     let since = all.iter().map(|it| it.since).filter(|since| *since != WallTime::default()).min();
     let member = pool.find(only_witness.unwrap_or(culprit)).map_or("", |state| &state.name);
-    let finding = Finding::new(sample.severity, culprit, evidence, fix(facts, kind)).since(since).about(member);
+    let finding = Finding::new(severity(facts, sample), culprit, evidence, fix(facts, kind)).since(since).about(member);
     Some(Finding { id: Rule::of(kind), condition: Some(kind), ..finding.listed("agent") })
+}
+
+/// An agent calls a trouble advice if it cannot see the harm, which the catalog or another condition may show.
+fn severity(facts: &Facts<'_>, condition: &Condition) -> Severity {
+    let name = &condition.subject;
+    let is_harmful = match condition.kind {
+        Kind::InstanceRemoved => facts.reported().any(|it| LOOKUPS.contains(&it.kind) && it.subject == *name),
+        Kind::EmptyLookup => facts.services().all(|(known, _)| known != name) && similar_service(facts, name).is_some(),
+        _ => false,
+    };
+    if is_harmful && !name.is_empty() { Severity::Warning } else { condition.severity }
 }
 
 /// Names a service of the catalog that differs from this one in at most two adjacent characters.

@@ -127,7 +127,7 @@ fn add<K: Ord>(groups: &mut BTreeMap<K, Group>, key: K, at: WallTime, line: &str
     true
 }
 
-fn moment(time: WallTime) -> Moment {
+pub(super) fn moment(time: WallTime) -> Moment {
     Moment::from_micros(time.micros_since(WallTime::default()))
 }
 

@@ -156,8 +156,12 @@ pub fn diagnose(facts: &Facts<'_>) -> Vec<Finding> {
 }
 
 fn sort(findings: &mut [Finding]) {
-    findings
-        .sort_by_key(|finding| (finding.severity, finding.id.is_forecast() && !finding.is_present_harm(), finding.id));
+    findings.sort_by_key(|finding| {
+        // A probe is one look, so it follows the troubles that have lasted.
+        let is_probe = finding.id == Rule::PathFailed && finding.condition.is_none();
+        let rank = if is_probe { Rule::PathSlow } else { finding.id };
+        (finding.severity, finding.id.is_forecast() && !finding.is_present_harm(), rank, finding.id)
+    });
 }
 
 /// `a, b, c, d, e and 7 more`

@@ -16,6 +16,8 @@ use crate::change_request::quoted;
 const LABEL_MAX: usize = 63;
 /// Consul's limit for round trips within a datacenter.
 pub const ROUND_TRIP_MS_MAX: u64 = 100;
+/// Where most probes take this long, some exceed their limit of time on an open path.
+const OVERLOAD_MS: u64 = 500;
 
 /// The answers of an agent's DNS, compared with the catalog.
 #[derive(Clone, Debug, Default)]
@@ -76,6 +78,22 @@ pub fn is_dns_label(name: &str) -> bool {
     is_plain && name.len() <= LABEL_MAX
 }
 
+impl AgentFacts {
+    /// Most of its probes that were answered were very slow.
+    pub(super) fn is_overloaded(&self) -> bool {
+        let answered = self.probes.iter().filter(|it| it.error.is_none() && it.path != Path::CatalogSync);
+        let (slow, quick): (Vec<u64>, Vec<u64>) =
+            answered.filter_map(|it| it.milliseconds).partition(|ms| *ms >= OVERLOAD_MS);
+        slow.len() > quick.len()
+    }
+
+    /// Whether this error of one of its probes shows only that it is slow.
+    fn is_slowness(&self, error: &str) -> bool {
+        let time_outs = ["in time", "timed out", "timeout", "no ack"];
+        time_outs.iter().any(|words| error.contains(words)) && self.is_overloaded()
+    }
+}
+
 pub(super) fn failed(facts: &Facts<'_>) -> Vec<Finding> {
     let mut by_subject: BTreeMap<(&str, Path), Vec<(&str, &Probe)>> = BTreeMap::new();
     for agent in &facts.survey.agents {
@@ -86,7 +104,8 @@ pub(super) fn failed(facts: &Facts<'_>) -> Vec<Finding> {
         let has_sync_cause =
             facts.reports(&agent.node, &[Kind::AgentToken, Kind::RegistrationToken, Kind::CatalogSync]);
         let is_explained = |probe: &Probe| is_gone(probe) || probe.path == Path::CatalogSync && has_sync_cause;
-        for probe in agent.probes.iter().filter(|probe| probe.error.is_some() && !is_explained(probe)) {
+        let has_failed = |probe: &Probe| probe.error.as_ref().is_some_and(|error| !agent.is_slowness(error));
+        for probe in agent.probes.iter().filter(|probe| has_failed(probe) && !is_explained(probe)) {
             by_subject.entry((faulty_end(agent, probe), probe.path)).or_default().push((&agent.node, probe));
         }
     }
@@ -133,6 +152,13 @@ fn failed_path(facts: &Facts<'_>, subject: &str, failures: &[(&str, &Probe)]) ->
 /// A member of the LAN pool is slow if the quickest of all probes towards it is.
 pub(super) fn slow(facts: &Facts<'_>) -> Vec<Finding> {
     let finding = |agent: &AgentFacts| {
+        let fix = t!("check the link and the CPUs of both hosts; distant hosts belong in a datacenter of their own");
+        let mut errors =
+            agent.probes.iter().filter_map(|probe| probe.error.as_ref()).chain(&agent.dns.trial.port_error);
+        if let Some(error) = errors.find(|error| agent.is_slowness(error)) {
+            let evidence = t!("most of its probes are slow, and some time out: {error}", error);
+            return Some(Finding::new(Warning, &agent.node, evidence, fix).about(&agent.node));
+        }
         let mut quickest: BTreeMap<&str, u64> = BTreeMap::new();
         for probe in agent.probes.iter().filter(|probe| probe.error.is_none()) {
             let Some(ms) = probe.milliseconds else { continue };
@@ -141,7 +167,6 @@ pub(super) fn slow(facts: &Facts<'_>) -> Vec<Finding> {
         quickest.retain(|node, ms| *ms >= ROUND_TRIP_MS_MAX && facts.member(node).is_some());
         let time = format::millis(*quickest.values().min()?);
         let evidence = t!("a round trip from {node} takes {time} or more", node = agent.node, time);
-        let fix = t!("check the link and the CPUs of both hosts; distant hosts belong in a datacenter of their own");
         Some(Finding::new(Advice, &names(quickest.into_keys()), evidence, fix))
     };
     facts.survey.agents.iter().filter_map(finding).chain(requests::slow(facts)).collect()
@@ -170,7 +195,7 @@ pub(super) fn dns_mismatch(facts: &Facts<'_>) -> Vec<Finding> {
     let mut by_service: BTreeMap<&str, Vec<(&str, &DnsMismatch, Severity)>> = BTreeMap::new();
     for agent in &facts.survey.agents {
         let trial = &agent.dns.trial;
-        if let Some(error) = &trial.port_error {
+        if let Some(error) = trial.port_error.as_ref().filter(|error| !agent.is_slowness(error)) {
             let evidence = t!("its DNS port does not answer: {error}", error);
             let fix = t!("open that port for UDP and TCP; DNS also needs the agent's contact with the servers");
             found.push(Finding::new(Warning, &agent.node, evidence, fix).about(&agent.node));

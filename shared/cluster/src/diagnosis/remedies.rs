@@ -80,7 +80,9 @@ pub(super) fn fix(facts: &Facts<'_>, kind: Kind) -> String {
             t!("check the addresses in its `retry_join`, and open port 8301 for TCP and UDP (`retry_join_wan`: 8302)")
         }
         Kind::UdpBlocked => {
-            t!("open UDP port 8301 (for the WAN pool 8302) to it and from it, and check its `advertise_addr`")
+            t!(
+                "open UDP port 8301 (for the WAN pool 8302) to it and from it, or repair its link if that loses packets; check its `advertise_addr`"
+            )
         }
         Kind::WrongAddress => {
             t!("set its `advertise_addr` to an address at which the others reach it, on port 8301 by TCP and UDP")

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use shared_api::changes::{Action, Change, Kind, Object};
 use shared_i18n::t;
 use shared_text::format;
+use shared_time::Recurrence;
 
 use super::Severity::Advice;
+use super::log::moment;
 use super::{Facts, Finding, SECOND_US, joined, masked, name_shape, names};
 
 /// A repetition has stopped after this time.
@@ -43,7 +45,7 @@ pub(super) fn find(facts: &Facts<'_>) -> Vec<Finding> {
         };
         groups.entry((pattern, *kind, label)).or_default().push(change);
     }
-    groups.retain(|(pattern, ..), changes| *pattern != Pattern::Multiplies || multiplies(changes));
+    groups.retain(|(pattern, ..), changes| *pattern != Pattern::Multiplies || multiplies(facts, changes));
     groups.iter().filter_map(|((pattern, _, label), changes)| finding(facts, *pattern, label, changes)).collect()
 }
 
@@ -51,10 +53,12 @@ fn has_several_authors(change: &Change) -> bool {
     change.authors().map(|author| &author.accessor_id).collect::<BTreeSet<_>>().len() > 1
 }
 
-/// One burst, such as the tokens of a new cluster, is no repetition.
-fn multiplies(changes: &[&Change]) -> bool {
-    let seconds: BTreeSet<i64> = changes.iter().map(|change| change.time.micros() / SECOND_US as i64).collect();
-    seconds.len() as u64 >= REPEATS_MIN
+/// A series that has ended, such as the tokens of a new cluster, is no repetition.
+fn multiplies(facts: &Facts<'_>, changes: &[&Change]) -> bool {
+    let mut times = changes.iter().map(|change| moment(change.time)).collect::<BTreeSet<_>>().into_iter();
+    let Some(mut seen) = times.next().map(|first| Recurrence::new(first, 1)) else { return false };
+    times.for_each(|time| seen.add(time, 1));
+    seen.count >= REPEATS_MIN && seen.repeats(moment(facts.now))
 }
 
 fn finding(facts: &Facts<'_>, pattern: Pattern, label: &str, changes: &[&Change]) -> Option<Finding> {

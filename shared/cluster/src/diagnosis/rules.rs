@@ -105,10 +105,11 @@ rules! {
     CallerRefused = "caller-refused" => CallerRefused;
     RequestsFailing = "requests-failing" => RequestsFailing;
     WatchFailed = "watch-failed" => WatchFailed;
+    SilentRemoval = "silent-removal" => InstanceRemoved;
     RequestFindsNothing = "request-finds-nothing", requests::empty => DnsEmpty | EmptyLookup;
-    PathSlow = "path-slow", paths::slow;
     TooManyRecords = "too-many-records", proportions::too_many;
     HeavyLoad = "heavy-load", proportions::heavy_load;
+    PathSlow = "path-slow", paths::slow;
     ChangeRepeats = "change-repeats", repetitions::find;
     RecentInterruption = "recent-interruption", interruptions::find;
     RecentDeletion = "recent-deletion", deletions::find;
@@ -137,7 +138,6 @@ rules! {
     LargeValue = "large-value", catalog::large_values;
     NodeNameInvalid = "node-name-invalid", gossip::invalid_names;
     MemberLeft = "member-left", gossip::left;
-    SilentRemoval = "silent-removal" => InstanceRemoved;
     UnknownCondition = "unknown-condition" => Other;
     LogError = "log-error", log::unexplained => RepeatedError;
     LogRepeats = "log-repeats", log::loops;

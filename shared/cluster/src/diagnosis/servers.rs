@@ -136,13 +136,14 @@ fn without_leader(facts: &Facts<'_>) -> Vec<Finding> {
 /// A leader that reaches its followers, and that others cannot connect to.
 fn without_requests(facts: &Facts<'_>) -> Option<Finding> {
     // A server that is cut off names its leader for some more seconds.
-    let is_cut_off = |agent: &AgentFacts| {
+    let is_at_fault = |agent: &AgentFacts| {
         agent.gossip.health_score > Some(0)
+            || agent.is_overloaded()
             || facts.servers.iter().any(|row| row.node == agent.node && row.up == Some(false))
     };
     let stuck: Vec<_> = facts
         .followers()
-        .filter(|(agent, _)| agent.is_server == Some(true) && agent.is_forwarding_stuck() && !is_cut_off(agent))
+        .filter(|(agent, _)| agent.is_server == Some(true) && agent.is_forwarding_stuck() && !is_at_fault(agent))
         .collect();
     let (_, address) = stuck.first()?;
     let agents = names(stuck.iter().map(|(agent, _)| agent.node.as_str()));
@@ -165,7 +166,8 @@ fn removed(facts: &Facts<'_>) -> Vec<Finding> {
         count,
         expected
     );
-    let finding = |state: &MemberState| Finding::new(Warning, &state.name, evidence.clone(), open_ports(&state.name));
+    let fix = t!("start it again with `retry_join`, or add another server");
+    let finding = |state: &MemberState| Finding::new(Warning, &state.name, evidence.clone(), fix);
     facts
         .members
         .iter()

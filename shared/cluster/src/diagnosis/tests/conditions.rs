@@ -92,6 +92,64 @@ fn a_broken_path_and_silence_are_effects_of_what_explains_them() {
 }
 
 #[test]
+fn a_failed_probe_follows_what_has_lasted_and_is_slowness_among_slow_ones() {
+    let titles = |milliseconds: u64, error: &str| {
+        let mut cluster = healthy();
+        cluster.report("srv-2", Kind::RequestsFailing, "");
+        cluster.block_forwarding(3);
+        let probes = &mut cluster.agent(3).probes;
+        probes[0].error = Some(error.to_owned());
+        let answered =
+            Probe { node: "gone".into(), error: None, milliseconds: Some(milliseconds), ..probes[0].clone() };
+        probes.push(answered);
+        cluster.titles()
+    };
+    assert_eq!(titles(2, "timed out"), "requests-failing srv-2; path-failed web-1");
+    assert_eq!(titles(900, "timed out"), "requests-failing srv-2; path-slow web-1");
+    assert_eq!(titles(900, "refused"), "requests-failing srv-2; path-failed web-1");
+}
+
+#[test]
+fn the_refused_attempts_of_a_member_explain_its_absence() {
+    for kind in [Kind::WrongDatacenter, Kind::WrongAddress, Kind::Tls] {
+        for status in [MemberStatus::Left, MemberStatus::Failed] {
+            let mut cluster = healthy();
+            cluster.survey.catalog = None;
+            cluster.members[3].status = status;
+            cluster.report("srv-1", kind, "10.0.0.4");
+            assert_eq!(cluster.titles(), format!("{} web-1", Rule::of(kind)));
+        }
+    }
+}
+
+#[test]
+fn a_node_without_its_metadata_is_not_blamed_on_a_token_that_works() {
+    let mut cluster = healthy();
+    cluster.unregistered = Unregistered { names: vec!["web-1".into()], count: 1, clients: 1 };
+    cluster.catalog()[3].is_of_agent = false;
+    (0..4).for_each(|at| cluster.tag(at, "impl", "quorate-0.5.0"));
+    cluster.survey.conditions = Some(Conditions { collector: "srv-1".into(), ..Conditions::default() });
+    assert!(cluster.merged()[0].fix.contains("no refused token"), "{:#?}", cluster.merged());
+    cluster.report("web-1", Kind::RegistrationUndone, "api");
+    assert_eq!(cluster.titles(), "registration-undone web-1");
+}
+
+#[test]
+fn advice_of_an_agent_is_a_warning_where_its_harm_shows() {
+    let looks_for = |name: &'static str| {
+        move |it: &mut Cluster| {
+            it.serve("payments", &["web-1"], false);
+            it.report("web-1", Kind::InstanceRemoved, "cart");
+            it.report("srv-2", Kind::EmptyLookup, name);
+        }
+    };
+    check("silent-removal", looks_for("cart"), &[(Warning, "cart")]);
+    check("silent-removal", looks_for("mail"), &[(Advice, "cart")]);
+    check("request-finds-nothing", looks_for("payment"), &[(Warning, "the catalog has payments")]);
+    check("request-finds-nothing", looks_for("mail"), &[(Advice, "mail")]);
+}
+
+#[test]
 fn the_reason_for_a_missing_leader_comes_before_it() {
     let mut cluster = healthy();
     cluster.lose_leader();

@@ -262,6 +262,7 @@ fn a_change_repeats_while_it_is_recent() {
         |seconds_ago: [i64; 5]| made(seconds_ago.map(|ago| change(Kind::Token, Action::Created, 1, ago)).into());
     check(id, created([50, 40, 30, 20, 10]), &[(Advice, "5 tokens of this name were created within 50s")]);
     check(id, created([10; 5]), &[]);
+    check(id, created([110, 107, 104, 102, 100]), &[]);
 }
 
 #[test]

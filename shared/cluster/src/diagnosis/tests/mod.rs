@@ -366,6 +366,7 @@ fn an_unreachable_server_comes_with_the_blocked_path() {
         }
     };
     check(id, removed(3), &[(Warning, "srv-3: it has left, or autopilot has removed it after a failure: 2 of 3")]);
+    check(id, removed(3), &[(Warning, "=> start it again")]);
     check(id, removed(2), &[]);
     // Without a token, only `/v1/status` answers.
     check(id, |it| it.agent(2).raft.leader = Some(Ok(String::new())), &[(Warning, "srv-3: it runs and has no leader")]);
