@@ -56,7 +56,9 @@ def attach(cluster: Cluster) -> str:
 
 def overview(cluster: Cluster) -> str:
     with connected(cluster, 23) as terminal:
-        return terminal.picture(HEALTHY, "can lose 1", "payments-api 1/2 up", "Needs attention", "503 Service Unavailable")
+        return terminal.picture(
+            HEALTHY, "can lose 1", "payments-api 1/2 up", "Needs attention", "503 Service Unavailable"
+        )
 
 
 def doctor(cluster: Cluster) -> str:

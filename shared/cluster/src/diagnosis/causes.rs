@@ -6,7 +6,7 @@ use shared_api::conditions::Kind;
 use shared_events::MemberState;
 use shared_i18n::t;
 
-#[expect(clippy::enum_glob_use, reason = "the table names half of the rules")]
+#[cfg_attr(not(test), expect(clippy::enum_glob_use, reason = "the table names half of the rules"))]
 use super::Rule::*;
 use super::{Facts, Finding, Rule, SECOND_US, Severity, joined, names, sort};
 use crate::mark::Mark;

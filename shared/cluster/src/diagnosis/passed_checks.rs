@@ -5,7 +5,7 @@ use shared_events::{MemberStatus, Protection};
 use shared_i18n::t;
 use shared_text::format;
 
-#[expect(clippy::enum_glob_use, reason = "each line names the rules that contradict it")]
+#[cfg_attr(not(test), expect(clippy::enum_glob_use, reason = "each line names the rules that contradict it"))]
 use super::Rule::*;
 use super::security::{allows_plain_gossip, allows_unverified_rpc};
 use super::{AgentFacts, Facts, Finding, Record, Rule, Severity, names};
