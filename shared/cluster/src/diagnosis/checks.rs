@@ -122,7 +122,8 @@ pub(super) fn failing(facts: &Facts<'_>) -> Vec<Finding> {
 fn of_node(facts: &Facts<'_>, checks: &[&CheckReport<'_>]) -> Vec<Finding> {
     let single = |check: &&CheckReport<'_>| {
         let is_long = check.since.is_some_and(|since| facts.now.micros_since(since) >= LONG_CRITICAL_US);
-        let severity = if is_long && check.health == Health::Critical { Warning } else { Advice };
+        let is_missed = !check.awaits_result() && super::conditions::is_looked_for(facts, check.service);
+        let severity = if is_missed || is_long && check.health == Health::Critical { Warning } else { Advice };
         check.finding(Rule::CheckFailing, severity, "", check.fix())
     };
     let effects: Vec<Finding> = checks.iter().map(single).collect();

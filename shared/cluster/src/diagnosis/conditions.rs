@@ -158,11 +158,16 @@ fn finding<'a>(facts: &Facts<'_>, pool: &Pool<'a>, culprit: &str, all: &[&'a Con
 fn severity(facts: &Facts<'_>, condition: &Condition) -> Severity {
     let name = &condition.subject;
     let is_harmful = match condition.kind {
-        Kind::InstanceRemoved => facts.reported().any(|it| LOOKUPS.contains(&it.kind) && it.subject == *name),
+        Kind::InstanceRemoved => is_looked_for(facts, name),
         Kind::EmptyLookup => facts.services().all(|(known, _)| known != name) && similar_service(facts, name).is_some(),
         _ => false,
     };
     if is_harmful && !name.is_empty() { Severity::Warning } else { condition.severity }
+}
+
+/// Whether programs look for this service again and again, and get no instance.
+pub(super) fn is_looked_for(facts: &Facts<'_>, service: &str) -> bool {
+    !service.is_empty() && facts.reported().any(|it| LOOKUPS.contains(&it.kind) && it.subject == service)
 }
 
 /// Names a service of the catalog that differs from this one in at most two adjacent characters.

@@ -147,6 +147,13 @@ fn advice_of_an_agent_is_a_warning_where_its_harm_shows() {
     check("silent-removal", looks_for("mail"), &[(Advice, "cart")]);
     check("request-finds-nothing", looks_for("payment"), &[(Warning, "the catalog has payments")]);
     check("request-finds-nothing", looks_for("mail"), &[(Advice, "mail")]);
+    for (name, severity) in [("payments", Warning), ("mail", Advice)] {
+        let fails = |it: &mut Cluster| {
+            looks_for(name)(it);
+            it.fail("web-1", "payments", "429 Too Many Requests");
+        };
+        check("check-failing", fails, &[(severity, "429")]);
+    }
 }
 
 #[test]
