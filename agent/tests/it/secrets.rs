@@ -29,9 +29,12 @@ const OBSERVER_RULES: &str = r#"
 /// These have log lines, which name whatever a request has named, as in Consul.
 const LOG_STREAM: &str = "/v1/agent/monitor";
 const SELF_TEST: &str = "/v1/agent/self-test";
+/// Their subjects and evidence say what the log says, also in these rows of the web view.
+const CONDITIONS: &str = "/v1/operator/conditions";
+const CONDITION_ROW: &str = r#"(?s)<tr data-key="agent/.*?</tr>"#;
 const STREAMS: [&str; 3] = [LOG_STREAM, "/v1/agent/events", "/v1/agent/metrics/stream"];
 /// These report on the requests of others.
-const REPORTS: [&str; 3] = [SELF_TEST, "/v1/operator/top", "/v1/agent/metrics?format=prometheus"];
+const REPORTS: [&str; 4] = [SELF_TEST, CONDITIONS, "/v1/operator/top", "/v1/agent/metrics?format=prometheus"];
 /// The agent keeps every miss only up to 32 in a second.
 const MISS_INTERVAL: Duration = Duration::from_millis(35);
 const PAGES_MAX: usize = 200;
@@ -51,13 +54,16 @@ impl Leaks {
     /// Searches what the observer gets for a request that names nothing hidden.
     fn search_reply(&mut self, line: &str, text: &str) {
         self.search(line, text, SECRET);
-        if line.contains(LOG_STREAM) {
+        if line.contains(LOG_STREAM) || line.contains(CONDITIONS) {
             return;
         }
         match serde_json::from_str::<Value>(text) {
             Ok(Value::Object(mut test)) if line.contains(SELF_TEST) => {
                 test.remove("Log");
                 self.search(line, &Value::Object(test).to_string(), NAME);
+            }
+            _ if line.starts_with("GET /ui/") => {
+                self.search(line, &Regex::new(CONDITION_ROW).expect("a pattern").replace_all(text, ""), NAME);
             }
             _ => self.search(line, text, NAME),
         }

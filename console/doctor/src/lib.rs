@@ -209,8 +209,8 @@ fn add_gaps(model: &Model, gaps: &mut Gaps) {
 
 #[cfg(test)]
 mod tests {
+    use shared_api::conditions::Severity;
     use shared_cluster::diagnosis::Rule::{ClockSkew, ServiceNotSynced};
-    use shared_cluster::diagnosis::Severity;
 
     use super::*;
 

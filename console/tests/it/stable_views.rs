@@ -69,7 +69,7 @@ fn removed_service_stays_selected_until_escape() {
     let entry_again = entry("db-1", "172.20.20.31", "redis", 6379, &[], &[serf("db-1")]);
     scenario.polled(590_260, instances("redis", vec![entry_again]));
     scenario.polled(590_270, service_names(&["api", "consul", "queue", "redis", "web"]));
-    assert_shows(&mut scenario, &["▸✖ redis              1   0   0   1"]);
+    assert_shows(&mut scenario, &["▸✖ redis                1   0   0   1"]);
     scenario.polled(590_300, service_names(&["api", "consul", "queue", "web"]));
     scenario.press("esc");
     assert_hides(&mut scenario, &["Instances of redis"]);

@@ -102,17 +102,19 @@ fn run(count: usize) {
         }
     }
     for (Vantage { name, target, .. }, readings) in consoles.iter().zip(&readings) {
-        let judgement = truth.judge(&readings.iter().map(|(claim, _)| *claim).collect::<Vec<_>>());
+        let judgement = truth.judge(readings);
         text += &format!("  {name}: {judgement}\n");
         judgement.wrong.iter().take(3).for_each(|claim| text += &format!("    wrong: {claim:?}\n"));
         // With all servers in reach, "unknown" is no answer.
         let is_decided = target.discover != Discover::WithToken || judgement.longest_unknown < LATE_MAX;
         is_right &= judgement.wrong.is_empty() && is_decided && judgement.unknown < judgement.checked;
     }
-    // The control takes one agent's loss of its leader for that of the cluster.
-    let naive = |(claim, is_unseen): &(Claim, bool)| Claim { has_writes: Some(false).filter(|_| *is_unseen), ..*claim };
-    let control = truth.judge(&readings[0].iter().map(naive).collect::<Vec<_>>());
-    text += &format!("  control, one server's view as the verdict: {control}\n");
+    // The control says that writes always succeed. No load on the machine can make that true without a quorum.
+    let hopeful = |claim: &Claim| Claim { at: claim.at, has_writes: Some(true), ..Claim::default() };
+    let mut control: Vec<Claim> = readings.iter().flatten().map(hopeful).collect();
+    control.sort_by_key(|claim| claim.at);
+    let control = truth.judge(&control);
+    text += &format!("  control, which never sees an outage: {control}\n");
     // The harness hides the output of passing tests.
     let _ = std::io::stdout().write_all(text.as_bytes());
     assert!(is_right && !control.wrong.is_empty(), "{text}");
@@ -126,8 +128,8 @@ struct Run<'a> {
     is_writing: AtomicBool,
 }
 
-/// A verdict, and whether it says that no agent in reach has a leader.
-type Readings = Vec<(Claim, bool)>;
+/// The verdicts of one console.
+type Readings = Vec<Claim>;
 
 /// The name and the time of a fault, and the exit codes under it.
 type Injected = (String, Vec<Codes>);
@@ -249,9 +251,7 @@ impl Run<'_> {
         let mut readings = Vec::new();
         while self.is_watching.load(Ordering::SeqCst) {
             observer.follow();
-            let is_unseen =
-                observer.model.cluster.is_live() && matches!(observer.model.cluster.verdict(), Verdict::Unseen { .. });
-            readings.push((self.claim(&observer.model), is_unseen));
+            readings.push(self.claim(&observer.model));
         }
         readings
     }

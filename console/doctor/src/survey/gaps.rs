@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use console_ui::connection::ConnectionError;
-use shared_cluster::diagnosis::{Finding, Severity, names};
+use shared_api::conditions::Severity;
+use shared_cluster::diagnosis::{Finding, names};
 use shared_i18n::{t, translate};
 
 pub(super) const OTHER_AGENTS: &str = "other agents";

@@ -52,7 +52,7 @@ pub use rules::Rule;
 use serde::Serialize;
 pub use shape::{masked, name_shape};
 use shared_api::conditions::Kind;
-pub use shared_api::conditions::Severity;
+use shared_api::conditions::Severity;
 use shared_time::WallTime;
 
 use crate::mark::Mark;
