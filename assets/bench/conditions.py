@@ -19,7 +19,6 @@ PORT = 9301
 DIRECT = b"\x08\x80"
 IP_PKTINFO = 8
 POLL_FIELD = b"\xa4poll"
-TAGS = {"impl": "quorate-0.5.0"}
 # A server has polled 10,000 members once after this time.
 ROUND_S = 105
 
@@ -62,7 +61,7 @@ def answering(troubled: threading.Event) -> Iterator[None]:
             thread.join()
 
 
-def measure(case: str, server: Agent, seconds: float, nodes: int) -> Samples:
+def measure(case: str, server: Agent, seconds: float, polled: int) -> Samples:
     began, cpu_s = now(), server.cpu_s()
     time.sleep(seconds)
     yield case, "% of a core", 100 * (server.cpu_s() - cpu_s) / (now() - began)
@@ -71,18 +70,27 @@ def measure(case: str, server: Agent, seconds: float, nodes: int) -> Samples:
     # Consul and earlier releases lack the endpoint, and poll nobody.
     if body := server.http.probe(PATH, 10):
         yield case, "the list of conditions, ms", 1000 * (now() - began)
-        if json.loads(body)["Reporting"] < 0.9 * nodes:
+        if json.loads(body)["Reporting"] < 0.9 * polled:
             raise BenchError("too few members have reported")
 
 
-def conditions(run: Run) -> Samples:
-    """CPU and memory of a server whose 10,000 members answer its polls, all well and then all with a condition."""
-    nodes, seconds = (200, 5) if run.options.quick else (10_000, ROUND_S)
+@contextlib.contextmanager
+def pool(run: Run, nodes: int, version: str) -> Iterator[Agent]:
+    """A server with this many clients of a version of Quorate."""
     addresses = [f"127.100.{node // 250}.{node % 250 + 1}" for node in range(nodes)]
-    troubled = threading.Event()
-    with run.servers(1) as (server,), answering(troubled):
-        members.announce(server, {name_of(address): address for address in addresses}, PORT, TAGS)
+    with run.servers(1) as (server,):
+        members.announce(server, {name_of(it): it for it in addresses}, PORT, {"impl": f"quorate-{version}"})
         wait_for("all members", lambda: len(server.http.get("/v1/catalog/nodes")) > nodes, 300, every_s=2)
+        yield server
+
+
+def conditions(run: Run) -> Samples:
+    """CPU and memory of a server with 10,000 members: without polls, all well, and all with a condition."""
+    nodes, seconds = (200, 5) if run.options.quick else (10_000, ROUND_S)
+    with pool(run, nodes, "0.4.0") as server:
+        yield from measure(f"{nodes} members, not polled", server, seconds, 0)
+    troubled = threading.Event()
+    with answering(troubled), pool(run, nodes, "0.5.0") as server:
         yield from measure(f"{nodes} members, all well", server, seconds, nodes)
         troubled.set()
         yield from measure(f"{nodes} members, all with a condition", server, seconds, nodes)
