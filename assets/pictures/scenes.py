@@ -165,7 +165,7 @@ def apply(cluster: Cluster) -> str:
         terminal.enter("console export cluster --kind policies --folder shop/")
         terminal.shows("exported keys")
         terminal.enter("sed -i '/shop/s/read/write/' cluster/policies/payments.hcl")
-        terminal.enter("printf on > cluster/keys/shop/features/coupons; rm cluster/keys/shop/motd")
+        terminal.enter("printf half > cluster/keys/shop/features/coupons; rm cluster/keys/shop/motd")
         terminal.enter("console apply cluster --prune")
         return terminal.picture("~ policy payments", "affected tokens", "2 to change, 1 to delete", "Apply to")
 

@@ -254,8 +254,9 @@ mod tests {
             "permissions.rs",
             "plan",
         ];
-        // To hide the console's reads of keys would hide those of all applications.
-        const VISIBLE: [&str; 1] = ["kv/"];
+        // To hide the console's reads of keys would hide those of all applications. Only the read of the whole
+        // store is hidden, which the list of locks polls.
+        const VISIBLE: [&str; 1] = ["kv/NAME"];
 
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
         let mut visible = Vec::new();
@@ -267,7 +268,7 @@ mod tests {
                 continue;
             }
             let paths = code.split("\"/v1/").skip(1).filter_map(|rest| rest.split(['"', '{', ' ']).next());
-            for path in paths {
+            for path in paths.map(|path| if path == "kv/" { VISIBLE[0] } else { path }) {
                 if !is_own_request(&format!("Request finished: method=GET url=/v1/{path} from=x")) {
                     visible.push(path.to_owned());
                 }
