@@ -39,7 +39,7 @@ pub struct Condition {
     pub severity: Severity,
     /// The thing that it concerns, as its [`Kind`] says. Empty if it is the agent as a whole, or is withheld.
     pub subject: String,
-    /// What the agent has seen last, in English. Empty if it is withheld.
+    /// The agent's latest observation, in English. Empty if it is withheld.
     pub evidence: String,
     /// By the clock of the agent that answers the request.
     pub since: WallTime,

@@ -1,4 +1,4 @@
-//! What is wrong with this agent. The part that meets a trouble sets its condition here, and clears it when it ends.
+//! The table of this agent's conditions. The part that meets a trouble sets one here, and clears it afterwards.
 //!
 //! There is one table in the process, as there is one log and one registry of metrics. A condition is identified by its
 //! kind and its subject. Its evidence is formatted at most once a second, so a call is cheap even for each request.

@@ -332,7 +332,7 @@ impl Syncer {
                 true
             }
             Error::AclNotFound(_) => std::mem::take(&mut self.expects_tokens),
-            // A server has ended during the write, and the next one can tell what the catalog holds.
+            // A server has stopped during the write, and the next one can tell what the catalog holds.
             Error::OutcomeUnknown(_) | Error::Unreachable(_) | Error::NotLeader => is_first,
             _ => false,
         };

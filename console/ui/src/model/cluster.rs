@@ -109,7 +109,7 @@ impl Cluster {
         identity.map_or("", |identity| identity.node.as_str())
     }
 
-    /// What the agents report about themselves. `None` if the agent in use does not tell it.
+    /// The conditions that the agents report. `None` if the agent in use does not tell it.
     pub fn conditions(&self) -> Option<&Conditions> {
         let (agent, conditions) = self.last_conditions.as_ref()?;
         let is_quorate = self.agent()?.kind == Some(AgentKind::Quorate);

@@ -133,7 +133,7 @@ impl Table {
         let mut clocks: Vec<&mut Clock> = heard.map(|record| &mut record.clock).collect();
         clocks.push(&mut self.own_clock);
         clocks.sort_unstable_by_key(|clock| clock.offset_us);
-        // Of the two in the middle, the one that is nearer to this server's clock counts.
+        // The median of an even number is the middle offset that is nearer to this server's clock.
         let middle = [(clocks.len() - 1) / 2, clocks.len() / 2].map(|at| clocks[at].offset_us);
         let median_us = std::cmp::min_by_key(middle[0], middle[1], |offset| offset.unsigned_abs());
         for clock in clocks {

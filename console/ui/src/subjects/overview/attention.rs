@@ -55,7 +55,7 @@ pub fn gather(model: &Model) -> Vec<Concern> {
     concerns(&facts(model, &survey(model)), own)
 }
 
-/// What the agent in use reports about itself, the conditions of all agents, and the services with failing checks.
+/// Gathers the report of the agent in use, the conditions of all agents, and the services with failing checks.
 pub fn survey(model: &Model) -> Survey {
     let agent = model.cluster.agent().map(|agent| AgentFacts {
         node: model.cluster.agent_node().to_owned(),
