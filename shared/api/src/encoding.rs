@@ -90,7 +90,8 @@ pub(crate) mod binary {
         if !input.is_human_readable() {
             return null_as_default(input);
         }
-        STANDARD.decode(null_as_default::<_, String>(input)?).map(Bytes::from).map_err(Error::custom)
+        let text: String = null_as_default(input)?;
+        shared_go::base64::decode(text.as_bytes()).map(Bytes::from).map_err(Error::custom)
     }
 }
 
@@ -102,7 +103,7 @@ pub(crate) mod hash {
         if out.is_human_readable() {
             return out.serialize_str(text);
         }
-        out.serialize_bytes(&STANDARD.decode(text).unwrap_or_default())
+        out.serialize_bytes(&shared_go::base64::decode(text.as_bytes()).unwrap_or_default())
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<String, D::Error> {

@@ -68,7 +68,7 @@ fn from_json(bytes: Vec<u8>) -> Result<Vec<Key>, ContentError> {
     let text = shared_text::encoding::decode(bytes)?;
     let keys = || -> Option<Vec<Key>> {
         let texts: Vec<String> = serde_json::from_str(&text).ok()?;
-        texts.iter().map(|text| Key::new(&STANDARD.decode(text).ok()?).ok()).collect()
+        texts.iter().map(|text| Key::new(&shared_go::base64::decode(text.as_bytes()).ok()?).ok()).collect()
     };
     keys().filter(|keys| (1..=KEYS_MAX).contains(&keys.len())).ok_or(ContentError::NotKeys)
 }

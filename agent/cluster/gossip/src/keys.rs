@@ -9,8 +9,6 @@ use std::sync::Arc;
 
 use agent_swim::key_query::{KeyAction, KeyReply, key_query};
 use agent_swim::query::QueryResult;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
@@ -191,9 +189,8 @@ impl KeyReport {
 /// The query was not sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// Go's text. The number is the position of the first invalid byte.
-    #[error("illegal base64 data at input byte {0}")]
-    NotBase64(usize),
+    #[error(transparent)]
+    NotBase64(#[from] shared_go::base64::Error),
     #[error("{0}")]
     Query(#[from] QueryError),
 }
@@ -207,22 +204,11 @@ impl Gossip {
         relay_factor: u8,
     ) -> BoxFuture<'a, Result<KeyReport, KeyError>> {
         Box::pin(async move {
-            let key = decode(key)?;
+            let key = shared_go::base64::decode(key.as_bytes())?;
             let params: QueryParams = key_query(action, &key, relay_factor);
             Ok(KeyReport::new(self.query(params).await?))
         })
     }
-}
-
-fn decode(text: &str) -> Result<Vec<u8>, KeyError> {
-    STANDARD.decode(text).map_err(|error| {
-        KeyError::NotBase64(match error {
-            base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol { offset: at, .. } => at,
-            // Go reports the start of the incomplete group.
-            base64::DecodeError::InvalidLength(length) => length / 4 * 4,
-            base64::DecodeError::InvalidPadding => text.len(),
-        })
-    })
 }
 
 #[cfg(test)]
@@ -315,13 +301,5 @@ mod tests {
         let report = KeyReport::new(QueryResult { nodes: 2, acks: Vec::new(), responses });
         assert_eq!(report.error_text().as_deref(), Some("2/2 nodes reported failure"));
         assert_eq!(report.messages["a"], "no");
-    }
-
-    #[test]
-    fn invalid_base64_has_gos_error_text() {
-        let check =
-            |text: &str, expected: usize| assert_eq!(decode(text), Err(KeyError::NotBase64(expected)), "{text}");
-        check("!AAA", 0);
-        check("AA!A", 2);
     }
 }

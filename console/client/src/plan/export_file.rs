@@ -2,8 +2,6 @@
 
 use std::path::Path;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use console_plan::Wanted;
 use console_plan::object::{Content, Name};
 use serde::Deserialize;
@@ -67,9 +65,8 @@ fn entry(number: usize, object: Map<String, Value>) -> Result<(Name, Option<Cont
     if entry.key.is_empty() {
         return Err(FormatError::Entry(number));
     }
-    // Consul: base64 may have line breaks.
-    let encoded = entry.value.unwrap_or_default().replace(['\r', '\n'], "");
-    let bytes = STANDARD.decode(encoded).map_err(|_| FormatError::Entry(number))?.into();
+    let encoded = entry.value.unwrap_or_default();
+    let bytes = shared_go::base64::decode(encoded.as_bytes()).map_err(|_| FormatError::Entry(number))?.into();
     Ok((Name::key(entry.key), Some(Content::Value { bytes, flags: entry.flags.unwrap_or(0) })))
 }
 

@@ -1,7 +1,5 @@
 //! PURE: entries of access control as Consul's commands print them: as text, or as JSON in the order of its client.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use shared_api::acl::{
@@ -182,7 +180,7 @@ impl Lines {
     }
 
     fn meta(&mut self, hash: &str, create_index: u64, modify_index: u64) {
-        let bytes = STANDARD.decode(hash).unwrap_or_default();
+        let bytes = shared_go::base64::decode(hash.as_bytes()).unwrap_or_default();
         self.add("Hash:", bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>());
         self.indexes(create_index, modify_index);
     }

@@ -3,8 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use reqwest::Url;
 use reqwest::header::{HOST, HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value;
@@ -53,7 +51,8 @@ pub(super) struct SignedRequest {
 impl SignedRequest {
     pub(super) fn from_token(token: &str) -> Option<Self> {
         let token: Value = serde_json::from_str(token).ok()?;
-        let decoded = |key: &str| String::from_utf8(STANDARD.decode(token[key].as_str()?).ok()?).ok();
+        let decoded =
+            |key: &str| String::from_utf8(shared_go::base64::decode(token[key].as_str()?.as_bytes()).ok()?).ok();
         Self::parse(
             token["iam_http_request_method"].as_str()?,
             &decoded("iam_request_url")?,

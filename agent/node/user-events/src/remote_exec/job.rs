@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -63,7 +61,7 @@ impl Job {
 
     /// The decoded script. None if there is none.
     pub fn script(&self) -> Option<Vec<u8>> {
-        STANDARD.decode(&self.script).ok().filter(|script| !script.is_empty())
+        shared_go::base64::decode(self.script.as_bytes()).ok().filter(|script| !script.is_empty())
     }
 }
 
