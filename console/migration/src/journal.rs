@@ -170,8 +170,7 @@ impl Journal {
             file.write_all(&serde_json::to_vec(content)?)?;
             file.sync_all()?;
             fs::rename(&temporary, &path)?;
-            // Windows cannot open a directory as a file.
-            if cfg!(unix) { File::open(&self.directory)?.sync_all() } else { Ok(()) }
+            shared_files::sync_directory(&self.directory)
         };
         replace().map_err(at(&path))
     }

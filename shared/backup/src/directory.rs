@@ -155,7 +155,7 @@ impl Directory {
         }
         let backup = self.file(at, Kind::Backup);
         on_disk("rename", &self.file(at, Kind::Partial), Box::new(move |path| fs::rename(path, backup))).await?;
-        on_disk("sync", &self.path, Box::new(sync_directory)).await
+        on_disk("sync", &self.path, Box::new(shared_files::sync_directory)).await
     }
 }
 
@@ -211,15 +211,4 @@ fn create_locked(path: &Path) -> io::Result<File> {
 fn remove_unless_locked(path: &Path) -> io::Result<()> {
     let is_in_use = matches!(File::options().write(true).open(path)?.try_lock(), Err(TryLockError::WouldBlock));
     if is_in_use { Ok(()) } else { fs::remove_file(path) }
-}
-
-/// Windows and some network file systems cannot sync a directory.
-fn sync_directory(path: &Path) -> io::Result<()> {
-    if cfg!(windows) {
-        return Ok(());
-    }
-    match File::open(path)?.sync_all() {
-        Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
-        result => result,
-    }
 }

@@ -4,7 +4,7 @@
 //! On Windows, files and directories inherit the permissions of their parent.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write};
+use std::io::{self, ErrorKind, Write};
 #[cfg(unix)]
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
@@ -101,6 +101,41 @@ pub fn temporary_directory(prefix: &str) -> io::Result<TempDir> {
     builder.prefix(prefix).tempdir()
 }
 
+/// Makes the creations, renames and removals in a directory durable. Succeeds where no directory can be synced.
+pub fn sync_directory(path: &Path) -> io::Result<()> {
+    try_sync_directory(path).map(drop)
+}
+
+/// Whether [`sync_directory`] has no effect here, as on Windows and in the shared folders of virtual machines.
+pub fn lacks_directory_sync(path: &Path) -> bool {
+    matches!(try_sync_directory(path), Ok(DirectorySync::Unsupported))
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum DirectorySync {
+    Done,
+    Unsupported,
+}
+
+fn try_sync_directory(path: &Path) -> io::Result<DirectorySync> {
+    // Windows cannot open a directory as a file.
+    if cfg!(windows) {
+        return Ok(DirectorySync::Unsupported);
+    }
+    classify_sync(File::open(path)?.sync_all())
+}
+
+/// `EINVAL` and `ENOTSUP` say that the operation is missing. Any other error may mean lost data.
+fn classify_sync(result: io::Result<()>) -> io::Result<DirectorySync> {
+    match result {
+        Ok(()) => Ok(DirectorySync::Done),
+        Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => {
+            Ok(DirectorySync::Unsupported)
+        }
+        Err(error) => Err(error),
+    }
+}
+
 #[cfg_attr(windows, expect(unused_variables, unused_mut, reason = "permissions are inherited"))]
 fn directory_builder(access: Access) -> DirBuilder {
     let mut builder = DirBuilder::new();
@@ -139,6 +174,18 @@ mod tests {
             assert_eq!(mode(path), 0o600);
         }
         assert_eq!(io::read_to_string(reader).unwrap(), "old");
+    }
+
+    #[test]
+    fn only_a_missing_directory_sync_is_tolerated() {
+        const EIO: i32 = 5;
+        const EINVAL: i32 = 22;
+        const ENOSPC: i32 = 28;
+        let outcome = |errno| classify_sync(Err(io::Error::from_raw_os_error(errno))).ok();
+        assert_eq!([EINVAL, EIO, ENOSPC].map(outcome), [Some(DirectorySync::Unsupported), None, None]);
+        let directory = temporary_directory("files-").unwrap();
+        assert!(!lacks_directory_sync(directory.path()));
+        assert!(sync_directory(&directory.path().join("missing")).is_err());
     }
 
     #[test]

@@ -70,7 +70,7 @@ pub fn remove(path: &Path) -> io::Result<()> {
 /// Makes the creation, rename or removal of `path` durable.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(directory)?.sync_all()
+    shared_files::sync_directory(directory)
 }
 
 fn temporary(path: &Path) -> PathBuf {

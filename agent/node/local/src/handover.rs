@@ -69,5 +69,5 @@ fn remove_all(dir: &Path, extension: Option<&str>) -> io::Result<()> {
             fs::remove_file(path)?;
         }
     }
-    fs::File::open(dir)?.sync_all()
+    shared_files::sync_directory(dir)
 }

@@ -104,7 +104,7 @@ impl Recovery {
         let dir = self.dir.clone();
         let removed = tokio::task::spawn_blocking(move || {
             fs::remove_file(dir.join(PEERS))?;
-            File::open(&dir)?.sync_all()
+            shared_files::sync_directory(&dir)
         });
         removed.await.map_err(io::Error::other).and_then(|removed| removed).map_err(io)?;
         tracing::info!(target: "agent.server", "deleted peers.json file after successful recovery");

@@ -79,8 +79,7 @@ impl RealDisk {
         let missing: Vec<&Path> = dir.ancestors().take_while(is_missing).collect();
         for new in missing.iter().rev() {
             fs::create_dir(new)?;
-            let parent = new.parent().filter(|parent| !parent.as_os_str().is_empty());
-            fs::File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
+            agent_runtime::atomic_file::sync_parent(new)?;
         }
         Ok(Self { dir })
     }
@@ -132,7 +131,7 @@ impl Disk for RealDisk {
     }
 
     fn sync(&self) -> io::Result<()> {
-        fs::File::open(&self.dir)?.sync_all()
+        shared_files::sync_directory(&self.dir)
     }
 
     fn place(&self) -> String {
