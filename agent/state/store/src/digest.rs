@@ -59,7 +59,12 @@ impl Store {
         let Ok(()) = for_each_record::<Infallible>(self, &mut |record| {
             is_staged |= matches!(record, Record::Staged(_));
             buffer.clear();
-            agent_codec::append(record, &mut buffer);
+            match *record {
+                Record::KvIndexes { index, dropped_index, .. } => {
+                    agent_codec::append(&Record::KvIndexes { index, dropped_index, past_deletions: None }, &mut buffer);
+                }
+                _ => agent_codec::append(record, &mut buffer),
+            }
             bytes += buffer.len() as u64;
             hashes.entry(if is_staged { RESTORE } else { table(record) }).or_default().update(&buffer);
             if bytes >= step_end {

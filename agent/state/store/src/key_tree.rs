@@ -76,6 +76,19 @@ impl KeyTree {
         leaves.flatten()
     }
 
+    /// The last entry whose key is not greater than `key`.
+    pub(super) fn last_up_to(&self, key: &str) -> Option<&Arc<KvEntry>> {
+        let position = self.count_while(&|other| other <= key).checked_sub(1)?;
+        self.rest_of_leaf(position).first()
+    }
+
+    /// The longest prefix of `key` with which the key of an entry begins. Empty without entries.
+    pub(super) fn longest_shared_prefix<'a>(&self, key: &'a str) -> &'a str {
+        let position = self.count_while(&|other| other < key);
+        let neighbours = self.entries(position.saturating_sub(1)..position + 1);
+        neighbours.map(|entry| shared_prefix(key, &entry.key)).max().unwrap_or_default()
+    }
+
     /// Replaces the entry with the same key.
     pub(super) fn insert(&mut self, entry: Arc<KvEntry>) {
         if let Some(right) = self.root.insert(entry) {
@@ -132,6 +145,12 @@ impl KeyTree {
             node = &children[at].1.node;
         }
     }
+}
+
+/// The longest text with which both begin.
+pub(super) fn shared_prefix<'a>(key: &'a str, other: &str) -> &'a str {
+    let length = key.bytes().zip(other.bytes()).take_while(|(ours, theirs)| ours == theirs).count();
+    &key[..key.floor_char_boundary(length)]
 }
 
 /// Compares the entries, not the shapes of the trees.

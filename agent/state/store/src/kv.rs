@@ -1,9 +1,9 @@
 //! The key-value table, with tombstones of deleted keys.
 //!
 //! A key has its own modify index. A prefix has the highest index of the keys that are or were under it, which is why
-//! a deleted key leaves a tombstone. Tombstones are dropped by age (in log time) and by number. The highest index of
-//! the dropped ones then is the least index of every prefix, so that no answer's index goes back. The deletion of
-//! a large tree drops all tombstones, its own too.
+//! a deleted key leaves a tombstone. Tombstones are dropped by age (in log time) and by number, and `past_deletions`
+//! then keeps the indexes of their prefixes. The deletion of a large tree drops all tombstones, its own too, and its
+//! index becomes the least one of every prefix.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use super::key_tree::{KeyTree, Summary};
 use super::lock_delays::LockDelays;
 use super::log_position::LogPosition;
 use super::notice::SessionNotice;
+use super::past_deletions::PastDeletions;
 use super::record::KvEntry;
 use super::sessions::Sessions;
 
@@ -56,6 +57,7 @@ pub(super) struct Kv {
     tombstones: Vector<Tombstone>,
     /// The highest index of the tombstones dropped.
     dropped_index: u64,
+    pub(super) past_deletions: PastDeletions,
     /// The locked keys by session.
     pub(super) held: OrdSet<(Uuid, Arc<str>)>,
     pub(super) delays: LockDelays,
@@ -207,6 +209,7 @@ impl Kv {
         self.tombstones = Vector::new();
         self.deleted = OrdMap::new();
         self.dropped_index = at.index;
+        self.past_deletions = PastDeletions::anywhere(at.index);
         self.index = at.index;
     }
 
@@ -240,6 +243,7 @@ impl Kv {
             if self.deleted.get(&*oldest.key) == Some(&oldest.index) {
                 self.deleted.remove(&*oldest.key);
                 self.dropped_index = self.dropped_index.max(oldest.index);
+                self.past_deletions.add(&oldest.key, oldest.index, &self.entries);
             }
         }
     }
@@ -310,7 +314,7 @@ impl Kv {
             .map(|(_, index)| *index)
             .max();
         // Consul: a prefix that never had a key has the index of the table.
-        live.max(dead).map_or(self.index, |index| index.max(self.dropped_index))
+        live.max(dead).map_or(self.index, |index| index.max(self.past_deletions.index_of(prefix)))
     }
 
     // Access for snapshots.
@@ -336,7 +340,8 @@ impl Kv {
         (self.index, self.dropped_index)
     }
 
-    pub(super) fn load_indexes(&mut self, index: u64, dropped_index: u64) {
+    pub(super) fn load_indexes(&mut self, index: u64, dropped_index: u64, past_deletions: Option<PastDeletions>) {
+        self.past_deletions = past_deletions.unwrap_or_else(|| PastDeletions::anywhere(dropped_index));
         (self.index, self.dropped_index) = (index, dropped_index);
     }
 

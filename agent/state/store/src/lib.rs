@@ -26,6 +26,7 @@ mod modify_index;
 mod name;
 mod node_checks;
 pub mod notice;
+mod past_deletions;
 mod prepared_queries;
 pub mod query;
 mod record;

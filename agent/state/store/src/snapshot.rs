@@ -20,11 +20,15 @@ use super::kv::{Kv, Tombstone};
 use super::modify_index::{NodeIndexes, ServiceIndexes, TableIndexes};
 use super::name::{Name, fold};
 use super::node_checks::NodeChecks;
+use super::past_deletions::PastDeletions;
 use super::record::{
     AclPolicy, AclRole, AclToken, AutopilotEntry, Check, KvEntry, Node, PreparedQuery, Service, Session,
 };
 use super::staged::{Progress, Restored, Staged};
 use super::{FORMAT, Format, LoadError, Store};
+
+/// Servers that read this format skip [`PastDeletions`] if they do not know them.
+const PAST_DELETIONS_FORMAT: Format = Format(6);
 
 const MAGIC: [u8; 8] = *b"QRTSTORE";
 
@@ -78,6 +82,9 @@ pub(super) enum Record<'a> {
         index: u64,
         /// The highest index of the dropped tombstones.
         dropped_index: u64,
+        /// No part of a digest.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        past_deletions: Option<PastDeletions>,
     },
     Kv(Cow<'a, KvEntry>),
     /// Follows the keys, oldest first.
@@ -200,7 +207,9 @@ fn dump_tables<E>(store: &Store, write: &mut Sink<'_, E>) -> Result<(), E> {
         write(&Record::ServiceIndexes(Borrowed(name), row.indexes))?;
     }
     let (index, dropped_index) = kv.indexes();
-    write(&Record::KvIndexes { index, dropped_index })?;
+    let has_past_deletions = *format >= PAST_DELETIONS_FORMAT && !kv.past_deletions.is_anywhere(dropped_index);
+    let past_deletions = has_past_deletions.then(|| kv.past_deletions.clone());
+    write(&Record::KvIndexes { index, dropped_index, past_deletions })?;
     for entry in kv.entries() {
         write(&Record::Kv(Borrowed(entry)))?;
     }
@@ -351,7 +360,9 @@ impl Store {
                 None => return Err(Damage::IndexesWithoutService(name.into_owned())),
             },
             Record::Check(check) => self.catalog.load_check(check.into_owned())?,
-            Record::KvIndexes { index, dropped_index } => self.kv.load_indexes(index, dropped_index),
+            Record::KvIndexes { index, dropped_index, past_deletions } => {
+                self.kv.load_indexes(index, dropped_index, past_deletions);
+            }
             Record::Kv(entry) => self.kv.insert(entry.into_owned()),
             Record::Tombstone { key, index, at } => {
                 Kv::add_tombstone(&mut self.kv, Tombstone { key: key.into(), index, at })

@@ -16,7 +16,8 @@ impl Store {
     /// The weight of the whole state, with that of an unfinished restore.
     pub fn weight(&self) -> usize {
         let staged = self.staged.as_ref().map_or(0, |staged| staged.store.weight());
-        let keys = keys_weight(self.kv.total()) + self.kv.tombstone_count() * KEY_WEIGHT + self.kv.history.bytes();
+        let deletions = self.kv.tombstone_count() + self.kv.past_deletions.mark_count();
+        let keys = keys_weight(self.kv.total()) + deletions * KEY_WEIGHT + self.kv.history.bytes();
         keys + (self.catalog.nodes.len() + self.catalog.services.len()) * ROW_WEIGHT + staged
     }
 

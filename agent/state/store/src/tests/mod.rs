@@ -13,6 +13,7 @@ mod lists;
 mod lock_properties;
 mod login;
 mod node_meta;
+mod past_deletions;
 mod prepared_queries;
 mod properties;
 mod reads;
