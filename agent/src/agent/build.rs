@@ -41,8 +41,8 @@ use super::start_context::StartContext;
 use super::systemd::Systemd;
 use super::tags::tags;
 use super::{
-    auto_encrypt, auto_reload, certificates, cluster_id, coordinate_updates, federation, local_wiring, protection,
-    rpc_server, watch_api,
+    auto_encrypt, auto_reload, certificates, cluster_id, coordinate_updates, expiry, federation, local_wiring,
+    protection, rpc_server, watch_api,
 };
 
 /// Notices that wait for the event stream. Senders count those that are dropped when it is full.
@@ -386,6 +386,7 @@ fn start_workers(
     if let Some(wan) = wan {
         workers.spawn("wan servers", servers::log_changes(wan.members(), LogStyle::ServerWan, workers.token()));
     }
+    expiry::start(lan.clone(), backend.clone(), workers);
     if !config.server && !config.disable_coordinates {
         let lan = lan.clone();
         let backend = backend.clone();

@@ -16,6 +16,7 @@ mod copied_server;
 mod descriptors;
 mod edges;
 mod error;
+mod expiry;
 mod federation;
 mod last_seen;
 mod local_wiring;

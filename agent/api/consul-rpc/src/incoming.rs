@@ -11,7 +11,9 @@ use agent_backend::calls::acl::SeveralTokenFilters;
 use agent_backend::calls::operator::AUTOPILOT_NOT_INITIALIZED;
 use agent_backend::calls::replication::MeshRecords;
 use agent_backend::id::InvalidId;
-use agent_backend::{ACL_DISABLED, Backend, Consistency, Error, QUERY_NOT_FOUND, ReadOptions, Reply, RequestKind};
+use agent_backend::{
+    ACL_DISABLED, Backend, Consistency, Error, QUERY_NOT_FOUND, ReadOptions, Reply, RequestKind, Waiter,
+};
 use agent_ca::NoMesh;
 use agent_filter::{Filter, Schema};
 use agent_gossip::Gossip;
@@ -104,6 +106,8 @@ pub(crate) struct CommonArgs {
     sameness_group: String,
     pub(crate) source: Source,
     node_meta_filters: Option<NodeMeta>,
+    /// One of our agents refreshes an entry of its cache.
+    quorate_cache: bool,
 }
 
 /// The node from which distances count, and the address of the client.
@@ -155,7 +159,8 @@ impl Incoming {
         if !["", backend.datacenter()].contains(&&*args.source.datacenter) {
             args.source.node.clear();
         }
-        let backend = backend.with_sent_token(args.token.as_str()).for_other_agent();
+        let waiter = if args.quorate_cache { Waiter::Cache } else { Waiter::Caller };
+        let backend = backend.with_sent_token(args.token.as_str()).for_other_agent().for_waiter(waiter);
         // Servers of other datacenters name none in some calls.
         let backend = if args.datacenter.is_empty() { backend } else { backend.in_datacenter(&args.datacenter) };
         Ok(Self { backend, args, lan: lan.clone(), arguments })

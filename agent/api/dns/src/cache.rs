@@ -7,17 +7,19 @@
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::time::Duration;
 
 use agent_backend::calls::health::ServiceHealth;
-use agent_runtime::weighted_cache::WeightedCache;
+use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
 use agent_store::query::InstanceHealth;
-use parking_lot::Mutex;
 
 use super::answer::instance_alias;
 
 /// Limits of the cache: entries, and instances in all of them. Beyond either, the least recently used entry goes.
 const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(256).expect("not 0");
 const INSTANCES_MAX: usize = 100_000;
+/// An entry keeps the records of instances that the catalog may have removed.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The instances of a service, with what resolving them needs.
 #[derive(Debug, Default)]
@@ -35,11 +37,16 @@ impl ServiceInstances {
 }
 
 #[derive(Debug)]
-pub(super) struct ServiceCache(Mutex<WeightedCache<ServiceHealth, (u64, Arc<ServiceInstances>)>>);
+pub(super) struct ServiceCache(SharedCache<ServiceHealth, (u64, Arc<ServiceInstances>)>);
 
 impl Default for ServiceCache {
     fn default() -> Self {
-        Self(Mutex::new(WeightedCache::new(ENTRIES_MAX, INSTANCES_MAX)))
+        Self(WeightedCache::shared(Limits {
+            entries: ENTRIES_MAX,
+            weight: INSTANCES_MAX,
+            idle_time: IDLE_TIME_MAX,
+            eviction_counter: "quorate.cache.dns.evicted",
+        }))
     }
 }
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 use agent_backend::calls::Call;
 use agent_backend::{Consistency, LazyAnswer, ReadOptions, Reply};
 use agent_runtime::bulk;
+use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
 use agent_store::Store;
 use agent_store::list::{HealthCounts, ListOf, ListPage, ListQuery};
-use lru::LruCache;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -20,17 +20,24 @@ use super::reader::Reader;
 
 /// Pages kept, each of up to [`ROWS`] rows that share the records of the state.
 const PAGES_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("not 0");
+/// A page keeps records that the state may have removed.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 /// How long a page waits for the state. A server without any would answer only when there is a leader.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A page and its index. Locked while the page is made, so that others who ask for it wait instead of making it too.
 type Slot = Arc<Mutex<Option<(u64, Arc<ListPage>)>>>;
 
-pub(super) struct Cache(Mutex<LruCache<ListQuery, Slot>>);
+pub(super) struct Cache(SharedCache<ListQuery, Slot>);
 
 impl Default for Cache {
     fn default() -> Self {
-        Self(Mutex::new(LruCache::new(PAGES_MAX)))
+        Self(WeightedCache::shared(Limits {
+            entries: PAGES_MAX,
+            weight: usize::MAX,
+            idle_time: IDLE_TIME_MAX,
+            eviction_counter: "quorate.cache.pages.evicted",
+        }))
     }
 }
 
@@ -40,7 +47,7 @@ impl Cache {
             LazyAnswer::Ready { answer, .. } => return Arc::new(answer),
             pending @ LazyAnswer::Pending { .. } => pending,
         };
-        let slot = Arc::clone(self.0.lock().get_or_insert(query, Slot::default));
+        let slot = self.0.lock().get_or_default(&query, 0);
         let mut kept = slot.lock();
         if let Some((_, page)) = kept.as_ref().filter(|(index, _)| *index == reply.index) {
             return Arc::clone(page);

@@ -52,7 +52,7 @@ pub use self::routing::secondary::{PRIMARY_TAG, Primary};
 pub use self::routing::server_pool::ServerPool;
 pub use self::server::freshness::STATE_AGE_MAX;
 pub use self::server::request_limits::RequestLimits;
-pub use self::server::watches::{WAITING_MAX, WatchCounts, Watches};
+pub use self::server::watches::{WAITING_MAX, Waiter, WatchCounts, Watches};
 pub use self::wire::expected::Expected;
 pub use self::wire::sent_change::SentChange;
 pub use self::writes::observer::{note_change, observe_changes};
@@ -79,6 +79,8 @@ pub struct Backend {
     serves_other_agent: bool,
     /// The requests are the console's, which the servers do not count either.
     serves_console: bool,
+    /// Selects the limit on blocking queries, here and at the servers.
+    waiter: Waiter,
     /// The writes of other agents that this one executes. Closed: it stops.
     sent_writes: TaskTracker,
 }
@@ -104,6 +106,7 @@ impl Backend {
             is_translating: false,
             serves_other_agent: false,
             serves_console: false,
+            waiter: Waiter::Caller,
             sent_writes: TaskTracker::new(),
         }
     }
@@ -134,6 +137,13 @@ impl Backend {
     #[must_use]
     pub fn for_console(mut self) -> Self {
         self.serves_console = true;
+        self
+    }
+
+    /// The same backend for the blocking queries of this waiter.
+    #[must_use]
+    pub fn for_waiter(mut self, waiter: Waiter) -> Self {
+        self.waiter = waiter;
         self
     }
 

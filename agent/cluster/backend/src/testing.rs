@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use agent_raft::Raft;
 use agent_runtime::tasks::Tasks;
+use agent_store::Topic;
 use agent_store::command::{Command, KvCommand};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::{AccessControl, Backend, Options, ServerPool, Watches};
+use crate::{AccessControl, Backend, Options, ServerPool, WAITING_MAX, Waiter, Watches};
 
 /// The time limit of every wait in a test.
 pub const PATIENCE: Duration = Duration::from_secs(10);
@@ -77,6 +78,11 @@ impl Server {
         let reached = timeout(PATIENCE, level).await;
         assert!(reached.is_ok(), "{:?} instead of {count}", self.watches.counts());
     }
+}
+
+/// Takes all blocking queries that agent caches may have, until the result is dropped.
+pub fn exhaust_cache_queries(watches: &Watches) -> impl Sized + use<> {
+    (0..WAITING_MAX).map(|_| watches.watch(Topic::Ca, Waiter::Cache)).collect::<Vec<_>>()
 }
 
 pub fn set(key: &str, value: &str) -> Command {

@@ -1,10 +1,10 @@
 //! Reads and sets the network coordinates of a pool's members through its handle. Each call asks the pool's task, so
 //! that the state machine has the only copy.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use agent_swim::coordinate::is_valid;
+use agent_swim::coordinate::{NON_MEMBERS_MAX, is_valid};
 use shared_api::coordinate::Coordinate;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -67,5 +67,28 @@ impl Gossip {
             let _ = self.requests.send(Request::SetCoordinate { name, coordinate }).await;
         }
         true
+    }
+
+    /// Removes the coordinates of nodes outside the pool that are not `registered`. That gives names in lower case, or
+    /// None if they are unknown, and is awaited only if there are such coordinates.
+    pub async fn forget_unregistered(&self, registered: impl Future<Output = Option<HashSet<String>>>) {
+        // Read before the catalog, so that a node that registers meanwhile is not among them.
+        let non_members = self.coordinates().await.non_members;
+        if non_members.is_empty() {
+            return;
+        }
+        let Some(registered) = registered.await else { return };
+        let mut kept = 0;
+        for (name, _) in non_members {
+            if registered.contains(&name.to_lowercase()) {
+                kept += 1;
+            } else {
+                let _ = self.requests.send(Request::ForgetCoordinate { name }).await;
+            }
+        }
+        if kept >= NON_MEMBERS_MAX {
+            let message = "too many external nodes have a coordinate, each further one replaces the oldest";
+            tracing::warn!(target: "agent", limit = NON_MEMBERS_MAX, "{message}");
+        }
     }
 }

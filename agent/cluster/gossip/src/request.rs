@@ -24,6 +24,7 @@ pub(super) enum Request {
     Query { params: QueryParams, reply: Reply<Result<QueryResult, QueryRefusal>> },
     Coordinates { reply: Reply<PoolCoordinates> },
     SetCoordinate { name: String, coordinate: Coordinate },
+    ForgetCoordinate { name: String },
 }
 
 /// Network coordinates of a pool at one moment.
@@ -97,6 +98,7 @@ impl PendingReplies {
                 return None;
             }
             Request::SetCoordinate { name, coordinate } => Operation::SetCoordinate { name, coordinate },
+            Request::ForgetCoordinate { name } => Operation::ForgetCoordinate { name },
         })
     }
 

@@ -31,8 +31,6 @@ use super::{ByteStream, ConsulProtocol, DialError, Error, FRAME_BYTES_MAX, Pool,
 
 /// After a failed dial, calls fail at once for this long.
 const BACKOFF: Duration = Duration::from_millis(500);
-/// The size at which all entries are removed. Calls in progress keep their connections.
-const ADDRESSES_MAX: usize = 4_096;
 /// The most calls in progress, with those that were given up. Further ones fail without being sent.
 const CALLS_MAX: usize = 16_384;
 /// A server may wait for a leader before it signs.
@@ -66,8 +64,7 @@ impl Default for ConsulConnections {
 
 impl ConsulConnections {
     pub(super) fn reset_backoff(&self) {
-        let is_open = |slot: &Slot| slot.connection.as_ref().is_some_and(|it| !it.closed.is_cancelled());
-        self.slots.lock().retain(|_, slot| slot.try_lock().is_ok_and(|slot| is_open(&slot)));
+        self.slots.lock().retain(|_, slot| slot.try_lock().is_ok_and(|slot| slot.is_open()));
     }
 }
 
@@ -76,6 +73,16 @@ struct Slot {
     connection: Option<Connection>,
     /// The last dial failed. Until this time, so do further calls.
     failed: Option<(Moment, DialError)>,
+}
+
+impl Slot {
+    fn is_open(&self) -> bool {
+        self.connection.as_ref().is_some_and(|it| !it.closed.is_cancelled())
+    }
+
+    fn is_in_use(&self) -> bool {
+        self.is_open() || self.failed.as_ref().is_some_and(|(until, _)| clock::now() < *until)
+    }
 }
 
 /// Clones share a connection, which closes with the last of them.
@@ -236,8 +243,9 @@ impl Pool {
     async fn consul_connection(&self, address: SocketAddr) -> Result<Connection, DialError> {
         let slot = {
             let mut slots = self.inner.consul.slots.lock();
-            if slots.len() >= ADDRESSES_MAX {
-                slots.clear();
+            if !slots.contains_key(&address) {
+                // A caller that dials has a reference.
+                slots.retain(|_, slot| Arc::strong_count(slot) > 1 || slot.try_lock().is_ok_and(|it| it.is_in_use()));
             }
             Arc::clone(slots.entry(address).or_default())
         };

@@ -31,8 +31,8 @@ use super::{Connection, DialError, Error, Priority, Refusal, RefusalCode, Servic
 /// After a failed dial, calls fail at once for this long. Doubles with each failure.
 const BACKOFF: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// The size at which entries of failed addresses are removed.
-const ADDRESSES_MAX: usize = 4_096;
+/// A failed address that nobody has dialled for this long is forgotten.
+const FAILURE_AGE_MAX: Duration = Duration::from_secs(60);
 /// Connections for long calls to each address.
 const LONG_CALL_CONNECTIONS: usize = 2;
 /// The number of long calls that always fit. The rest of the connections' capacity is for calls that were given up and
@@ -86,6 +86,16 @@ enum Slot {
     Up(Connection),
     Dialing { dialled: watch::Receiver<Option<Dialled>>, failures: u32 },
     Down { failures: u32, again_at: Moment, why: DialError },
+}
+
+impl Slot {
+    fn is_in_use(&self, now: Moment) -> bool {
+        match self {
+            Self::Up(connection) => !connection.is_closed(),
+            Self::Dialing { .. } => true,
+            Self::Down { again_at, .. } => now.since(*again_at) < FAILURE_AGE_MAX,
+        }
+    }
 }
 
 /// Counts a long call, on the connection that has the fewest, until dropped.
@@ -324,8 +334,9 @@ impl Pool {
             Some(Slot::Down { failures, .. } | Slot::Dialing { failures, .. }) => *failures,
             Some(Slot::Up(_)) | None => 0,
         };
-        if slots.len() >= ADDRESSES_MAX {
-            slots.retain(|_, slot| !matches!(slot, Slot::Down { .. }));
+        if !slots.contains_key(&key) {
+            let now = clock::now();
+            slots.retain(|_, slot| slot.is_in_use(now));
         }
         let (done, dialled) = watch::channel(None);
         slots.insert(key, Slot::Dialing { dialled: dialled.clone(), failures });

@@ -1,39 +1,105 @@
-//! A cache that limits its number of entries and their total weight, and evicts the least recently used entry.
+//! A cache that limits its number of entries, their total weight, and the time for which an unused one stays.
 //!
-//! Used by the caches of DNS and of rendered replies, which lock it and decide whether an entry is still valid.
+//! Its users lock it, and decide whether an entry is still valid. [`expire_all`] reaches every cache of the process, so
+//! that one which nobody uses any more is emptied too.
 
 use std::borrow::Borrow;
 use std::hash::Hash;
 use std::num::NonZeroUsize;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use lru::LruCache;
+use parking_lot::Mutex;
+use shared_time::Moment;
+
+use crate::clock;
+
+static CACHES: Mutex<Vec<Weak<dyn Expiring>>> = Mutex::new(Vec::new());
+
+/// Beyond `entries` or `weight`, the least recently used entry is evicted.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    pub entries: NonZeroUsize,
+    pub weight: usize,
+    /// An entry expires after this time without use.
+    pub idle_time: Duration,
+    /// The name of the metric that counts evictions.
+    pub eviction_counter: &'static str,
+}
+
+pub type SharedCache<K, V> = Arc<Mutex<WeightedCache<K, V>>>;
 
 #[derive(Debug)]
 pub struct WeightedCache<K: Hash + Eq, V> {
-    /// Values with their weights.
-    entries: LruCache<K, (V, usize)>,
+    entries: LruCache<K, Entry<V>>,
     weight: usize,
-    weight_max: usize,
+    limits: Limits,
+    /// Registered at the first eviction.
+    evictions: Option<metrics::Counter>,
+}
+
+#[derive(Debug)]
+struct Entry<V> {
+    value: V,
+    weight: usize,
+    used_at: Moment,
+}
+
+trait Expiring: Send + Sync {
+    fn expire(&self, now: Moment);
+}
+
+/// Drops the expired entries of all caches.
+pub fn expire_all(now: Moment) {
+    let caches: Vec<_> = CACHES.lock().iter().filter_map(Weak::upgrade).collect();
+    for cache in caches {
+        cache.expire(now);
+    }
+}
+
+impl<K: Hash + Eq + Send + 'static, V: Send + 'static> WeightedCache<K, V> {
+    pub fn shared(limits: Limits) -> SharedCache<K, V> {
+        // It allocates as it grows.
+        let entries = LruCache::unbounded();
+        let cache = Arc::new(Mutex::new(Self { entries, weight: 0, limits, evictions: None }));
+        let mut caches = CACHES.lock();
+        caches.retain(|cache| cache.strong_count() > 0);
+        caches.push(Arc::<Mutex<Self>>::downgrade(&cache));
+        cache
+    }
 }
 
 impl<K: Hash + Eq, V> WeightedCache<K, V> {
-    pub fn new(entries_max: NonZeroUsize, weight_max: usize) -> Self {
-        Self { entries: LruCache::new(entries_max), weight: 0, weight_max }
-    }
-
     /// Returns the value and marks it as used.
     pub fn get<Q: Hash + Eq + ?Sized>(&mut self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
-        self.entries.get(key).map(|(value, _)| value)
+        let entry = self.entries.get_mut(key)?;
+        entry.used_at = clock::now();
+        Some(&entry.value)
+    }
+
+    /// Like [`Self::get`], but adds the default with this weight if the key is new.
+    pub fn get_or_default<Q: Hash + Eq + ToOwned<Owned = K> + ?Sized>(&mut self, key: &Q, weight: usize) -> V
+    where
+        K: Borrow<Q>,
+        V: Clone + Default,
+    {
+        if let Some(value) = self.get(key) {
+            return value.clone();
+        }
+        let value = V::default();
+        self.insert(key.to_owned(), value.clone(), weight);
+        value
     }
 
     /// Adds or replaces an entry. One that is heavier than the whole cache is not kept.
     pub fn insert(&mut self, key: K, value: V, weight: usize) {
-        let replaced_or_evicted = self.entries.push(key, (value, weight));
+        let replaced = self.entries.put(key, Entry { value, weight, used_at: clock::now() });
         self.weight += weight;
-        self.weight -= replaced_or_evicted.map_or(0, |(_, (_, weight))| weight);
+        self.weight -= replaced.map_or(0, |entry| entry.weight);
         self.evict();
     }
 
@@ -42,10 +108,10 @@ impl<K: Hash + Eq, V> WeightedCache<K, V> {
     where
         K: Borrow<Q>,
     {
-        if weight > self.weight_max {
+        if weight > self.limits.weight {
             self.remove(key);
-        } else if let Some((_, current)) = self.entries.peek_mut(key) {
-            self.weight = self.weight + weight - std::mem::replace(current, weight);
+        } else if let Some(entry) = self.entries.peek_mut(key) {
+            self.weight = self.weight + weight - std::mem::replace(&mut entry.weight, weight);
             self.evict();
         }
     }
@@ -54,13 +120,26 @@ impl<K: Hash + Eq, V> WeightedCache<K, V> {
     where
         K: Borrow<Q>,
     {
-        self.weight -= self.entries.pop(key).map_or(0, |(_, weight)| weight);
+        self.weight -= self.entries.pop(key).map_or(0, |entry| entry.weight);
     }
 
     fn evict(&mut self) {
-        while self.weight > self.weight_max {
-            let Some((_, (_, weight))) = self.entries.pop_lru() else { return };
-            self.weight -= weight;
+        while self.weight > self.limits.weight || self.entries.len() > self.limits.entries.get() {
+            self.remove_oldest();
+            self.evictions.get_or_insert_with(|| metrics::counter!(self.limits.eviction_counter)).increment(1);
+        }
+    }
+
+    fn remove_oldest(&mut self) {
+        self.weight -= self.entries.pop_lru().map_or(0, |(_, entry)| entry.weight);
+    }
+}
+
+impl<K: Hash + Eq + Send, V: Send> Expiring for Mutex<WeightedCache<K, V>> {
+    fn expire(&self, now: Moment) {
+        let mut cache = self.lock();
+        while cache.entries.peek_lru().is_some_and(|(_, oldest)| now.since(oldest.used_at) > cache.limits.idle_time) {
+            cache.remove_oldest();
         }
     }
 }
@@ -68,6 +147,13 @@ impl<K: Hash + Eq, V> WeightedCache<K, V> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const LIMITS: Limits = Limits {
+        entries: NonZeroUsize::new(3).expect("not 0"),
+        weight: 100,
+        idle_time: Duration::MAX,
+        eviction_counter: "evicted",
+    };
 
     #[track_caller]
     fn check(cache: &mut WeightedCache<u32, u32>, keys: &[u32], weight: usize) {
@@ -78,7 +164,8 @@ mod tests {
 
     #[test]
     fn the_least_recently_used_entry_is_evicted_beyond_either_limit() {
-        let mut cache = WeightedCache::new(NonZeroUsize::new(3).expect("not 0"), 100);
+        let shared = WeightedCache::shared(LIMITS);
+        let mut cache = shared.lock();
         for key in 1..=3 {
             cache.insert(key, key, 10);
         }
@@ -96,7 +183,8 @@ mod tests {
 
     #[test]
     fn replaced_and_removed_entries_have_no_weight() {
-        let mut cache = WeightedCache::new(NonZeroUsize::new(3).expect("not 0"), 100);
+        let shared = WeightedCache::shared(LIMITS);
+        let mut cache = shared.lock();
         cache.insert(1, 1, 10);
         cache.insert(1, 2, 30);
         assert_eq!(cache.get(&1), Some(&2));
@@ -104,5 +192,23 @@ mod tests {
         cache.remove(&1);
         cache.remove(&1);
         check(&mut cache, &[], 0);
+    }
+
+    #[test]
+    fn an_entry_expires_after_its_last_use() {
+        let idle_time = Duration::from_secs(600);
+        let cache = WeightedCache::shared(Limits { idle_time, ..LIMITS });
+        for key in 1..=3 {
+            cache.lock().insert(key, key, 10);
+        }
+        let inserted_at = clock::now();
+        expire_all(inserted_at);
+        check(&mut cache.lock(), &[1, 2, 3], 30);
+        let used_at = std::iter::repeat_with(clock::now).find(|now| *now > inserted_at).expect("the clock runs");
+        assert_eq!(cache.lock().get_or_default(&1, 50), 1);
+        expire_all(used_at + idle_time);
+        check(&mut cache.lock(), &[1], 10);
+        expire_all(clock::now() + 2 * idle_time);
+        check(&mut cache.lock(), &[], 0);
     }
 }

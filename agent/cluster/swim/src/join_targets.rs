@@ -16,7 +16,7 @@ use super::codec::{Alive, State};
 use super::strangers::{Cluster, Server};
 use super::{Notice, Output, Swim};
 
-/// Limit on join addresses. Further ones are joined, but name no cluster.
+/// Limit on join addresses. DNS or a cloud may give ever new ones, so those without a server then go.
 const TARGETS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
@@ -34,11 +34,15 @@ impl Swim {
         if !looks_for_cluster || address == self.config.address || self.join_targets.is_by_operator {
             return;
         }
-        if self.join_targets.servers.len() >= TARGETS_MAX {
+        let servers = &mut self.join_targets.servers;
+        if servers.len() >= TARGETS_MAX && !servers.contains_key(&address) {
             self.counters.refused += 1;
-            return;
+            servers.retain(|_, server| server.is_some());
+            if servers.len() >= TARGETS_MAX {
+                servers.pop_first();
+            }
         }
-        self.join_targets.servers.entry(address).or_default();
+        servers.entry(address).or_default();
     }
 
     /// Reads a peer's state. Precedes the exchange of this server's own record, so that no pool gets it without the tag.
@@ -108,5 +112,20 @@ fn peer_of_operator(members: &[(Alive<'_>, State)], exchange: Exchange) -> Optio
         (Exchange::OwnPreflight { to, is_by_operator: true }, _) => Some(to),
         (Exchange::TheirPreflight { is_by_operator: true }, [(sender, _)]) => Some(sender.address),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::Subject;
+
+    #[test]
+    fn silent_join_addresses_make_room_for_a_new_one() {
+        let mut swim = Subject::among(&[]).swim;
+        swim.config.tags.insert(PROVISIONAL_TAG.to_owned(), "1".to_owned());
+        let address = |port: usize| SocketAddr::from(([192, 0, 2, 1], u16::try_from(port).expect("a port")));
+        (0..=TARGETS_MAX).for_each(|port| swim.add_join_target(address(port)));
+        assert!(swim.join_targets.servers.keys().eq([&address(TARGETS_MAX)]));
     }
 }

@@ -10,21 +10,22 @@ use agent_backend::operations::ca::SignLeaf;
 use agent_backend::{Backend, Error, ReadOptions, Reply};
 use agent_cache::{AgentCache, Cached};
 use agent_runtime::clock;
+use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
 use agent_tls::ca::{self, Subject};
-use lru::LruCache;
-use parking_lot::Mutex;
 use shared_acl::{Access, Resource};
 use shared_api::ca::{IssuedCert, Roots};
 use shared_time::WallTime;
 
 /// Beyond it, the least recently used one is dropped, and signed again when it is next asked for.
 const LEAVES_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("not 0");
+/// Consul: its cache keeps a certificate for three days after the last request.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(72 * 3_600);
 /// The pause after a renewal has failed, in microseconds, and the most that is added at random.
 const RETRY_MICROS: i64 = 2_000_000;
 
 pub struct LeafCertificates {
     /// By the name of the service.
-    slots: Mutex<LruCache<String, Slot>>,
+    slots: SharedCache<String, Slot>,
     roots: AgentCache,
 }
 
@@ -41,10 +42,13 @@ struct Leaf {
 
 impl Default for LeafCertificates {
     fn default() -> Self {
-        // It allocates as it grows.
-        let mut slots = LruCache::unbounded();
-        slots.resize(LEAVES_MAX);
-        Self { slots: Mutex::new(slots), roots: AgentCache::default() }
+        let slots = WeightedCache::shared(Limits {
+            entries: LEAVES_MAX,
+            weight: usize::MAX,
+            idle_time: IDLE_TIME_MAX,
+            eviction_counter: "quorate.cache.certificates.evicted",
+        });
+        Self { slots, roots: AgentCache::default() }
     }
 }
 
@@ -71,7 +75,7 @@ impl LeafCertificates {
             async || Ok::<_, Error>(backend.authorizer().await?.require(Resource::Service, service, Access::Write)?);
         authorize().await?;
         let deadline = clock::now() + backend.options().wait(options.wait);
-        let slot = Arc::clone(self.slots.lock().get_or_insert(service.to_owned(), Slot::default));
+        let slot = self.slots.lock().get_or_default(service, 0);
         let mut roots = self.roots(backend, ReadOptions::STALE).await?.reply;
         let mut first_serial = None;
         loop {

@@ -11,15 +11,16 @@ use std::time::Duration;
 use agent_backend::calls::Read;
 use agent_backend::{Error, LazyAnswer, Reply, Throttled};
 use agent_runtime::bulk;
-use agent_runtime::weighted_cache::WeightedCache;
+use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
 use futures_util::FutureExt;
-use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 /// Beyond either limit, the least recently used entry goes.
 const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(2_048).expect("not 0");
 const BYTES_MAX: usize = 64 << 20;
+/// Longer than a blocking query waits, so that the next rendering finds the last one.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The longest wait for a rendering; far above that of 10,000 clients which reconnect at once.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -31,7 +32,7 @@ pub trait Rendering: Any + Send + Sync {
 }
 
 pub struct ReplyCache {
-    entries: Mutex<WeightedCache<String, Slot>>,
+    entries: SharedCache<String, Slot>,
     /// Requests wait here, not in the queue of the runtime, where thousands would keep Raft from its heartbeats.
     permits: Semaphore,
 }
@@ -43,7 +44,13 @@ impl Default for ReplyCache {
     fn default() -> Self {
         // One thread stays free for other work.
         let permits = std::thread::available_parallelism().map_or(1, |cores| (cores.get() - 1).max(1));
-        Self { entries: Mutex::new(WeightedCache::new(ENTRIES_MAX, BYTES_MAX)), permits: Semaphore::new(permits) }
+        let entries = WeightedCache::shared(Limits {
+            entries: ENTRIES_MAX,
+            weight: BYTES_MAX,
+            idle_time: IDLE_TIME_MAX,
+            eviction_counter: "quorate.cache.replies.evicted",
+        });
+        Self { entries, permits: Semaphore::new(permits) }
     }
 }
 
@@ -73,7 +80,7 @@ impl ReplyCache {
         index: u64,
         render: impl FnOnce(Option<&T>) -> Result<T, E>,
     ) -> Result<Arc<T>, E> {
-        let slot = self.slot(key);
+        let slot = self.entries.lock().get_or_default(key, key.len());
         let deadline = Instant::now() + WAIT_MAX;
         let overloaded = |_| {
             metrics::counter!("quorate.rpc.reads_refused").increment(1);
@@ -94,16 +101,6 @@ impl ReplyCache {
             self.entries.lock().set_weight(key, key.len() + rendered.weight());
         }
         Ok(rendered)
-    }
-
-    fn slot(&self, key: &str) -> Slot {
-        let mut entries = self.entries.lock();
-        if let Some(slot) = entries.get(key) {
-            return Arc::clone(slot);
-        }
-        let slot = Slot::default();
-        entries.insert(key.to_owned(), Arc::clone(&slot), key.len());
-        slot
     }
 }
 

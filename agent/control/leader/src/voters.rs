@@ -115,6 +115,7 @@ impl VoterPlanner {
         let mut plan = Plan::default();
         let mut servers: Vec<Server<'_>> =
             members.iter().filter_map(|member| Server::from_member(leader, members, member)).collect();
+        self.forget_warnings(leader, &servers);
         self.update_duplicates(now, &servers, &mut plan.warnings);
         servers.retain(|server| !self.duplicates.contains_key(&server.address) && server.duplicate_of.is_none());
         self.update_dead(now, leader, &servers);
@@ -184,6 +185,13 @@ impl VoterPlanner {
             }
         }
         None
+    }
+
+    /// Forgets the warnings about servers that are gone. The empty subject stands for the cluster.
+    fn forget_warnings(&mut self, leader: &LeaderView<'_>, servers: &[Server<'_>]) {
+        let is_peer = |subject: &str| leader.peers.iter().any(|peer| peer.id == subject);
+        let is_member = |subject: &str| servers.iter().any(|server| server.id == subject || server.address == subject);
+        self.warned.retain(|subject, _| subject.is_empty() || is_peer(subject) || is_member(subject));
     }
 
     /// Adds the warning unless it was the last one about this subject.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use agent_backend::calls::Call;
 use agent_backend::views::HealthQuery;
-use agent_backend::{Backend, Error, LazyAnswer, ReadOptions, WAITING_MAX};
+use agent_backend::{Backend, Error, LazyAnswer, ReadOptions, WAITING_MAX, Waiter};
 use agent_store::query::InstanceHealth;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::sleep;
 
-use super::state::State;
+use super::state::{Encoding, State};
 
 /// A feed looks at the age of the state this often.
 const WAIT: Duration = Duration::from_secs(1);
@@ -29,7 +29,9 @@ type Published = Option<Result<Arc<State>, Error>>;
 #[derive(Clone)]
 pub struct Feeds {
     by_query: Arc<Mutex<HashMap<HealthQuery, watch::Sender<Published>>>>,
-    subscribers: Arc<Semaphore>,
+    views: Arc<Semaphore>,
+    /// Apart from views, since a Consul client cannot fall back on a blocking query.
+    consul_subscribers: Arc<Semaphore>,
 }
 
 /// A subscriber's end of a feed. A slow one skips states.
@@ -40,22 +42,25 @@ pub(super) struct Feed {
 
 impl Default for Feeds {
     fn default() -> Self {
-        Self { by_query: Arc::default(), subscribers: Arc::new(Semaphore::new(WAITING_MAX)) }
+        let permits = || Arc::new(Semaphore::new(WAITING_MAX));
+        Self { by_query: Arc::default(), views: permits(), consul_subscribers: permits() }
     }
 }
 
 impl Feeds {
-    pub(super) fn join(&self, backend: &Backend, query: &HealthQuery) -> Result<Feed, Error> {
-        let _permit = Arc::clone(&self.subscribers).try_acquire_owned().map_err(|_| {
+    pub(super) fn join(&self, backend: &Backend, query: &HealthQuery, encoding: Encoding) -> Result<Feed, Error> {
+        let permits = match encoding {
+            Encoding::View => &self.views,
+            Encoding::Consul => &self.consul_subscribers,
+        };
+        let _permit = Arc::clone(permits).try_acquire_owned().map_err(|_| {
             metrics::counter!("quorate.rpc.queries_refused").increment(1);
             Error::TooManyWaiting(WAITING_MAX)
         })?;
         let start = || {
             let states = watch::Sender::new(None);
-            backend.tasks().spawn(
-                "health feed",
-                self.clone().run(backend.as_agent().without_retries(), query.clone(), states.clone()),
-            );
+            let reader = backend.as_agent().without_retries().for_waiter(Waiter::Feed);
+            backend.tasks().spawn("health feed", self.clone().run(reader, query.clone(), states.clone()));
             states
         };
         let mut states = self.by_query.lock().entry(query.clone()).or_insert_with(start).subscribe();

@@ -141,7 +141,7 @@ impl Subscription {
         if self.backend.defers_to_leader() {
             self.feed = None;
         } else if let (Some(feeds), None) = (&self.feeds, &self.feed) {
-            self.feed = Some(feeds.join(&self.backend, &self.query)?);
+            self.feed = Some(feeds.join(&self.backend, &self.query, self.encoding)?);
         }
         let sent = self.sent.as_deref();
         let min_index = sent.map_or(0, State::index);

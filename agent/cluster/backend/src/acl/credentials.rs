@@ -12,6 +12,7 @@ pub(crate) struct Credentials {
     /// This agent has access control: the request must not go to a server of an earlier version, which has none.
     pub(crate) is_required: bool,
     pub(crate) is_of_console: bool,
+    pub(crate) is_of_cache: bool,
 }
 
 /// The execution of a prepared query that has a token of its own. That one reads the service, and its secret stays on

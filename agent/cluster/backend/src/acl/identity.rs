@@ -158,6 +158,7 @@ impl Backend {
             execution,
             is_required,
             is_of_console: self.serves_console,
+            is_of_cache: self.waiter == crate::Waiter::Cache,
         }
     }
 

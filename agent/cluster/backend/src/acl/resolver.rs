@@ -96,6 +96,16 @@ struct Remembered {
     retry_at: Option<Moment>,
 }
 
+impl Remembered {
+    /// No entry expires by age: `extend-cache` needs it in an outage of any length.
+    fn put(&mut self, key: [u8; 32], known: Known) {
+        let has_evicted = self.tokens.push(key, known).is_some_and(|(dropped, _)| dropped != key);
+        if has_evicted {
+            metrics::counter!("quorate.cache.tokens.evicted").increment(1);
+        }
+    }
+}
+
 #[derive(Clone)]
 struct Known {
     identity: Arc<AclIdentity>,
@@ -337,7 +347,7 @@ impl AccessControl {
         };
         let known = Known::new(identity, before, settings.default_policy, valid);
         let authorizer = known.authorizer(now);
-        self.0.remembered.lock().tokens.put(key, known);
+        self.0.remembered.lock().put(key, known);
         authorizer.map(Some)
     }
 
@@ -455,9 +465,9 @@ impl AccessControl {
         let mut remembered = self.0.remembered.lock();
         remembered.retry_at = None;
         match known {
-            Some(known) => remembered.tokens.put(digest(secret), known),
-            None => remembered.tokens.pop(&digest(secret)),
-        };
+            Some(known) => remembered.put(digest(secret), known),
+            None => drop(remembered.tokens.pop(&digest(secret))),
+        }
         authorizer
     }
 }

@@ -18,7 +18,7 @@ use crate::routing::route::{Origin, Replica};
 use crate::routing::secondary::AnsweredBy;
 use crate::server::LocalServer;
 use crate::wire::{CALL_FORMAT, Request, Response, expected, released};
-use crate::{Backend, Error, LazyAnswer, Options, ReadOptions, Reply, RequestKind, SharedWatch};
+use crate::{Backend, Error, LazyAnswer, Options, ReadOptions, Reply, RequestKind, SharedWatch, Waiter};
 
 impl Backend {
     /// Reads the state, with the token and in the datacenter of this backend.
@@ -92,15 +92,17 @@ pub struct Reading<'a, C: Read> {
     options: ReadOptions,
     shared: Option<&'a Arc<dyn SharedWatch>>,
     replica: Replica,
+    waiter: Waiter,
     reply: Option<Reply<LazyAnswer<C>>>,
 }
 
 impl<'a, C: Call> Reading<'a, C> {
     pub(crate) fn new(call: &'a C, options: ReadOptions, shared: Option<&'a Arc<dyn SharedWatch>>) -> Self {
-        Self { call, options, shared, replica: Replica::Recent, reply: None }
+        Self { call, options, shared, replica: Replica::Recent, waiter: Waiter::Caller, reply: None }
     }
 
     pub(super) async fn run(mut self, backend: &Backend, origin: Origin) -> Result<Reply<LazyAnswer<C>>, Error> {
+        self.waiter = backend.waiter;
         backend.execute(origin, &mut self).await?;
         let mut reply = self.into_reply();
         if let LazyAnswer::Ready { answer, .. } = &mut reply.answer
@@ -165,7 +167,8 @@ impl<C: Call> Exchange for Reading<'_, C> {
         permissions: Permissions<'a>,
     ) -> Attempting<'a> {
         Box::pin(async move {
-            self.reply = Some(server.read(self.call, self.options, self.shared, hold_until, permissions).await?);
+            let reading = server.read(self.call, self.options, self.shared, self.waiter, hold_until, permissions);
+            self.reply = Some(reading.await?);
             Ok(())
         })
     }

@@ -89,6 +89,8 @@ pub struct Server<'a> {
     pub(crate) caller: Caller<'a>,
     /// The time limit of each call.
     pub(crate) within: Duration,
+    /// The request refreshes an entry of an agent cache. Consul ignores the argument that says so.
+    pub(crate) is_for_cache: bool,
 }
 
 impl Server<'_> {
@@ -97,7 +99,10 @@ impl Server<'_> {
         call: &M,
         options: ReadOptions,
     ) -> Result<Reply<M::Reply>, AttemptError> {
-        let arguments = call.arguments(self.caller.read_arguments(options));
+        let mut arguments = call.arguments(self.caller.read_arguments(options));
+        if self.is_for_cache {
+            arguments = arguments.field("QuorateCache", &true);
+        }
         let reply = self.ask(M::METHOD, arguments, |body| call.decode(body, self.caller.datacenter)).await;
         or_absent(reply, M::reply_for_error)
     }

@@ -199,7 +199,13 @@ fn the_services_of_a_node_are_read_as_a_list() {
 #[tokio::test]
 async fn operations_that_consul_lacks_are_refused() {
     let connections = &agent_rpc::Pool::new(None, &Tasks::new());
-    let server = Server { connections, address: ([127, 0, 0, 1], 0).into(), caller: CALLER, within: Duration::ZERO };
+    let server = Server {
+        connections,
+        address: ([127, 0, 0, 1], 0).into(),
+        caller: CALLER,
+        within: Duration::ZERO,
+        is_for_cache: false,
+    };
     let failures = [
         Reconfigure(agent_raft::Operation::Transfer(None)).ask_consul(&server).await.err(),
         OpenSnapshot { stale: false }.ask_consul(&server).await.err(),

@@ -76,22 +76,28 @@ impl Backend {
 /// The coordinates of all nodes, and their index.
 pub async fn node_coordinates(lan: &Gossip, backend: &Backend) -> (u64, Vec<CoordinateEntry>) {
     let coordinates = lan.coordinates().await;
-    let mut all: BTreeMap<String, Coordinate> = coordinates.members.into_iter().collect();
-    if !coordinates.non_members.is_empty() {
-        let known = catalog_nodes(backend).await;
+    let mut all: BTreeMap<String, Coordinate> = BTreeMap::new();
+    // Without a catalog, nodes outside the pool are omitted.
+    if !coordinates.non_members.is_empty()
+        && let Some(known) = catalog_nodes(backend, ReadOptions::STALE).await
+    {
         all.extend(coordinates.non_members.into_iter().filter(|(name, _)| known.contains(&name.to_lowercase())));
     }
+    // A node may have joined the pool since its coordinate was set.
+    all.extend(coordinates.members);
     let entry = |(node, coord)| CoordinateEntry { node, segment: String::new(), coord };
     (coordinates.index, all.into_iter().map(entry).collect())
 }
 
+/// Consul: the coordinate of a node goes when the node is deregistered.
+pub async fn forget_deregistered_coordinates(lan: &Gossip, backend: &Backend) {
+    lan.forget_unregistered(catalog_nodes(backend, ReadOptions::default())).await;
+}
+
 /// Names of registered nodes in lower case. Only these have a coordinate without being members.
-async fn catalog_nodes(backend: &Backend) -> HashSet<String> {
-    match backend.call(ListNodes::default(), ReadOptions::STALE).await {
-        Ok(nodes) => nodes.answer.iter().map(|node| node.fields.name.to_lowercase()).collect(),
-        // Without a catalog, nodes outside the pool are omitted.
-        Err(_) => HashSet::new(),
-    }
+async fn catalog_nodes(backend: &Backend, options: ReadOptions) -> Option<HashSet<String>> {
+    let nodes = backend.call(ListNodes::default(), options).await.ok()?;
+    Some(nodes.answer.iter().map(|node| node.fields.name.to_lowercase()).collect())
 }
 
 /// The coordinates of the servers in a pool, by datacenter.

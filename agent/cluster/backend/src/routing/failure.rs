@@ -58,6 +58,7 @@ pub(crate) fn classify_consul_error(text: &str) -> AttemptError {
         "No cluster leader" => Error::NoLeader,
         "No path to datacenter" => Error::NoPath,
         "node is not the leader" => Error::NotLeader,
+        "RPC rate limit exceeded" => Error::RateExceeded,
         _ if let Some(denial) = Denial::parse(reason) => denial.into(),
         _ if let Some(throttled) = Throttled::parse(reason) => throttled.into(),
         // Since Consul 1.15 a cause comes before it.
@@ -108,5 +109,6 @@ mod tests {
         check("Permission denied: Missing key:write", "permanent", &once("Permission denied: Missing key:write"));
         check("token does not exist: ACL not found", "permanent", &once("token does not exist: ACL not found"));
         check("Must provide node", "permanent", &once("Must provide node"));
+        assert!(classify_consul_error(&Error::RateExceeded.to_string()).error().is_too_many_requests());
     }
 }

@@ -22,9 +22,9 @@ use crate::routing::exchange::Exchange;
 use crate::routing::route::{DATACENTER_UNREACHABLE, Destination};
 use crate::routing::secondary::AnsweredBy;
 use crate::routing::server_pool::hold_time_max;
-use crate::{AttemptError, Backend, Error};
+use crate::{AttemptError, Backend, Error, Waiter};
 
-/// Calls in progress to one datacenter: blocking queries, and others.
+/// Calls in progress to one datacenter: blocking queries, as many again of agent caches, and others.
 const BLOCKING_MAX: usize = 4_096;
 const CALLS_MAX: usize = 1_024;
 /// A server that has not answered within this time is passed over next time.
@@ -40,6 +40,7 @@ struct Link {
     /// Selects the server that gets all calls until it fails.
     preferred: AtomicUsize,
     blocking: Arc<Semaphore>,
+    cache_refreshes: Arc<Semaphore>,
     calls: Arc<Semaphore>,
 }
 
@@ -69,6 +70,7 @@ impl Federation {
         let new = || Link {
             preferred: preferred(),
             blocking: Arc::new(Semaphore::new(BLOCKING_MAX)),
+            cache_refreshes: Arc::new(Semaphore::new(BLOCKING_MAX)),
             calls: Arc::new(Semaphore::new(CALLS_MAX)),
         };
         Arc::clone(links.entry(datacenter.to_owned()).or_insert_with(|| Arc::new(new())))
@@ -129,10 +131,14 @@ impl<'a> CrossDcCall<'a> {
         let federation = backend.federation().ok_or(Error::NoPath)?;
         let servers = federation.servers(datacenter)?;
         let link = federation.link(datacenter);
-        let permits = if is_blocking { &link.blocking } else { &link.calls };
+        let (permits, refusal) = match backend.waiter {
+            _ if !is_blocking => (&link.calls, Error::RateExceeded),
+            Waiter::Cache => (&link.cache_refreshes, Error::TooManyWaiting(BLOCKING_MAX)),
+            Waiter::Caller | Waiter::Feed => (&link.blocking, Error::RateExceeded),
+        };
         let permit = Arc::clone(permits).try_acquire_owned().map_err(|_| {
             metrics::counter!("quorate.federation.over_limit").increment(1);
-            Error::RateExceeded
+            refusal
         })?;
         let first = link.preferred.load(Ordering::Relaxed);
         Ok(Box::new(Self { backend, datacenter, token, servers, first, is_blocking, link: Some((link, permit)) }))
@@ -165,7 +171,8 @@ impl<'a> CrossDcCall<'a> {
         };
         metrics::counter!("consul.rpc.cross-dc").increment(1);
         let caller = Caller { datacenter, token: &self.token };
-        let server = Server { connections: backend.servers.connections(), address, caller, within };
+        let is_for_cache = backend.waiter == Waiter::Cache;
+        let server = Server { connections: backend.servers.connections(), address, caller, within, is_for_cache };
         let next = position + 1;
         let _watchdog =
             Watchdog { link: link.filter(|_| !self.is_blocking), next, silent_at: clock::now() + SILENCE_MAX };

@@ -375,12 +375,16 @@ impl ServerPool {
             let token = credentials.as_ref().map_or("", |credentials| &credentials.secret);
             let caller = Caller { datacenter: &self.0.datacenter, token };
             return exchange
-                .execute_by_consul_rpc(&consul::Server { connections, address, caller, within }, options)
+                .execute_by_consul_rpc(
+                    &consul::Server { connections, address, caller, within, is_for_cache: false },
+                    options,
+                )
                 .await
                 .inspect(record_latency);
         };
         let needs_token = credentials.as_ref().is_some_and(|credentials| credentials.is_required);
         let is_of_console = credentials.as_ref().is_some_and(|credentials| credentials.is_of_console);
+        let is_of_cache = credentials.as_ref().is_some_and(|credentials| credentials.is_of_cache);
         let format = self.check_format(address, &request, needs_token)?;
         if format < request.format()
             && let Some((wait, response)) = compatibility::empty_response(&request)
@@ -394,7 +398,9 @@ impl ServerPool {
         };
         let cluster = connections.cluster_id().filter(|_| format >= CLUSTER_ID_FORMAT);
         let from_console = is_of_console && cluster.is_some();
-        let payload = Envelope { from_server: origin == Origin::Server, cluster, from_console, request }.encode();
+        let from_cache = is_of_cache && cluster.is_some();
+        let from_server = origin == Origin::Server;
+        let payload = Envelope { from_server, cluster, from_console, from_cache, request }.encode();
         let response = if blocking_permit.is_some() {
             connections.call_long(address, Service::Backend, payload, within).await
         } else if exchange.is_scan() {
@@ -442,6 +448,7 @@ impl ServerPool {
             from_server: true,
             cluster: None,
             from_console: false,
+            from_cache: false,
             request: Request::RaftPeers { stale: true },
         }
         .encode();

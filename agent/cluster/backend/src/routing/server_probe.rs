@@ -46,7 +46,8 @@ impl Backend {
             let never_sent = |why| agent_rpc::Error::NeverSent { address, reason: Unsent::Dial(why) };
             let connection = connections.open_unpooled(address).await.map_err(never_sent)?;
             let cluster = connections.cluster_id().filter(|_| server.tags.state_format >= CLUSTER_ID_FORMAT);
-            let payload = Envelope { from_server: true, cluster, from_console: false, request }.encode();
+            let payload =
+                Envelope { from_server: true, cluster, from_console: false, from_cache: false, request }.encode();
             connection.call(Service::Backend, payload, clock::now() + limit).await.map(drop)
         };
         within(limit, address, call).await

@@ -19,7 +19,7 @@ use crate::calls::Read;
 use crate::server::LocalServer;
 use crate::server::freshness::{Freshness, Standing};
 use crate::{
-    AttemptError, Consistency, Error, JITTER_FRACTION, LazyAnswer, ReadOptions, Reply, SharedWatch, WAITING_MAX,
+    AttemptError, Consistency, Error, JITTER_FRACTION, LazyAnswer, ReadOptions, Reply, SharedWatch, WAITING_MAX, Waiter,
 };
 
 /// The longest wait of a stale query on a state that is not current. The reply tells its caller to look elsewhere.
@@ -32,6 +32,7 @@ impl LocalServer {
         call: &R,
         options: ReadOptions,
         shared: Option<&Arc<dyn SharedWatch>>,
+        waiter: Waiter,
         hold_until: Moment,
         permissions: Permissions<'_>,
     ) -> Result<Reply<LazyAnswer<R>>, AttemptError> {
@@ -56,7 +57,7 @@ impl LocalServer {
                 let store = self.store();
                 call.has_changed(&store, options.min_index) && !(was_absent && call.is_absent(&store))
             };
-            self.until_changed(call.topic(), &has_changed, options, shared).boxed().await?;
+            self.until_changed(call.topic(), &has_changed, options, shared, waiter).boxed().await?;
         }
         let view = self.store();
         let (known_leader, last_contact_ms) = self.contact();
@@ -90,8 +91,9 @@ impl LocalServer {
         has_changed: &(dyn Fn() -> bool + Sync),
         options: ReadOptions,
         shared: Option<&Arc<dyn SharedWatch>>,
+        waiter: Waiter,
     ) -> Result<(), AttemptError> {
-        let watch = self.watches.watch(topic);
+        let watch = self.watches.watch(topic, waiter);
         let watch = watch.ok_or(AttemptError::Permanent(Error::TooManyWaiting(WAITING_MAX)))?;
         let is_stale = options.consistency == Consistency::Stale;
         let admitted = self.freshness().standing;

@@ -27,7 +27,7 @@ use crate::routing::route::Origin;
 use crate::traffic::rpc::SentRead;
 use crate::wire::{CaRequest, Envelope, Request, Response, released};
 use crate::writes::Written;
-use crate::{Backend, Consistency, Error, Reply, RequestKind, calls};
+use crate::{Backend, Consistency, Error, Reply, RequestKind, Waiter, calls};
 
 /// The kind of a request, and its execution, which has not begun.
 type Dispatched = (RequestKind, BoxFuture<'static, Result<Response, Error>>);
@@ -41,11 +41,14 @@ impl Backend {
 
     async fn respond(mut self, call: Call) -> Result<Bytes, Refusal> {
         let Call { payload: message, peer, may_be_server, .. } = call;
-        let Envelope { from_server, cluster, from_console, request } = payload::decode_untrusted(&message)?;
+        let Envelope { from_server, cluster, from_console, from_cache, request } = payload::decode_untrusted(&message)?;
         self.servers.connections().check_cluster(cluster)?;
         let (request, token, execution) = request.split_token();
         let origin = if from_server { Origin::Server } else { Origin::Client };
         self.identity = Identity::sent(token.as_str(), execution);
+        if from_cache {
+            self.waiter = Waiter::Cache;
+        }
         // A server has counted the request that it forwards, and nobody counts those of the console.
         let is_counted = from_server && may_be_server || from_console;
         let read = if is_counted { None } else { SentRead::of(&request) };

@@ -48,6 +48,9 @@ pub(crate) struct Envelope {
     /// The request is the console's, and is not counted. Only with `cluster`, since older servers cannot skip a field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) from_console: bool,
+    /// The request refreshes an entry of the agent cache. Only with `cluster` too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) from_cache: bool,
     pub(crate) request: Request,
 }
 
@@ -340,7 +343,7 @@ mod tests {
     /// `golden` is what release 5711484 sends.
     #[track_caller]
     fn check_request(request: Request, golden: &str) {
-        let envelope = Envelope { from_server: true, cluster: None, from_console: false, request };
+        let envelope = Envelope { from_server: true, cluster: None, from_console: false, from_cache: false, request };
         let bytes = downgrade_request(BACKEND, &encode(&envelope)).expect("translated");
         assert_eq!(hex(&bytes), golden, "{envelope:?}");
         let (tagged, _) = upgrade_request(BACKEND, &bytes).expect("translated");
@@ -351,7 +354,7 @@ mod tests {
     fn exchange(request: Request, response: &Response) -> (String, Response) {
         let request = downgrade_request(
             BACKEND,
-            &encode(&Envelope { from_server: false, cluster: None, from_console: false, request }),
+            &encode(&Envelope { from_server: false, cluster: None, from_console: false, from_cache: false, request }),
         );
         let (_, caller) = upgrade_request(BACKEND, &request.expect("translated")).expect("translated");
         let bytes = downgrade_response(caller, &encode(response)).expect("translated");
@@ -370,7 +373,7 @@ mod tests {
     fn messages_have_these_tagged_bytes() {
         let request = read(Query::KvGet { key: "k".to_owned() }).with_token("s", None, TOKEN_FORMAT);
         assert_eq!(
-            encode(&Envelope { from_server: false, cluster: None, from_console: false, request })[..],
+            encode(&Envelope { from_server: false, cluster: None, from_console: false, from_cache: false, request })[..],
             b"\x82\xabfrom_server\xc2\xa7request\x81\xa9WithToken\x83\xa5token\xa1s\xa8executes\xc0\xa7request\
               \x81\xa4Read\x84\xa5query\x81\xa5KvGet\x81\xa3key\xa1k\xabconsistency\xa5Stale\
               \xa9min_index\xcd\x01\x2c\xa7wait_ms\x05"[..]

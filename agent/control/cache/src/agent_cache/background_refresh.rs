@@ -4,18 +4,14 @@ use std::time::Duration;
 
 use agent_backend::calls::Call;
 use agent_backend::views::{View, ViewState};
-use agent_backend::{Backend, Error, RETRY_PAUSE, ReadOptions, Reply, TokenBucket};
+use agent_backend::{Backend, Error, RETRY_PAUSE, ReadOptions, Reply, TokenBucket, Waiter};
 use agent_runtime::clock;
 use shared_time::Moment;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::{AgentCache, Cached, Slot, count_fetch_error, count_read, local_authorizer};
+use super::{AgentCache, Cached, IDLE_TIME_MAX, Slot, count_fetch_error, count_read, local_authorizer};
 
-/// An entry that nobody has read for this long is dropped.
-const IDLE_TIME_MAX: Duration = Duration::from_secs(3_600);
-/// For an entry whose view does not change.
-const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// The pause after a refresh has failed.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
@@ -66,9 +62,13 @@ impl AgentCache {
             let changed = states.wait_for(|state| !(index..=options.min_index).contains(&state.reply.index));
             let limit = backend.older_state_wait().filter(|_| index < options.min_index);
             let wait = backend.options().wait(options.wait).min(limit.unwrap_or(Duration::MAX));
+            let until = clock::now() + wait;
             let has_ended = timeout(wait, changed).await.is_ok_and(|it| it.is_err());
             if has_ended {
-                return Ok(Cached::new(backend.call(call.clone(), ReadOptions::STALE).await?, None));
+                // A wait of 0 would stand for the default.
+                let wait = until.since(clock::now()).max(Duration::from_millis(1));
+                let rest = ReadOptions { min_index: options.min_index, wait, ..ReadOptions::STALE };
+                return Ok(Cached::new(backend.call(call.clone(), rest).await?, None));
             }
             // The token may have been deleted meanwhile.
             local_authorizer(backend).await?;
@@ -119,7 +119,7 @@ async fn refresh<C: Call<Reply: Sync>>(
     let wait = token_ttl.unwrap_or_default();
     // The next server may have another history, in which the same index stands for another reply. So a blocking
     // query is not retried, and a read that does not block follows each failure.
-    let without_retries = backend.without_retries();
+    let without_retries = backend.without_retries().for_waiter(Waiter::Cache);
     let mut bucket = TokenBucket::new(backend.call_limits().cache_refresh, clock::now());
     loop {
         if let Some(from_view) = C::FROM_VIEW
@@ -130,7 +130,7 @@ async fn refresh<C: Call<Reply: Sync>>(
                 Some(state) => drop(states.send_replace(State::streamed(state.reply_to(&call, &from_view)))),
                 None => states.send_modify(State::mark_failing),
             };
-            follow(view, slot, &publish).await;
+            follow(view, &publish).await;
         }
         // The view has ended, perhaps because the token was deleted. So the next read must not block.
         if states.borrow().is_streamed {
@@ -150,33 +150,31 @@ async fn refresh<C: Call<Reply: Sync>>(
                 RETRY_PAUSE
             }
             Err(error) if !slot.survives(&error) => return slot.clear(),
+            // Without a blocking query the entry could only poll. Its readers ask the servers instead.
+            Err(error) if is_limit_on_waiting(&error) => {
+                count_fetch_error();
+                return slot.clear();
+            }
             Err(_) => {
                 count_fetch_error();
                 states.send_modify(State::mark_failing);
                 FAILURE_PAUSE
             }
         };
-        clear_if_idle(slot);
         sleep(pause).await;
     }
 }
 
-/// Publishes each state of a view until that ends. Consul: `cache.entry_fetch_rate` does not apply.
-async fn follow(View(mut states): View, slot: &Slot, publish: &(dyn Fn(Option<&ViewState>) + Sync)) {
-    states.mark_changed();
-    loop {
-        match timeout(IDLE_CHECK_INTERVAL, states.changed()).await {
-            Ok(Ok(())) => publish(states.borrow_and_update().as_deref()),
-            Ok(Err(_)) => return,
-            Err(_) => {}
-        }
-        clear_if_idle(slot);
-    }
+/// The rate limit of this client is none: it passes, and the entry relieves it.
+fn is_limit_on_waiting(error: &Error) -> bool {
+    error.is_too_many_requests() && !matches!(error, Error::RateExceeded)
 }
 
-fn clear_if_idle(slot: &Slot) {
-    if slot.idle_time() > IDLE_TIME_MAX {
-        slot.clear();
+/// Publishes each state of a view until that ends. Consul: `cache.entry_fetch_rate` does not apply.
+async fn follow(View(mut states): View, publish: &(dyn Fn(Option<&ViewState>) + Sync)) {
+    states.mark_changed();
+    while states.changed().await.is_ok() {
+        publish(states.borrow_and_update().as_deref());
     }
 }
 

@@ -12,18 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_backend::{Backend, Error, Reply};
-use agent_runtime::clock;
-use lru::LruCache;
-use parking_lot::Mutex;
+use agent_runtime::weighted_cache::{Limits, SharedCache, WeightedCache};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use shared_acl::{Authorizer, DownPolicy};
-use shared_time::Moment;
 
 pub use self::revalidation::CacheControl;
 
 /// Each may hold a blocking query on a server. Beyond it, the least recently used one is dropped.
 const ENTRIES_MAX: NonZeroUsize = NonZeroUsize::new(1_024).expect("not 0");
+/// An entry that nobody has read for this long is dropped, which ends its refresh.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(3_600);
 
 /// A reply, and where it came from.
 pub struct Cached<T> {
@@ -43,7 +42,7 @@ impl<T> Cached<T> {
 
 /// Clones share the entries.
 #[derive(Clone)]
-pub struct AgentCache(Arc<Mutex<LruCache<Key, Entry>>>);
+pub struct AgentCache(SharedCache<Key, Entry>);
 
 /// The digest of request, secret and datacenter.
 type Key = [u8; 32];
@@ -51,16 +50,17 @@ type Key = [u8; 32];
 struct Entry {
     /// None: only the remote datacenter of the request knows the token.
     authorizer: Option<Arc<Authorizer>>,
-    read_at: Moment,
     value: Box<dyn Any + Send>,
 }
 
 impl Default for AgentCache {
     fn default() -> Self {
-        // It allocates as it grows.
-        let mut entries = LruCache::unbounded();
-        entries.resize(ENTRIES_MAX);
-        Self(Arc::new(Mutex::new(entries)))
+        Self(WeightedCache::shared(Limits {
+            entries: ENTRIES_MAX,
+            weight: usize::MAX,
+            idle_time: IDLE_TIME_MAX,
+            eviction_counter: "quorate.cache.evicted",
+        }))
     }
 }
 
@@ -79,31 +79,21 @@ struct Slot {
 impl Slot {
     fn get<T: Clone + 'static>(&self) -> Option<T> {
         let mut entries = self.cache.0.lock();
-        let entry = entries.get_mut(&self.key)?;
+        let entry = entries.get(&self.key)?;
         let has_same_permissions =
             entry.authorizer.as_ref().map(Arc::as_ptr) == self.authorizer.as_ref().map(Arc::as_ptr);
         if !has_same_permissions && !self.is_unrestricted {
             return None;
         }
-        entry.read_at = clock::now();
         entry.value.downcast_ref().cloned()
     }
 
     fn put(&self, value: Box<dyn Any + Send>) {
-        let entry = Entry { authorizer: self.authorizer.clone(), read_at: clock::now(), value };
-        let dropped = self.cache.0.lock().push(self.key, entry);
-        if dropped.is_some_and(|(key, _)| key != self.key) {
-            metrics::counter!("quorate.cache.evicted").increment(1);
-        }
+        self.cache.0.lock().insert(self.key, Entry { authorizer: self.authorizer.clone(), value }, 0);
     }
 
     fn clear(&self) {
-        self.cache.0.lock().pop(&self.key);
-    }
-
-    /// The time since the last read of the entry.
-    fn idle_time(&self) -> Duration {
-        self.cache.0.lock().peek(&self.key).map_or(Duration::ZERO, |entry| clock::now().since(entry.read_at))
+        self.cache.0.lock().remove(&self.key);
     }
 
     /// Whether the entry may still be served after its request has failed with this error.
