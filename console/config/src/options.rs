@@ -13,6 +13,7 @@ use console_ui::model::rollout::RestartOptions;
 use shared_api::address::ADDRESS_DEFAULT;
 use shared_client::Settings;
 use shared_go::flags;
+use shared_go::url;
 use shared_i18n::Language;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -572,13 +573,21 @@ pub(crate) fn with_port(address: &str) -> String {
     let (host, rest) = host.split_at(host.find(['/', '?', '#']).unwrap_or(host.len()));
     let is_bare_v6 = host.matches(':').count() > 1 && !host.contains(['[', '@']);
     let has_no_port = if host.starts_with('[') { host.ends_with(']') } else { !host.contains(':') };
-    if is_bare_v6 {
+    if is_bare_v6 && ends_in_port(host, !scheme.is_empty()) {
+        url::with_brackets(address)
+    } else if is_bare_v6 {
         format!("{scheme}[{host}]:8500{rest}")
     } else if has_no_port && scheme.is_empty() {
         format!("{host}:8500{rest}")
     } else {
         address.to_owned()
     }
+}
+
+/// Whether IPv6 without brackets has a port. Outside a URL, `fd00::1:2` is a whole address: only Consul's ports count.
+fn ends_in_port(host: &str, is_url: bool) -> bool {
+    let Some(port) = url::split_port(host).1.and_then(|port| port.parse::<u16>().ok()) else { return false };
+    is_url || matches!(port, 8500 | 8501) || host.parse::<std::net::Ipv6Addr>().is_err()
 }
 
 fn parse_address(value: &str) -> Result<String> {
@@ -680,6 +689,11 @@ mod tests {
             ("h", "h:8500"),
             ("h:1", "h:1"),
             ("::1", "[::1]:8500"),
+            ("fd00::1:2", "[fd00::1:2]:8500"),
+            ("::1:8500#srv-2", "[::1]:8500#srv-2"),
+            ("::1:18500", "[::1]:18500"),
+            ("http://::1:80", "http://[::1]:80"),
+            ("http://fd00::a:b", "http://[fd00::a:b]:8500"),
             ("[::1]", "[::1]:8500"),
             ("[::1]:2", "[::1]:2"),
             ("https://h", "https://h"),

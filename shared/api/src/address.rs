@@ -6,6 +6,10 @@
 //!
 //! Each may end in `?dc=NAME`, for another datacenter through this agent, or in `#NODE`, for the agent of that node.
 
+use std::net::Ipv6Addr;
+
+use shared_go::url;
+
 /// The default address of an agent's HTTP API.
 pub const ADDRESS_DEFAULT: &str = "127.0.0.1:8500";
 const SSH: &str = "ssh://";
@@ -59,10 +63,9 @@ pub fn parts(address: &str) -> Parts<'_> {
     let (scheme, rest) = address.split_at(address.find("://").map_or(0, |at| at + "://".len()));
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let (user, place) = authority.rsplit_once('@').map_or((None, authority), |(user, place)| (Some(user), place));
-    let (host, port) = match place.rsplit_once(':') {
-        Some((host, port)) if !host.contains(':') || host.ends_with(']') => (host, Some(port)),
-        _ => (place, None),
-    };
+    // As for `ssh` itself, an IPv6 address without brackets has no port.
+    let is_whole_host = scheme == SSH && place.parse::<Ipv6Addr>().is_ok();
+    let (host, port) = if is_whole_host { (place, None) } else { url::split_port(place) };
     Parts { scheme, user, host: host.trim_matches(['[', ']']), port, path: path.trim_end_matches('/') }
 }
 
@@ -97,6 +100,8 @@ mod tests {
             ("https://consul.example", "10.0.0.2", "https://10.0.0.2"),
             ("https://me:secret@proxy:8501/consul#srv-1", "10.0.0.2", "https://10.0.0.2:8501"),
             ("[::1]:8500", "fd00::2", "[fd00::2]:8500"),
+            ("http://::1:8500", "fd00::2", "http://[fd00::2]:8500"),
+            ("ssh://fd00::1:2", "fd00::2", "ssh://[fd00::2]"),
             ("unix:///run/consul.sock", "10.0.0.2", "10.0.0.2:8500"),
             (":8500?dc=far", "10.0.0.2", "10.0.0.2:8500"),
             ("ssh://me@a:2222/https/8501", "fd00::2", "ssh://me@[fd00::2]:2222/https/8501"),

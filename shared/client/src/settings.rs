@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use shared_api::address::{self, ADDRESS_DEFAULT};
 use shared_go::os::OpenError;
 use shared_go::strconv::to_bool;
+use shared_go::url;
 use shared_text::encoding;
 
 use super::input::{SETTINGS_BYTES_MAX, read_file};
@@ -134,7 +135,7 @@ impl Settings {
         }
         // An empty host is the local one, as in Go.
         let is_port = authority.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok());
-        Ok((scheme, if is_port { format!("127.0.0.1{authority}") } else { authority.to_owned() }))
+        Ok((scheme, if is_port { format!("127.0.0.1{authority}") } else { url::with_brackets(authority) }))
     }
 
     /// The name that the certificate must have, if not the host. Consul: `tls_server_name` may have a port.
@@ -279,6 +280,8 @@ mod tests {
         check_endpoint("h:1", true, Ok(("https", "h:1")));
         check_endpoint("http://h:1/", true, Ok(("https", "h:1")));
         check_endpoint("https://[::1]:2", false, Ok(("https", "[::1]:2")));
+        check_endpoint("http://::1:8500", false, Ok(("http", "[::1]:8500")));
+        check_endpoint("fd00::1:8500/p?dc=far", false, Ok(("http", "[fd00::1]:8500/p")));
         check_endpoint(":8500", false, Ok(("http", "127.0.0.1:8500")));
         check_endpoint("http://h:1/p/", false, Ok(("http", "h:1/p")));
         check_endpoint("h:1/p?dc=far", false, Ok(("http", "h:1/p")));

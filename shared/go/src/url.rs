@@ -1,4 +1,31 @@
-//! PURE: escapes parts of a URL as Go does.
+//! PURE: escapes parts of a URL, and finds its host and port, as Go does.
+
+use std::net::Ipv6Addr;
+
+/// Splits `HOST[:PORT]`, and keeps brackets. Go: the last colon begins the port, also after an IPv6 address without
+/// brackets, as Registrator and templates write it.
+pub fn split_port(authority: &str) -> (&str, Option<&str>) {
+    match authority.rsplit_once(':') {
+        Some((host, port)) if !host.contains(':') || host.ends_with(']') || is_bare_ipv6(host) => (host, Some(port)),
+        _ => (authority, None),
+    }
+}
+
+/// Adds the brackets that other parsers demand around an IPv6 host. The URL may lack its scheme.
+pub fn with_brackets(url: &str) -> String {
+    let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let (user, place) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
+    let (host, _) = split_port(place);
+    if !is_bare_ipv6(host) {
+        return url.to_owned();
+    }
+    format!("{scheme}{user}[{host}]{}", &rest[user.len() + host.len()..])
+}
+
+fn is_bare_ipv6(host: &str) -> bool {
+    host.parse::<Ipv6Addr>().is_ok()
+}
 
 /// Escapes a path. `/` and the other characters allowed in a path are kept.
 pub fn path(text: &str) -> String {
@@ -29,6 +56,22 @@ fn escape(bytes: &[u8], unescaped: &[u8], space: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn the_last_colon_begins_the_port() {
+        for (url, expected) in [
+            ("http://::1:8500", "http://[::1]:8500"),
+            ("::1:8500/a:b", "[::1]:8500/a:b"),
+            ("https://u:p@fd00::1:2:8501?a=b@c", "https://u:p@[fd00::1:2]:8501?a=b@c"),
+            ("http://:::8500", "http://[::]:8500"),
+            ("http://fd00::2/", "http://[fd00::2]/"),
+        ] {
+            assert_eq!(super::with_brackets(url), expected);
+        }
+        for url in ["http://[::1]:8500", "[::1]", "u:p@h:1/::1", ":8500", "a:b:c", ""] {
+            assert_eq!(super::with_brackets(url), url);
+        }
+    }
+
     #[test]
     fn names_are_escaped_as_go_escapes_them() {
         let text = "we ird/é?#%;a:b@c&d=e+f,g$h!i*j(k)l\"m<n>'";

@@ -173,9 +173,7 @@ fn checked_host(host: &str) -> Result<String, UrlError> {
     let name_alone = if name.starts_with('[') { name.replacen('%', "", 1) } else { name.clone() };
     match name_alone.chars().find(|c| !is_fine(*c)) {
         Some(wrong) => Err(UrlError::InvalidHost(wrong)),
-        // Go: the last colon begins the port. Registrator writes IPv6 addresses so.
-        None if name.contains(':') && !name.starts_with('[') => Ok(format!("[{name}]{port}")),
-        None => Ok(format!("{name}{port}")),
+        None => Ok(shared_go::url::with_brackets(&format!("{name}{port}"))),
     }
 }
 
