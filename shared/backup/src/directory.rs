@@ -133,6 +133,30 @@ impl Directory {
         result
     }
 
+    /// Removes the backups that one of `now` would displace, except the newest intact one. False if there are none.
+    pub(crate) async fn make_room(&self, now: WallTime, retain: usize) -> Result<bool, Error> {
+        let files = self.list().await?;
+        let backups = files.iter().rev().filter(|(at, kind)| *at <= now && *kind == Kind::Backup);
+        let verify = |path: &Path| Ok(shared_snapshot::verify(&mut BufReader::new(File::open(path)?)).is_ok());
+        let mut has_intact = false;
+        let mut has_removed = false;
+        for (newer, &(at, kind)) in backups.enumerate() {
+            if !has_intact {
+                // A file that cannot be read may be intact, so it stays.
+                let Ok(is_intact) = on_disk("verify", &self.file(at, kind), Box::new(verify)).await else { continue };
+                has_intact = is_intact;
+                if is_intact {
+                    continue;
+                }
+            }
+            // One file that cannot be removed does not keep the others.
+            if newer + 1 >= retain && self.remove(at, kind).await.is_ok() {
+                has_removed = true;
+            }
+        }
+        Ok(has_removed)
+    }
+
     pub(crate) async fn remove(&self, at: WallTime, kind: Kind) -> Result<(), Error> {
         let remove = |path: &Path| match fs::remove_file(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

@@ -164,13 +164,15 @@ impl Schedule {
         shipped.and_then(|file| pruned.map(|()| file))
     }
 
-    /// On a full disk it removes the backups beyond `retain`, so that the next attempt has room.
+    /// On a full disk it removes the backups that the new one would displace, and tries once more.
     async fn save(&self, source: &dyn Source, now: WallTime) -> Result<(), Error> {
-        let saved = self.directory.save(source, now, self.settings.command.is_some()).await;
-        if let Some(newest) = self.newest.filter(|_| saved.as_ref().is_err_and(Error::is_disk_full)) {
-            self.directory.prune(newest, self.settings.retain).await?;
+        let save = || self.directory.save(source, now, self.settings.command.is_some());
+        match save().await {
+            Err(error) if error.is_disk_full() && self.directory.make_room(now, self.settings.retain).await? => {
+                save().await
+            }
+            saved => saved,
         }
-        saved
     }
 
     async fn ship_newest(&mut self, source: &dyn Source) -> Result<Option<PathBuf>, Error> {

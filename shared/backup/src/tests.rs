@@ -185,3 +185,27 @@ async fn other_writers_neither_postpone_the_servers_nor_share_their_retention() 
         check(guest, Fake::Good, 110, "idle: 90").await;
     }
 }
+
+#[tokio::test]
+async fn room_is_made_for_the_next_backup_but_never_by_the_last_intact_one() {
+    for (retain, damaged, expected) in [
+        (3, None, &[300, 400][..]),
+        (1, None, &[400]),
+        (1, Some(400), &[300]),
+        (2, Some(400), &[300, 400]),
+        (6, None, &[0, 100, 200, 300, 400]),
+    ] {
+        let dir = tempdir().unwrap();
+        let directory = start(dir.path(), retain).directory;
+        for seconds in [0, 100, 200, 300, 400] {
+            directory.save(&Fake::Good, at(seconds), false).await.unwrap();
+        }
+        if let Some(seconds) = damaged {
+            fs::write(directory.file(at(seconds), Kind::Backup), "damaged").unwrap();
+        }
+        assert_eq!(directory.make_room(at(500), retain).await.unwrap(), expected.len() < 5);
+        assert!(!directory.make_room(at(500), retain).await.unwrap());
+        let kept: Vec<_> = directory.list().await.unwrap().iter().map(|(at, _)| at.micros() / 1_000_000).collect();
+        assert_eq!(kept, expected, "retain {retain}");
+    }
+}
