@@ -132,7 +132,7 @@ impl LogFile {
         let after = format!(".{}", self.name.1);
         let time = |name: &str| rotation_time(name.strip_prefix(&before)?.strip_suffix(&after)?);
         let files = fs::read_dir(&self.directory).into_iter().flatten().flatten();
-        let mut files: Vec<(u64, PathBuf)> =
+        let mut files: Vec<(i64, PathBuf)> =
             files.filter_map(|file| Some((time(file.file_name().to_str()?)?, file.path()))).collect();
         files.sort_unstable();
         let kept = usize::try_from(self.settings.archives_max).unwrap_or(0);
@@ -143,9 +143,10 @@ impl LogFile {
     }
 }
 
-/// Takes only what a rotation writes, whole microseconds: `audit-2025.json` is an operator's file.
-fn rotation_time(digits: &str) -> Option<u64> {
-    digits.parse().ok().filter(|nanos| digits.len() == TIME_DIGITS && nanos % 1_000 == 0)
+/// Takes only what a rotation writes, here and in Consul: `audit-2025.json` is an operator's file.
+fn rotation_time(digits: &str) -> Option<i64> {
+    let is_time = digits.len() == TIME_DIGITS && digits.bytes().all(|byte| byte.is_ascii_digit());
+    if is_time { digits.parse().ok() } else { None }
 }
 
 /// The open descriptor that a link such as `/dev/stdout` leads to. A socket or another user's pipe cannot be opened again.
@@ -220,10 +221,19 @@ mod tests {
     }
 
     #[test]
-    fn only_its_own_oldest_files_are_removed_at_the_start() {
+    fn only_the_oldest_rotated_files_of_both_programs_are_removed_at_the_start() {
         let folder = tempfile::tempdir().expect("a folder");
-        let kept = ["x-1700000000000000123.log", "x-1700000003000000000.log", "x-2025.log", "x-20251231.log", "x.log"];
-        for name in kept.iter().chain(&["x-1700000001000000000.log", "x-1700000002000000000.log"]) {
+        let kept = [
+            "x-+700000000000000123.log",
+            "x-1700000000.log",
+            "x-1700000000000000123.log.gz",
+            "x-1700000003000000123.log",
+            "x-2025.log",
+            "x-20251231.log",
+            "x-9999999999999999999.log",
+            "x.log",
+        ];
+        for name in kept.iter().chain(&["x-1700000001000000123.log", "x-1700000002000000000.log"]) {
             fs::write(folder.path().join(name), "").expect("an old file");
         }
         let path = folder.path().join("x.log");
