@@ -200,7 +200,8 @@ async fn bind(start: &StartContext) -> Result<(Option<TcpListener>, edges::Socke
     }
     let http_unix = bind_unix(config, &config.listen.http_sockets)?;
     let https_unix = bind_unix(config, &config.listen.https_sockets)?;
-    let recursors = agent_dns::recursors(&config.dns.recursors).await?;
+    let serves_dns = !dns.is_empty() || !encrypted_dns.is_empty();
+    let recursors = if serves_dns { agent_dns::recursors(&config.dns.recursors).await? } else { Vec::new() };
     Ok((
         rpc,
         edges::Sockets { dns, encrypted_dns, recursors, api: edges::ApiSockets { http, http_unix, https, https_unix } },

@@ -58,6 +58,9 @@ pub(super) fn report(
     if let Some(OwnCertificateError { file, cause }) = certificates.check_own(is_server) {
         tracing::warn!(name: EXPLAINED, target: "agent.tls", file, "other agents will refuse this certificate: it {cause}");
     }
+    for error in certificates.skipped_cas() {
+        tracing::warn!(target: "agent.tls", error, "a CA is not trusted: repair or remove it, and reload");
+    }
     measure(certificates, backend);
     announce(certificates, backend, events);
 }

@@ -160,7 +160,7 @@ pub(super) fn start(
         context: Arc::clone(&context),
         limits: Limits { http: config.http.limits, max_conns_per_client: start.http_connections.clone() },
         unprintable_paths: config.http.disable_unprintable_char_filter,
-        response_headers: response_headers(config)?,
+        response_headers: response_headers(config),
         allow_write_from: config.http.allow_write_http_from.clone(),
         routes: agent_http::Routes::new(web_view::open(config, backend, lan, local, bus, edges)),
     });
@@ -222,20 +222,23 @@ fn start_http(
     Ok(addresses)
 }
 
-/// Parses `http_config.response_headers`. An invalid header prevents the start.
-pub(super) fn response_headers(config: &Config) -> Result<Vec<(HeaderName, HeaderValue)>, StartError> {
+/// Parses `http_config.response_headers`. An invalid header is left out, with a warning.
+fn response_headers(config: &Config) -> Vec<(HeaderName, HeaderValue)> {
     let policy = HeaderValue::from_static(if config.acl.default_policy == "deny" { "deny" } else { "allow" });
     let mut headers = vec![(HeaderName::from_static(shared_api::query::DEFAULT_ACL_POLICY), policy)];
     if config.translate_wan_addrs {
         headers.push((HeaderName::from_static("x-consul-translate-addresses"), HeaderValue::from_static("true")));
     }
     for (name, value) in &config.http.response_headers {
-        let refused = || StartError::ResponseHeader { name: name.clone(), value: value.clone() };
-        let name = HeaderName::try_from(name.as_str()).map_err(|_| refused())?;
-        let value = HeaderValue::try_from(value.as_str()).map_err(|_| refused())?;
-        headers.push((name, value));
+        // Consul: a line break is a space, as at the end of a heredoc.
+        let value = HeaderValue::try_from(value.replace(['\r', '\n'], " ").trim());
+        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name.as_str()), value) {
+            headers.push((name, value));
+        } else {
+            tracing::warn!(target: "agent", header = ?name, "an invalid header of http_config.response_headers is left out");
+        }
     }
-    Ok(headers)
+    headers
 }
 
 impl agent_http::context::Control for Control {
@@ -249,5 +252,17 @@ impl agent_http::context::Control for Control {
 
     fn merge_dev_clusters(&self, address: String) -> BoxFuture<'_, Result<(), ControlError>> {
         Box::pin(async move { Self::merge_dev_clusters(self, address).await.map_err(ControlError::from) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn response_headers_lose_their_line_breaks_and_invalid_ones_are_left_out() {
+        let mut config = super::super::dev_config();
+        let given = [("a", "b\nc\n"), ("d e", "f"), ("g", "\0")];
+        config.http.response_headers = given.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let headers = super::response_headers(&config);
+        assert_eq!(format!("{:?}", &headers[1..]), r#"[("a", "b c")]"#);
     }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use agent_gossip::keyring::KeySizeError;
 use agent_gossip::keyring_file::KeyringError;
-use agent_http::unix_socket::PermissionsError;
+use agent_http::unix_socket::{BindError, PermissionsError};
 use agent_runtime::conditions::EXPLAINED;
 use agent_tls::OwnCertificateError;
 use shared_go::os;
@@ -33,8 +33,8 @@ pub(super) enum StartError {
     Listen(#[from] ListenError),
     #[error("Failed setting up socket: {0}")]
     SocketPermissions(PermissionsError),
-    #[error("listen unix {}: bind: {}", .path.display(), os::error_text(.cause))]
-    ListenUnix { path: PathBuf, cause: io::Error },
+    #[error("listen unix {}: {cause}", .path.display())]
+    ListenUnix { path: PathBuf, cause: BindError },
     #[error("read a bound address: {0}")]
     BoundAddress(io::Error),
     #[error(transparent)]
@@ -53,8 +53,6 @@ pub(super) enum StartError {
     AclPolicy { role: &'static str, cause: agent_config::PolicyError },
     #[error(transparent)]
     Definition(#[from] agent_local::DefinitionError),
-    #[error("http_config.response_headers: {name:?}: {value:?} is not a valid HTTP header")]
-    ResponseHeader { name: String, value: String },
     #[error("{}", chain(.0))]
     DataDir(#[from] agent_datadir::Error),
     #[error(transparent)]

@@ -141,6 +141,7 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
         systemd: Systemd::from_environment(),
         config,
         settings: loaded.settings,
+        config_notices: loaded.notices,
         config_paths: loaded.paths,
         config_stamps: loaded.stamps,
     };
@@ -392,7 +393,7 @@ async fn reload(
     start.certificates.reload(&tls).map_err(ReloadError::Tls)?;
     protection::warn_of_lost_verification(&config.tls, &tls);
     running.local.reload(&loaded.config.services, &loaded.config.node_checks)?;
-    if config.dns != loaded.config.dns {
+    if config.dns != loaded.config.dns && !running.names.is_empty() {
         let recursors = agent_dns::recursors(&loaded.config.dns.recursors).await.map_err(ReloadError::Dns)?;
         running.names.iter().for_each(|names| names.reload(&loaded.config.dns, recursors.clone()));
         let domain = config.dns.domain.clone();
@@ -434,7 +435,15 @@ async fn reload(
     config.telemetry.blocked_prefixes = loaded.config.telemetry.blocked_prefixes;
     *running.api.context.info.debug_config.lock() =
         agent_config::debug_config(config, &running.server_id, agent_config::API_VERSION);
-    let pending_restart = start.settings.pending_restart(&loaded.settings, config.dev);
+    for notice in loaded.notices.iter().filter(|it| it.is_warning && !start.config_notices.contains(it)) {
+        tracing::warn!(target: "agent", "{notice}");
+    }
+    let mut pending_restart = start.settings.pending_restart(&loaded.settings, config.dev);
+    // This port opens only at a start that has its certificate.
+    let awaits_grpc = start.config.listen.grpc_tls.is_empty() && !loaded.config.listen.grpc_tls.is_empty();
+    if awaits_grpc && !pending_restart.contains(&"ports.grpc_tls") {
+        pending_restart.push("ports.grpc_tls");
+    }
     for key in &pending_restart {
         tracing::warn!(name: EXPLAINED, target: "agent", key, "changed in the configuration, takes effect after a restart");
     }

@@ -22,6 +22,8 @@ pub(super) struct StartContext {
     /// The configuration files and directories, and the state of the files when they were read.
     pub config_paths: Vec<String>,
     pub config_stamps: FileStamps,
+    /// Logged at the start. A reload logs only others.
+    pub config_notices: Vec<agent_config::Notice>,
     pub certificates: Certificates,
     /// `limits.http_max_conns_per_client`, for all listeners.
     pub http_connections: ConnectionLimit,

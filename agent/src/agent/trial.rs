@@ -12,9 +12,10 @@ use agent_tls::Certificates;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use shared_snapshot::trial::{Trial, expected_servers};
 use shared_text::error::chain;
+use uuid::Uuid;
 
 use super::error::{ListenError, StartError};
-use super::{build, certificates, edges, watch_definitions};
+use super::{build, certificates, watch_definitions};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Obstacle {
@@ -24,6 +25,8 @@ pub(super) enum Obstacle {
     Unknown { node: String, datacenter: String },
     #[error("it would wait for {own} servers, and the old one for {old}: set bootstrap_expect = {old}")]
     Expect { own: usize, old: usize },
+    #[error("it would have the node ID {own}, and the old server has {old}: set node_id = {old:?}")]
+    OtherId { own: Uuid, old: String },
     #[error("it knows no other member: give it the data_dir of the old server, or retry_join")]
     Alone,
     #[error("cannot write {} ({key}): {cause}; check its owner, and ReadWritePaths of the service", path.display())]
@@ -60,6 +63,11 @@ fn check_cluster(trial: &Trial, config: &Config) -> Result<(), Obstacle> {
     let Some(old) = namesake.filter(|_| trial.datacenter == config.datacenter) else {
         return Err(Obstacle::Unknown { node: config.node_name.clone(), datacenter: config.datacenter.clone() });
     };
+    if let (Some(own), Some(old)) = (config.node_id, &old.id)
+        && Uuid::parse_str(old).is_ok_and(|old| old != own)
+    {
+        return Err(Obstacle::OtherId { own, old: old.clone() });
+    }
     let own = expected_servers(config.bootstrap, config.bootstrap_expect as usize, trial.predecessors.len());
     if own != old.expect {
         return Err(Obstacle::Expect { own, old: old.expect });
@@ -75,7 +83,6 @@ fn check_settings(config: &Config, certificates: &Certificates) -> Result<(), St
     }
     watch_definitions(config)?;
     build::access_settings(config)?;
-    edges::response_headers(config)?;
     if unix_sockets(config).next().is_some() {
         Permissions::resolve(&config.unix_sockets).map_err(StartError::SocketPermissions)?;
     }

@@ -163,6 +163,27 @@ fn a_reload_that_turns_verification_off_is_warned_of() {
 }
 
 #[test]
+fn a_reload_brings_the_first_https_certificate_and_never_takes_the_last() {
+    let dir = scratch();
+    make_certificates(dir.path());
+    let config = dir.path().join("agent.hcl");
+    std::fs::write(&config, "").expect("written");
+    let agent = Agent::start(dir.path(), &["-dev", "-https-port=8501", &format!("-config-file={}", config.display())]);
+    let reload = |text: &str| {
+        std::fs::write(&config, text).expect("written");
+        agent.put("/v1/agent/reload", "").status
+    };
+    let address = format!("-http-addr=https://{}:8501", agent.address);
+    let members = format!("members {address} -ca-file=consul-agent-ca.pem -tls-server-name=server.dc1.consul");
+    assert_eq!(reload(""), 200);
+    assert!(!run(dir.path(), &members, &[]).status.success());
+    assert_eq!(reload(&settings(dir.path(), "server", "")), 200);
+    succeeds(dir.path(), &members, &[]);
+    assert_eq!(reload(""), 500);
+    succeeds(dir.path(), &members, &[]);
+}
+
+#[test]
 fn servers_with_tls_elect_a_leader_at_once_when_theirs_dies() {
     let dir = scratch();
     make_certificates(dir.path());

@@ -66,15 +66,17 @@ fn handlers_get_each_new_value_and_a_reload_replaces_them() {
             { "type": "key", "key": "a", "args": keep(&key) },
             { "type": "services", "handler": format!("cat >> {}", services.display()) },
             { "type": "key", "key": "a", "handler_type": "http",
-              "http_handler_config": { "path": url, "method": "PUT", "header": { "X-Mine": ["1", "2"] } } },
+              "http_handler_config": { "path": url, "method": "PUT", "header": { "x-mINE": ["1", "2"] },
+                                       "timeout": null, "unknown": 1 } },
         ]),
     );
     let (head, body) = receive(&listener);
     assert!(head.starts_with("PUT /hook?x=1 HTTP/1.1\r\n") && body == "null\n", "{head}{body}");
-    let head = head.to_lowercase();
-    for line in ["content-type: application/json", "x-mine: 1", "x-mine: 2", "x-consul-index: "] {
+    for line in ["Content-Type: application/json", "X-Mine: 1", "X-Mine: 2", "X-Consul-Index: ", "User-Agent: Go-http"]
+    {
         assert!(head.contains(&format!("\r\n{line}")), "{head}");
     }
+    eventually("the warning", || agent.log(), |log| log.contains("in http_handler_config has no effect"));
     eventually("the first value", || kept(&key), |values| *values == [Value::Null]);
     agent.put("/v1/kv/a", "1");
     agent.put("/v1/kv/b", "2");

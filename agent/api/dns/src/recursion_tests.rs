@@ -61,6 +61,7 @@ fn the_port_of_a_recursor_is_optional() {
     check_address("[::1]:54", Ok(("::1", 54)));
     check_address("dns.example.com", Ok(("dns.example.com", 53)));
     check_address(":54", Ok(("127.0.0.1", 54)));
+    assert_eq!(super::upstream::parse_address("1.2.3.4:domain").expect("a named port").1, 53);
     check_address("1.2.3.4:99999", Err("address 99999: invalid port"));
     check_address("1.2.3.4:dns", Err("address tcp/dns: unknown port"));
     check_address("::1%lo", Err("address ::1%lo: too many colons in address"));

@@ -36,6 +36,8 @@ const IN_FLIGHT_MAX: usize = 512;
 const EQUAL_QUERIES_MAX: usize = 64;
 /// The time-out that Consul's DNS library uses for 0.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(2);
+/// For the name of a recursor. The host's resolver waits 5 s for each silent name server before it asks the next.
+const LOOKUP_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The configured recursors.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,7 +72,7 @@ async fn resolve(text: &str) -> Result<SocketAddr, RecursorError> {
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Ok(SocketAddr::new(ip, port));
     }
-    let addresses = timeout(TIMEOUT_DEFAULT, tokio::net::lookup_host((host.as_str(), port)))
+    let addresses = timeout(LOOKUP_TIME_MAX, tokio::net::lookup_host((host.as_str(), port)))
         .await
         .map_err(|_| RecursorError::LookupTimeout(host.clone()))?
         .map_err(|cause| RecursorError::Lookup { host: host.clone(), cause })?;

@@ -49,7 +49,8 @@ pub(super) fn parse_address(text: &str) -> Result<(String, u16), RecursorError> 
         return Err(RecursorError::TooManyColons(text.to_owned()));
     }
     let port = match port {
-        None => PORT,
+        // Consul looks up the name of a service, and this one is that of DNS.
+        None | Some("domain") => PORT,
         Some(port) if port.is_empty() || !port.bytes().all(|byte| byte.is_ascii_digit()) => {
             return Err(RecursorError::UnknownPort(port.to_owned()));
         }

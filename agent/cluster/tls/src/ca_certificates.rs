@@ -10,34 +10,44 @@ use super::error::{FileError, LoadError, Wanted};
 use super::read;
 use super::settings::TlsInterface;
 
+/// The trusted certificates, and a text for each damaged one.
+#[derive(Default)]
+pub(super) struct Loaded {
+    pub(super) certificates: Vec<CertificateDer<'static>>,
+    pub(super) skipped: Vec<String>,
+}
+
 /// Returns no certificates if no CA is configured.
-pub(super) fn load(from: &TlsInterface) -> Result<Vec<CertificateDer<'static>>, LoadError> {
+pub(super) fn load(from: &TlsInterface) -> Result<Loaded, LoadError> {
     let files = match (&from.ca_file, &from.ca_path) {
-        (None, None) => return Ok(Vec::new()),
+        (None, None) => Vec::new(),
         // Consul: a file overrides a directory.
         (Some(file), _) => vec![file.clone()],
         (None, Some(directory)) => list(directory)?,
     };
-    let mut all = Vec::new();
+    let mut loaded = Loaded::default();
     for file in files {
-        all.extend(certificates(&file).map_err(|cause| LoadError::Ca { path: file, cause })?);
+        add(&file, &mut loaded).map_err(|cause| LoadError::Ca { path: file, cause })?;
     }
-    Ok(all)
+    Ok(loaded)
 }
 
-fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
+/// Consul: one valid certificate in a file is enough.
+fn add(file: &Path, loaded: &mut Loaded) -> Result<(), FileError> {
     let content = read(file)?;
     let found: Vec<_> = CertificateDer::pem_slice_iter(&content).flatten().collect();
     if found.is_empty() {
         return Err(FileError::missing(file, &content, Wanted::Certificate));
     }
     let mut roots = RootCertStore::empty();
-    for (at, certificate) in found.iter().enumerate() {
-        if roots.add(certificate.clone()).is_err() {
-            return Err(FileError::InvalidCertificate(at + 1));
+    for (at, certificate) in found.into_iter().enumerate() {
+        if roots.add(certificate.clone()).is_ok() {
+            loaded.certificates.push(certificate);
+        } else {
+            loaded.skipped.push(format!("{}: {}", file.display(), FileError::InvalidCertificate(at + 1)));
         }
     }
-    Ok(found)
+    if roots.is_empty() { Err(FileError::InvalidCertificate(1)) } else { Ok(()) }
 }
 
 /// The files of a directory and its subdirectories, in the order of their names.

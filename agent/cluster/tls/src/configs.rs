@@ -25,6 +25,7 @@ use super::{Expiry, LoadError, OwnCertificateError, Purpose, ca_certificates};
 pub(super) struct Interface {
     pub(super) identity: Option<Identity>,
     pub(super) cas: Vec<CertificateDer<'static>>,
+    pub(super) skipped_cas: Vec<String>,
     provider: Arc<CryptoProvider>,
     pub(super) rules: TlsInterface,
 }
@@ -35,12 +36,12 @@ impl Interface {
     pub(super) fn load(rules: &TlsInterface, is_automatic: bool) -> Result<Self, LoadError> {
         let provider = Arc::new(provider(&rules.cipher_suites, &rules.curves));
         let identity = Identity::load(rules)?;
-        let cas = ca_certificates::load(rules)?;
+        let ca_certificates::Loaded { certificates: cas, skipped: skipped_cas } = ca_certificates::load(rules)?;
         match (cas.is_empty(), identity.is_none() && !is_automatic) {
             (true, _) if rules.verify_outgoing => Err(LoadError::OutgoingWithoutCa),
             (true, _) if rules.verify_incoming => Err(LoadError::IncomingWithoutCa),
             (_, true) if rules.verify_incoming => Err(LoadError::IncomingWithoutCertificate),
-            _ => Ok(Self { identity, cas, provider, rules: rules.clone() }),
+            _ => Ok(Self { identity, cas, skipped_cas, provider, rules: rules.clone() }),
         }
     }
 
@@ -217,7 +218,12 @@ impl Outgoing {
             (true, true) => Verifier::with_roots(rpc.cas.iter().cloned()),
             (true, false) => Verifier::with_roots(rpc.cas.iter().cloned()).for_any_name(),
         };
-        let name = ServerName::try_from(server_name.to_owned()).map_err(LoadError::ServerName)?;
+        let mut name = ServerName::try_from(server_name.to_owned());
+        if !rpc.rules.verify_server_hostname {
+            // A handshake needs a valid name, even if nobody compares it.
+            name = name.or_else(|_| ServerName::try_from("server.unverified.invalid"));
+        }
+        let name = name.map_err(|_| LoadError::ServerName(server_name.to_owned()))?;
         let client = RpcClient { config: rpc.client(verifier)?, name, is_waiting };
         Ok(if rpc.rules.verify_outgoing { Self::Always(client) } else { Self::IfAnnounced(client) })
     }

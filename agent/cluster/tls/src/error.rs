@@ -4,7 +4,6 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use rustls::pki_types::InvalidDnsNameError;
 use shared_go::os::{self, OpenError};
 use shared_text::encoding;
 use shared_x509::identity::IdentityError;
@@ -31,12 +30,12 @@ pub enum LoadError {
          enabled"
     )]
     IncomingWithoutCertificate,
-    #[error("HTTPS and encrypted DNS need a certificate: set cert_file and key_file")]
+    #[error("HTTPS and encrypted DNS would lose their certificate: set cert_file and key_file")]
     ListenerWithoutCertificate,
     #[error("TLS settings: {0}")]
     Versions(rustls::Error),
-    #[error("TLS settings: {0}")]
-    ServerName(InvalidDnsNameError),
+    #[error("verify_server_hostname cannot check {0:?}, which is no DNS name: change datacenter or domain")]
+    ServerName(String),
 }
 
 /// Why a file with certificates or a key cannot be used.

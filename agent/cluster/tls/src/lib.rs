@@ -18,7 +18,7 @@ pub mod testing;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -148,6 +148,10 @@ impl Certificates {
     /// Reads the files again. After an error the certificates stay as they are.
     pub fn reload(&self, settings: &Tls) -> Result<(), LoadError> {
         let loaded = Sources::load(settings, self.server(Purpose::Grpc).is_some())?;
+        let is_serving = settings.needs_certificate && self.server(Purpose::Https).is_some();
+        if is_serving && loaded.https.identity.is_none() && !settings.auto_encrypt.tls {
+            return Err(LoadError::ListenerWithoutCertificate);
+        }
         self.change(|old| Some(Sources { automatic: old.map(|old| old.automatic).unwrap_or_default(), ..loaded }))
     }
 
@@ -222,6 +226,13 @@ impl Certificates {
         self.current.load().sources.as_ref()?.grpc_error.clone()
     }
 
+    /// A text for each damaged certificate in the files of CAs.
+    pub fn skipped_cas(&self) -> BTreeSet<String> {
+        let set = self.current.load();
+        let interfaces = set.sources.iter().flat_map(|it| [&it.rpc, &it.https].into_iter().chain(&it.grpc));
+        interfaces.flat_map(|it| it.skipped_cas.clone()).collect()
+    }
+
     /// Whether other agents must use TLS and show a certificate.
     pub fn demands_tls(&self) -> bool {
         self.current.load().demands_tls
@@ -280,9 +291,6 @@ impl Sources {
         let is_automatic = settings.auto_encrypt.tls;
         let rpc = Interface::load(&settings.rpc, is_automatic)?;
         let https = Interface::load(&settings.https, is_automatic)?;
-        if settings.needs_certificate && https.identity.is_none() && !is_automatic {
-            return Err(LoadError::ListenerWithoutCertificate);
-        }
         let (grpc, grpc_error) = match settings.grpc.as_ref().map(|rules| Interface::load(rules, false)).transpose() {
             Err(error) if !serves_grpc => (None, Some(Arc::new(error))),
             loaded => (loaded?, None),

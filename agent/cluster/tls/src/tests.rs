@@ -247,3 +247,24 @@ fn bad_files_of_grpc_fail_only_the_reload_of_a_port_that_is_served() {
     assert!(served.reload(&bad).is_err());
     assert!(served.server(Purpose::Grpc).is_some());
 }
+
+#[test]
+fn a_damaged_ca_is_skipped_if_its_file_has_another() {
+    let files = Files::new();
+    let interface = files.interface("server.dc1.consul", 0);
+    let damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+    files.write("ca.pem", format!("{damaged}{}", files.ca.certificate).as_bytes());
+    assert_eq!(open(&interface).expect("loaded").skipped_cas().len(), 1);
+    files.write("ca.pem", damaged.as_bytes());
+    check_refused(&interface, "certificate 1 in this file is not valid X.509");
+}
+
+#[test]
+fn the_name_of_the_servers_must_be_valid_only_if_it_is_verified() {
+    let files = Files::new();
+    let mut tls = Tls { server_name: "server.a-.consul".to_owned(), ..settings(&files.interface("a", 0)) };
+    tls.rpc.verify_outgoing = true;
+    assert!(Certificates::open(&tls).expect("loaded").always_encrypts());
+    tls.rpc.verify_server_hostname = true;
+    assert!(matches!(Certificates::open(&tls), Err(LoadError::ServerName(_))));
+}

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use agent_store::command::VALUE_BYTES_MAX;
+use serde_json::Value;
 use shared_api::service_options::Locality;
 use shared_go::unmarshal::is_zero;
 
@@ -13,7 +14,7 @@ use super::errors::Problem;
 use super::join_target::without_secrets;
 use super::key::{Kind, Support};
 use super::settings::Settings;
-use super::table::KEYS;
+use super::table::{INTERNAL, KEYS};
 use super::values::Values;
 use super::*;
 
@@ -29,6 +30,9 @@ pub(super) fn build(settings: &Settings, dev: bool, host: &Host) -> (Config, Vec
     config.encrypt = encryption_key(&mut values);
     super::validate::check(&mut values, &mut config);
     refuse_unsupported_keys(&mut values);
+    warn_of_watches(&mut values, &config.watches);
+    let truncated = settings.truncated.iter().map(|place| format!("{place}: the fraction is dropped, give an integer"));
+    values.notices.extend(truncated.map(|text| Notice { is_warning: true, text }));
     (config, values.problems, values.notices)
 }
 
@@ -127,6 +131,27 @@ fn unix_sockets(v: &Values<'_>) -> UnixSockets {
     UnixSockets { user, group, mode }
 }
 
+/// Consul: errors of watches are reported later, when they are started.
+fn warn_of_watches(v: &mut Values<'_>, watches: &[Value]) {
+    for (index, watch) in watches.iter().enumerate() {
+        for warning in agent_watch::definition::parse(watch).into_iter().flat_map(|parsed| parsed.warnings) {
+            v.warn_entry("watches", index, &warning.to_string());
+        }
+    }
+}
+
+/// Whether a key `enabled` is on, at any depth.
+fn has_enabled(block: &Value) -> bool {
+    let is_on = |(name, value): (&String, &Value)| {
+        if name.eq_ignore_ascii_case("enabled") { !is_zero(value) } else { has_enabled(value) }
+    };
+    match block {
+        Value::Object(map) => map.iter().any(is_on),
+        Value::Array(list) => list.iter().any(has_enabled),
+        _ => false,
+    }
+}
+
 /// Refuses keys of features that are not implemented, unless they are switched off.
 fn refuse_unsupported_keys(v: &mut Values<'_>) {
     for (key, setting) in v.settings.keys() {
@@ -135,6 +160,10 @@ fn refuse_unsupported_keys(v: &mut Values<'_>) {
             continue;
         }
         let text = match key.path {
+            "auto_config" if !has_enabled(&setting.value) => {
+                v.warn_secret(key.path, &format!("has no effect: {why}"));
+                continue;
+            }
             "segment" | "segments" => why.to_owned(),
             path => format!("{path} is not supported: {why}"),
         };
@@ -142,9 +171,9 @@ fn refuse_unsupported_keys(v: &mut Values<'_>) {
     }
 }
 
-/// Checks the values of keys that have no effect. Consul refuses wrong ones.
+/// Checks the values of keys that have no effect. Consul refuses wrong ones, except those that it overwrites.
 fn check_unused_keys(v: &mut Values<'_>) {
-    for key in KEYS.iter().filter(|key| key.kind == Kind::Duration) {
+    for key in KEYS.iter().filter(|key| key.kind == Kind::Duration && key.support != Support::Unneeded(INTERNAL)) {
         if !v.problems.iter().any(|problem| problem.key == key.path) {
             v.duration(key.path);
         }
@@ -333,8 +362,17 @@ fn join(v: &mut Values<'_>, suffix: &str) -> Join {
     for key in ["retry_join", "start_join"].map(key) {
         for text in v.hosts(&key).iter().filter(|text| !text.is_empty()) {
             match JoinTarget::parse(text) {
-                Ok(target) => retry.push(target),
-                Err(error) => v.refuse(&key, format!("{key} cannot be {:?}: {error}", without_secrets(text))),
+                Ok(target) => {
+                    for reason in target.ignored_arguments() {
+                        v.warn_secret(
+                            &key,
+                            &format!("an argument of {:?} is ignored: {reason}", without_secrets(text)),
+                        );
+                    }
+                    retry.push(target);
+                }
+                // Consul: the other entries, or the members from before a restart, may find the pool.
+                Err(error) => v.warn_secret(&key, &format!("{:?} is left out: {error}", without_secrets(text))),
             }
         }
     }
@@ -418,7 +456,7 @@ fn performance(v: &mut Values<'_>) -> Performance {
 fn raft(v: &mut Values<'_>) -> Raft {
     Raft {
         snapshot_interval: v.duration_or_default("raft_snapshot_interval"),
-        protocol: v.count("raft_protocol"),
+        protocol: v.count_or_default("raft_protocol"),
         snapshot_threshold: v.count_or_default("raft_snapshot_threshold"),
         trailing_logs: v.count_or_default("raft_trailing_logs"),
     }
@@ -624,7 +662,7 @@ fn log(v: &mut Values<'_>) -> Log {
         level,
         json: v.bool("log_json"),
         file: v.path("log_file"),
-        rotate_bytes: v.count("log_rotate_bytes"),
+        rotate_bytes: v.count_or_default("log_rotate_bytes"),
         rotate_duration: v.duration("log_rotate_duration"),
         rotate_max_files: v.int("log_rotate_max_files"),
         syslog,

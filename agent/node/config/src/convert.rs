@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value};
 
+use super::errors::BadFile;
 use super::key::Kind;
 
 /// The notation of a configuration text.
@@ -11,7 +12,7 @@ pub(super) enum Format {
     Hcl,
 }
 
-/// Unwraps a list with a single block. Both notations may write a block that way.
+/// Unwraps a list with a single item. Both notations may write a block that way.
 pub(super) fn single(value: &Value) -> &Value {
     match value {
         Value::Array(list) => match list.as_slice() {
@@ -36,14 +37,31 @@ pub(super) fn go_type(value: &Value, format: Format) -> &'static str {
     }
 }
 
-/// Returns the value if it has the wanted kind, else Consul's error texts.
-pub(super) fn convert(kind: Kind, value: &Value, path: &str, format: Format) -> Result<Value, Vec<String>> {
+/// Returns the value if it has the wanted kind. `bad` gets Consul's error texts, and the keys that lose a fraction.
+pub(super) fn convert(kind: Kind, value: &Value, path: &str, format: Format, bad: &mut BadFile) -> Option<Value> {
+    // Consul: a list with one item stands for the item, wherever no list is wanted.
+    let takes_list = matches!(kind, Kind::TextList | Kind::Hosts | Kind::Block | Kind::Blocks);
+    let value = if takes_list { value } else { single(value) };
+    if value.is_null() && !takes_list {
+        return None;
+    }
+    let converted = to_kind(kind, value, path, format).map_err(|errors| bad.add_type_errors(path, errors)).ok()?;
+    if has_fraction(value) && !has_fraction(&converted) {
+        bad.truncated.push(path.to_owned());
+    }
+    Some(converted)
+}
+
+fn has_fraction(value: &Value) -> bool {
+    value.as_f64().is_some_and(|number| number.fract() != 0.0)
+}
+
+fn to_kind(kind: Kind, value: &Value, path: &str, format: Format) -> Result<Value, Vec<String>> {
     let wrong = |expected: &str| {
         let found = go_type(value, format);
         Err(vec![format!("'{path}' expected type '{expected}', got unconvertible type '{found}'")])
     };
-    let inner = if kind == Kind::TextMap { single(value) } else { value };
-    match (kind, inner) {
+    match (kind, value) {
         (Kind::Block, value) => Ok(value.clone()),
         (Kind::Blocks, Value::Array(list)) => {
             let errors: Vec<String> = (list.iter().enumerate().filter(|(_, v)| !v.is_object()))
@@ -56,11 +74,11 @@ pub(super) fn convert(kind: Kind, value: &Value, path: &str, format: Format) -> 
         (Kind::Bool, Value::Bool(_))
         | (Kind::Text | Kind::Duration | Kind::Address | Kind::Addresses, Value::String(_))
         | (Kind::Float, Value::Number(_)) => Ok(value.clone()),
-        // Consul silently turns 1.5 into 1. Refuse it: nobody wrote the 1.
+        // Consul turns 1.5 into 1, with which each server elects itself.
+        (Kind::Int, _) if has_fraction(value) && path.eq_ignore_ascii_case("bootstrap_expect") => wrong("int"),
         (Kind::Int | Kind::Uint | Kind::Uint32 | Kind::Uint64, Value::Number(n)) => match to_integer(n) {
-            Some(n) if n < 0 && kind != Kind::Int => Err(vec![format!("cannot parse '{path}', {n} overflows uint")]),
-            Some(n) => Ok(n.into()),
-            None => wrong(go_type_of_kind(kind)),
+            n if n < 0 && kind != Kind::Int => Err(vec![format!("cannot parse '{path}', {n} overflows uint")]),
+            n => Ok(n.into()),
         },
         (Kind::TextList | Kind::Hosts, Value::Array(list)) => {
             let errors: Vec<String> = (list.iter().enumerate().filter(|(_, v)| !is_text(v)))
@@ -98,11 +116,11 @@ pub(super) fn convert(kind: Kind, value: &Value, path: &str, format: Format) -> 
 
 /// Consul: `null` in a list or a map is the empty string.
 fn is_text(value: &Value) -> bool {
-    value.is_string() || value.is_null()
+    single(value).is_string() || single(value).is_null()
 }
 
 fn to_text(value: &Value) -> Value {
-    value.as_str().unwrap_or_default().into()
+    single(value).as_str().unwrap_or_default().into()
 }
 
 fn go_type_of_kind(kind: Kind) -> &'static str {
@@ -120,8 +138,7 @@ fn go_type_of_kind(kind: Kind) -> &'static str {
     }
 }
 
-/// The number as an integer. JSON has no integers, so `1.0` counts as one.
-fn to_integer(number: &serde_json::Number) -> Option<i64> {
-    let float = || number.as_f64().filter(|f| f.fract() == 0.0 && f.abs() < 9e15);
-    number.as_i64().or_else(|| float().map(|f| f as i64))
+/// Drops a fraction, as Consul does. A number beyond the range becomes the nearest one in it.
+fn to_integer(number: &serde_json::Number) -> i64 {
+    number.as_i64().unwrap_or_else(|| number.as_f64().unwrap_or_default() as i64)
 }

@@ -15,7 +15,7 @@ use super::key::{Key, Support};
 use super::table::NO_MESH;
 use super::validate::{MetadataError, metadata_error};
 use super::values::Values;
-use super::{Checks, Notice};
+use super::{Checks, Notice, definition_repair};
 use crate::check_definition::{Check, CheckError, assign_to_service};
 use crate::service_definition::{
     PortsError, ServiceDefinition, WeightError, validate_ports, validate_weights, with_ip_family_tags,
@@ -31,10 +31,6 @@ enum DefinitionError {
     NoServiceName,
     #[error("service {service}: {cause}")]
     Ports { service: String, cause: PortsError },
-    #[error("service {service}: invalid port: {port}")]
-    Port { service: String, port: Value },
-    #[error("service {service}: invalid port in tagged_addresses")]
-    TaggedPort { service: String },
     #[error("invalid meta for service {service}: {cause}")]
     Metadata { service: String, cause: MetadataError },
     #[error("Invalid weight definition for service {service}: {cause}")]
@@ -49,8 +45,6 @@ enum DefinitionError {
     NoCheckId,
     #[error("check '{check}': {key} is not supported")]
     UnsupportedCheckKey { check: String, key: &'static str },
-    #[error("check '{check}': status cannot be {status:?}")]
-    Status { check: String, status: String },
     #[error("check[].{key}: invalid duration: {text:?}: {cause}")]
     Duration { key: &'static str, text: String, cause: shared_go::duration::ParseError },
     #[error("Failed to register check '{check}': Check is not valid: {cause}")]
@@ -62,8 +56,8 @@ enum DefinitionError {
 /// Parses all services and node checks. Errors are added to `values`.
 pub(super) fn parse(values: &mut Values<'_>, settings: &Checks) -> (Vec<ServiceDefinition>, Vec<Check>) {
     let scripts = settings.enable_script || settings.enable_local_script;
-    let services = parse_list(values, SERVICES, |value| service(value, scripts));
-    let checks = parse_list(values, CHECKS, |value| node_check(value, scripts));
+    let services = parse_list(values, SERVICES, definition_repair::service, |value| service(value, scripts));
+    let checks = parse_list(values, CHECKS, definition_repair::check, |value| node_check(value, scripts));
     let notices: Vec<_> = list(values, SERVICES).iter().filter_map(mesh_notice).collect();
     values.notices.extend(notices);
     (services, checks)
@@ -90,10 +84,18 @@ fn list<'a>(values: &Values<'a>, key: &str) -> &'a [Value] {
     values.settings.get(key).and_then(|setting| setting.value.as_array()).map_or(&[], Vec::as_slice)
 }
 
-fn parse_list<T>(values: &mut Values<'_>, key: &str, parse: impl Fn(&Value) -> Result<T, DefinitionError>) -> Vec<T> {
+fn parse_list<T>(
+    values: &mut Values<'_>,
+    key: &str,
+    repair: fn(&mut Value) -> Vec<String>,
+    parse: impl Fn(&Value) -> Result<T, DefinitionError>,
+) -> Vec<T> {
     let mut parsed = Vec::new();
-    for (index, value) in list(values, key).iter().enumerate() {
-        match parse(value) {
+    for (index, mut value) in list(values, key).iter().cloned().enumerate() {
+        for warning in repair(&mut value) {
+            values.warn_entry(key, index, &warning);
+        }
+        match parse(&value) {
             Ok(definition) => parsed.push(definition),
             Err(error) => values.refuse_entry(key, index, error.to_string(), Form::Listed),
         }
@@ -125,8 +127,7 @@ fn service(value: &Value, scripts: bool) -> Result<ServiceDefinition, Definition
     if name.is_empty() {
         return Err(DefinitionError::NoServiceName);
     }
-    let port = port(&value["port"])
-        .ok_or_else(|| DefinitionError::Port { service: name.clone(), port: value["port"].clone() })?;
+    let port = port(&value["port"]);
     let meta: BTreeMap<_, _> = (value["meta"].as_object().into_iter().flatten())
         .map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().to_owned()))
         .collect();
@@ -139,8 +140,7 @@ fn service(value: &Value, scripts: bool) -> Result<ServiceDefinition, Definition
     let address = text(value, "address");
     let mut tagged = BTreeMap::new();
     for (tag, entry) in value["tagged_addresses"].as_object().into_iter().flatten() {
-        let port = self::port(&entry["port"]).ok_or_else(|| DefinitionError::TaggedPort { service: name.clone() })?;
-        tagged.insert(tag.clone(), (text(entry, "address"), port));
+        tagged.insert(tag.clone(), (text(entry, "address"), self::port(&entry["port"])));
     }
     let fields = ServiceFields {
         id: Some(text(value, "id")).filter(|id| !id.is_empty()).unwrap_or_else(|| name.clone()),
@@ -207,8 +207,7 @@ fn check(value: &Value) -> Result<Check, DefinitionError> {
         "passing" => Some(CheckStatus::Passing),
         "warning" => Some(CheckStatus::Warning),
         "critical" => Some(CheckStatus::Critical),
-        "" => None,
-        other => return Err(DefinitionError::Status { check: name, status: other.to_owned() }),
+        _ => None,
     };
     let number = |key: &str| value[key].as_i64().unwrap_or(0);
     let is = |key: &str| value[key].as_bool().unwrap_or(false);
@@ -250,6 +249,6 @@ fn check(value: &Value) -> Result<Check, DefinitionError> {
     })
 }
 
-fn port(value: &Value) -> Option<u16> {
-    value.as_i64().map_or(Some(0), |port| u16::try_from(port).ok())
+fn port(value: &Value) -> u16 {
+    value.as_i64().and_then(|port| u16::try_from(port).ok()).unwrap_or_default()
 }

@@ -234,7 +234,7 @@ impl<'a> Reader<'a> {
     }
 
     fn convert(&mut self, kind: super::key::Kind, value: &Value, path: &str) -> Option<Value> {
-        convert(kind, value, path, self.format).map_err(|errors| self.bad.add_type_errors(path, errors)).ok()
+        convert(kind, value, path, self.format, self.bad)
     }
 
     /// Reads the keys of one block by the rows of `table`; `read_block` reads those of kind `Block`.

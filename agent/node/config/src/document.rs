@@ -2,6 +2,10 @@
 //!
 //! `load` calls [`merge`] for each file and each `-hcl` flag. All errors of a document are collected.
 
+use std::borrow::Cow;
+use std::sync::LazyLock;
+
+use regex_lite::{Captures, Regex};
 use serde_json::{Map, Value};
 use shared_hcl::Outline;
 
@@ -29,6 +33,8 @@ pub(super) fn merge(document: &Document, settings: &mut Settings) -> Result<(), 
             let outline = Outline::new(&document.text, document.notation() == Format::Json);
             Reader { document, outline: &outline, settings, bad: &mut bad }.block("", &object);
             bad.locate(&outline);
+            let located = |key: &String| format!("{key} ({}:{})", document.name, outline.line(key));
+            settings.truncated.extend(bad.truncated.iter().map(located));
         }
         Err(syntax) => bad.syntax = Some(syntax.to_string()),
     }
@@ -55,10 +61,12 @@ impl Reader<'_> {
                         self.merge_entries(list, &path, definitions);
                         continue;
                     }
-                    match convert(key.kind, value, &path, format) {
-                        Ok(Value::Array(blocks)) if key.kind == Kind::Blocks => self.merge_entries(key, &path, blocks),
-                        Ok(value) => self.merge(key, value, self.outline.line(&path)),
-                        Err(errors) => self.bad.add_type_errors(&path, errors),
+                    match convert(key.kind, value, &path, format, self.bad) {
+                        Some(Value::Array(blocks)) if key.kind == Kind::Blocks => {
+                            self.merge_entries(key, &path, blocks)
+                        }
+                        Some(value) => self.merge(key, value, self.outline.line(&path)),
+                        None => {}
                     }
                 }
                 Entry::Block => match single(value) {
@@ -119,7 +127,7 @@ fn parse(document: &Document) -> Result<Map<String, Value>, SyntaxError<'_>> {
     }
     match document.notation() {
         Format::Hcl => shared_hcl::parse(&document.text).map_err(SyntaxError::Hcl),
-        Format::Json => match serde_json::from_str(&document.text) {
+        Format::Json => match serde_json::from_str(&without_lone_surrogates(&document.text)) {
             Ok(Value::Object(object)) => Ok(object),
             Ok(Value::Null) => Ok(Map::new()),
             Ok(other) => {
@@ -130,6 +138,18 @@ fn parse(document: &Document) -> Result<Map<String, Value>, SyntaxError<'_>> {
             Err(cause) => Err(SyntaxError::Json { text: &document.text, cause }),
         },
     }
+}
+
+/// Consul: the escape of half a surrogate pair is U+FFFD. All positions stay the same.
+fn without_lone_surrogates(text: &str) -> Cow<'_, str> {
+    static ESCAPES: LazyLock<Regex> = LazyLock::new(|| {
+        let escapes = r"\\\\|\\u[dD][89abAB]\w\w\\u[dD][c-fC-F]\w\w|(\\u[dD][89a-fA-F][0-9a-fA-F]{2})";
+        Regex::new(escapes).expect("the pattern is fixed")
+    });
+    if !text.contains("\\u") {
+        return text.into();
+    }
+    ESCAPES.replace_all(text, |found: &Captures<'_>| found.get(1).map_or(&found[0], |_| "\\ufffd").to_owned())
 }
 
 /// A JSON syntax error in the words of Go's decoder. Line and column are added, which Go leaves out.
@@ -208,6 +228,8 @@ mod tests {
         check(Format::Hcl, "SERVER = true ports { http = 1 }", &expected);
         check(Format::Hcl, "ports = { http = 1 } server = true", &expected);
         check(Format::Hcl, " { \"server\": true, \"ports\": { \"http\": 1 } }", &expected);
+        check(Format::Json, r#"{"server":[true],"ports":{"http":[1]},"node_name":[null]}"#, &expected);
+        check(Format::Json, r#"{"node_meta":{"a":["b"]}}"#, &[("node_meta", json!({"a": "b"}))]);
         check(Format::Json, "", &[]);
     }
 
@@ -216,6 +238,12 @@ mod tests {
         check(Format::Json, r#"{"node_meta":{"a":null}}"#, &[("node_meta", json!({"a": ""}))]);
         check(Format::Json, r#"{"node_meta":{"a":null,"b":"c"}}"#, &[("node_meta", json!({"a": "", "b": "c"}))]);
         check(Format::Json, r#"{"recursors":[null]}"#, &[("recursors", json!([""]))]);
+    }
+
+    #[test]
+    fn half_a_surrogate_pair_is_the_replacement_character() {
+        let text = r#"{"node_name":"\udce9 \ud83d\ude00 \\ud800 \uD800"}"#;
+        check(Format::Json, text, &[("node_name", json!("\u{fffd} \u{1f600} \\ud800 \u{fffd}"))]);
     }
 
     #[test]

@@ -38,13 +38,22 @@ pub(super) struct BadFile {
     pub types: Vec<(String, String)>,
     /// Unknown keys, each with the most similar known one.
     pub unknown: Vec<(String, Option<&'static str>)>,
+    /// Keys whose number has lost its fraction. They are no errors.
+    pub truncated: Vec<String>,
     /// The line of each key in `types` and `unknown`.
     lines: BTreeMap<String, usize>,
 }
 
 impl BadFile {
     pub(super) fn new(name: &str) -> BadFile {
-        BadFile { name: name.to_owned(), syntax: None, types: Vec::new(), unknown: Vec::new(), lines: BTreeMap::new() }
+        BadFile {
+            name: name.to_owned(),
+            syntax: None,
+            types: Vec::new(),
+            unknown: Vec::new(),
+            truncated: Vec::new(),
+            lines: BTreeMap::new(),
+        }
     }
 
     pub(super) fn add_type_errors(&mut self, key: &str, texts: impl IntoIterator<Item = String>) {

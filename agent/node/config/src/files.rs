@@ -6,6 +6,7 @@ use std::io::{ErrorKind, Read};
 use std::path::Path;
 
 use shared_go::os;
+use shared_text::encoding;
 
 use super::convert::Format;
 use super::document::Document;
@@ -23,6 +24,8 @@ pub(super) struct Files {
     pub documents: Vec<Document>,
     /// A message for each file that was skipped.
     pub skipped: Vec<String>,
+    /// A message for each file in which bytes were replaced.
+    pub repaired: Vec<String>,
     /// A message for each file that could not be read.
     pub errors: Vec<String>,
 }
@@ -113,10 +116,29 @@ fn read_entry(path: &Path, format: Option<Format>, files: &mut Files) {
 
 fn read_file(path: &Path, format: Format, files: &mut Files) {
     let name = path.display().to_string();
-    match read_text(path) {
+    let bytes = match read_bytes(path) {
+        Ok(bytes) => bytes,
+        Err(error) => return files.errors.push(format!("config: failed to read {name}: {error}")),
+    };
+    match encoding::decode(bytes.clone()) {
         Ok(text) => files.documents.push(Document { name, format, text }),
+        Err(error @ encoding::Error::InvalidByte { .. }) if format == Format::Json => {
+            files.repaired.push(format!("{name} is read with U+FFFD for each invalid byte: {error}"));
+            files.documents.push(Document { name, format, text: with_replacements(bytes) });
+        }
         Err(error) => files.errors.push(format!("config: failed to read {name}: {error}")),
     }
+}
+
+/// Consul: in JSON, each byte that is not UTF-8 is U+FFFD.
+fn with_replacements(mut bytes: Vec<u8>) -> String {
+    encoding::strip_mark(&mut bytes);
+    let mut text = String::new();
+    for chunk in bytes.utf8_chunks() {
+        text += chunk.valid();
+        text.extend(chunk.invalid().iter().map(|_| char::REPLACEMENT_CHARACTER));
+    }
+    text
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -127,11 +149,9 @@ enum ReadError {
     TooLarge { size: u64 },
     #[error("file has more than {FILE_BYTES_MAX} bytes")]
     PipeTooLong,
-    #[error(transparent)]
-    Encoding(#[from] shared_text::encoding::Error),
 }
 
-fn read_text(path: &Path) -> Result<String, ReadError> {
+fn read_bytes(path: &Path) -> Result<Vec<u8>, ReadError> {
     let size = std::fs::metadata(path).map_err(ReadError::Io)?.len();
     if size > FILE_BYTES_MAX {
         return Err(ReadError::TooLarge { size });
@@ -142,7 +162,7 @@ fn read_text(path: &Path) -> Result<String, ReadError> {
     if read.map_err(ReadError::Io)? as u64 > FILE_BYTES_MAX {
         return Err(ReadError::PipeTooLong);
     }
-    Ok(shared_text::encoding::decode(bytes)?)
+    Ok(bytes)
 }
 
 pub(super) fn is_other_than_directory(path: &Path) -> bool {
@@ -182,6 +202,17 @@ mod tests {
             files.errors,
             [format!("config: Open failed on {root}/nope. open {root}/nope: no such file or directory")]
         );
+    }
+
+    #[test]
+    fn latin_1_is_read_in_json_and_refused_in_hcl() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for name in ["a.json", "b.hcl"] {
+            std::fs::write(dir.path().join(name), b"caf\xe9\xa0").expect("written");
+        }
+        let files = read(&[dir.path().display().to_string()], None);
+        assert_eq!(files.documents[0].text, "caf\u{fffd}\u{fffd}");
+        assert_eq!((files.documents.len(), files.repaired.len(), files.errors.len()), (1, 1, 1));
     }
 
     #[test]

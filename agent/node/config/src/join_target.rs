@@ -4,7 +4,7 @@
 use std::fmt;
 
 use super::join_error::JoinTargetError;
-use super::join_provider::{self, Provider, is_secret};
+use super::join_provider::{self, Kind, Provider, is_secret};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JoinTarget {
@@ -19,12 +19,14 @@ pub struct ProviderEntry {
     pub provider: &'static Provider,
     /// Arguments that are set, by their names in the table.
     values: Vec<(&'static str, String)>,
+    /// The reason for each argument that was left out.
+    ignored: Vec<String>,
 }
 
 impl ProviderEntry {
     /// An entry that takes everything from the environment. None if there is no such provider.
     pub fn without_arguments(provider: &str) -> Option<Self> {
-        Some(Self { provider: join_provider::find(provider).ok()?, values: Vec::new() })
+        Some(Self { provider: join_provider::find(provider).ok()?, values: Vec::new(), ignored: Vec::new() })
     }
 
     pub fn value(&self, name: &str) -> Option<&str> {
@@ -36,19 +38,19 @@ impl ProviderEntry {
         is_secret(name)
     }
 
-    /// Refuses combinations that no single argument rules out.
+    /// Refuses missing arguments, and combinations that no single argument rules out.
     fn check(&self) -> Result<(), JoinTargetError> {
         let name = self.provider.name;
         let set = |argument| self.value(argument).is_some();
+        // The provider itself reports a missing argument that an environment variable may replace.
+        let required = self.provider.arguments.iter().filter(|it| it.is_required && it.variables.is_empty());
+        let names: Vec<_> = required.map(|argument| argument.name).filter(|name| self.value(name).is_none()).collect();
+        if !names.is_empty() {
+            return Err(JoinTargetError::MissingArguments { provider: name, names });
+        }
         let is_off = |argument| self.value(argument).and_then(shared_go::strconv::to_bool) == Some(false);
         if name == "mdns" && is_off("v4") && is_off("v6") {
             return Err(JoinTargetError::MdnsNoFamily);
-        }
-        if name == "aws"
-            && self.value("service") == Some("ecs")
-            && self.value("addr_type").unwrap_or("private_v4") != "private_v4"
-        {
-            return Err(JoinTargetError::EcsAddressType);
         }
         let tags = ["tag_name", "tag_value"].map(set);
         let scale_set = ["resource_group", "vm_scale_set"].map(set);
@@ -92,6 +94,14 @@ impl JoinTarget {
         join_provider::names()
     }
 
+    /// The reason for each argument that was left out.
+    pub(super) fn ignored_arguments(&self) -> &[String] {
+        match self {
+            Self::Address(_) => &[],
+            Self::Provider(entry) => &entry.ignored,
+        }
+    }
+
     pub fn parse(text: &str) -> Result<Self, JoinTargetError> {
         if !names_provider(text) {
             return Ok(Self::Address(text.to_owned()));
@@ -99,28 +109,37 @@ impl JoinTarget {
         let mut pairs = pairs(text)?;
         let at = pairs.iter().position(|(name, _)| name == "provider");
         let provider = join_provider::find(&at.map(|at| pairs.remove(at).1).unwrap_or_default())?;
-        let mut entry = ProviderEntry { provider, values: Vec::new() };
+        let mut entry = ProviderEntry { provider, values: Vec::new(), ignored: Vec::new() };
+        let mut ignored = Vec::new();
         for (name, value) in pairs {
-            let argument = provider.find_argument(&name)?;
-            // Consul: an empty value counts as none.
-            if value.is_empty() {
-                continue;
+            let argument = match provider.find_argument(&name) {
+                Ok(argument) => argument,
+                Err(unknown) => {
+                    ignored.push(unknown);
+                    continue;
+                }
+            };
+            let invalid = |cause| JoinTargetError::InvalidArgument { pair: shown(&name, &value), cause };
+            match argument.kind.check(&value) {
+                // Consul: an empty value counts as none.
+                _ if value.is_empty() => {}
+                Ok(()) => entry.values.push((argument.name, value)),
+                // Consul: the default replaces an unknown choice.
+                Err(cause) if matches!(argument.kind, Kind::OneOf(_)) => ignored.push(invalid(cause)),
+                Err(cause) => return Err(invalid(cause)),
             }
-            argument
-                .kind
-                .check(&value)
-                .map_err(|cause| JoinTargetError::InvalidArgument { pair: shown(&name, &value), cause })?;
-            entry.values.push((argument.name, value));
         }
-        // The provider itself reports a missing argument that an environment variable may replace.
-        let is_missing = |name: &str| entry.value(name).is_none();
-        let required =
-            provider.arguments.iter().filter(|argument| argument.is_required && argument.variables.is_empty());
-        let missing: Vec<_> = required.map(|argument| argument.name).filter(|name| is_missing(name)).collect();
-        if !missing.is_empty() {
-            return Err(JoinTargetError::MissingArguments { provider: provider.name, names: missing });
+        // Consul: ECS falls back to the default.
+        if entry.value("service") == Some("ecs") && entry.value("addr_type").is_some_and(|it| it != "private_v4") {
+            entry.values.retain(|(name, _)| *name != "addr_type");
+            ignored.push(JoinTargetError::EcsAddressType);
         }
-        entry.check()?;
+        if let Err(error) = entry.check() {
+            // A misspelled argument explains a missing one.
+            let misspelled = ignored.into_iter().find(|it| matches!(it, JoinTargetError::MisspelledArgument { .. }));
+            return Err(misspelled.unwrap_or(error));
+        }
+        entry.ignored = ignored.iter().map(ToString::to_string).collect();
         Ok(Self::Provider(entry))
     }
 }
@@ -272,7 +291,19 @@ mod tests {
         refused("provider=moon", "unknown provider moon: use one of aliyun aws azure");
         refused("provider=", "provider= needs a name: aliyun aws azure");
         refused("provider=aws tag_kye=a", "the provider aws has no setting tag_kye: did you mean tag_key?");
-        refused("provider=file mode=x", "the provider file has no setting mode: it has path");
+    }
+
+    #[test]
+    fn unknown_arguments_and_choices_are_left_out() {
+        for (more, reason) in [
+            ("mode=x", "the provider aws has no setting mode: it has tag_key"),
+            ("addr_type=private", "must be private_v4 or public_v4 or public_v6"),
+            ("service=ecs addr_type=public_v4", "service=ecs finds only"),
+        ] {
+            let target = JoinTarget::parse(&format!("provider=aws tag_key=a tag_value=b {more}")).expect(more);
+            assert!(target.ignored_arguments().concat().contains(reason), "{:?}", target.ignored_arguments());
+            assert!(!target.to_string().contains("addr_type"), "{target}");
+        }
     }
 
     #[test]
@@ -291,8 +322,6 @@ mod tests {
         refused("provider=mdns service=_a._tcp v4=false v6=false", "cannot both be false");
         refused("provider=gce tag_value=a label_key=b", "needs tag_value=…, or label_key and label_value");
         refused("provider=gce tag_value=a zone_pattern=us-(", "zone_pattern=us-(");
-        refused("provider=aws tag_key=a tag_value=b addr_type=private", "must be private_v4 or public_v4 or public_v6");
-        refused("provider=aws tag_key=a tag_value=b service=ecs addr_type=public_v4", "service=ecs finds only");
         refused("provider=azure tag_name=a vm_scale_set=b", "either tag_name and tag_value, or resource_group and");
     }
 

@@ -15,6 +15,7 @@ mod contradictions;
 mod convert;
 mod debug_config;
 mod definition_parser;
+mod definition_repair;
 mod definition_schema;
 mod document;
 mod errors;

@@ -72,7 +72,7 @@ pub fn validate(paths: &[String], format: Option<&str>, host: &Host) -> Result<L
     // The agent reports a wrong watch when it starts, as Consul does.
     let mut values = Values::new(&loaded.settings, host, false);
     for (index, watch) in loaded.config.watches.iter().enumerate() {
-        if let Err(error) = agent_watch::definition::parse_all(std::slice::from_ref(watch)) {
+        if let Err(error) = agent_watch::definition::parse(watch) {
             values.refuse_entry("watches", index, error.to_string(), Form::Bare);
         }
     }
@@ -80,7 +80,7 @@ pub fn validate(paths: &[String], format: Option<&str>, host: &Host) -> Result<L
     if refusal.is_empty() { Ok(loaded) } else { Err(Errors::Refused(refusal)) }
 }
 
-/// Merges files and directories that need not make a whole configuration. Also returns a message for each skipped file.
+/// Merges files and directories that need not make a whole configuration. Also returns warnings about files.
 pub fn load_settings(paths: &[String]) -> Result<(Settings, Vec<String>), Errors> {
     let mut refusal = Refusal::default();
     let files = files::read(paths, None);
@@ -89,7 +89,11 @@ pub fn load_settings(paths: &[String]) -> Result<(Settings, Vec<String>), Errors
     for document in &files.documents {
         refusal.files.extend(document::merge(document, &mut settings).err());
     }
-    if refusal.is_empty() { Ok((settings, files.skipped)) } else { Err(Errors::Refused(refusal)) }
+    if refusal.is_empty() {
+        Ok((settings, [files.skipped, files.repaired].concat()))
+    } else {
+        Err(Errors::Refused(refusal))
+    }
 }
 
 /// Loads the services that files and directories define, and a message for each skipped file.
@@ -134,7 +138,8 @@ fn load_flags(flags: Flags, host: &Host) -> Result<Loaded, Errors> {
         return Err(Errors::Refused(Refusal { skipped: files.skipped, ..refusal }));
     }
     // Before the flags, which override files on purpose.
-    let contradictions = contradictions(&settings).into_iter().map(|text| Notice { is_warning: true, text });
+    let of_files = files.repaired.into_iter().chain(contradictions(&settings));
+    let of_files = of_files.map(|text| Notice { is_warning: true, text });
     settings.merge_flags(&flags.settings);
     let (config, problems, warnings) = builder::build(&settings, flags.dev, host);
     if !problems.is_empty() {
@@ -144,7 +149,7 @@ fn load_flags(flags: Flags, host: &Host) -> Result<Loaded, Errors> {
         config,
         expects_one: settings.get("bootstrap_expect").is_some_and(|setting| setting.value == 1),
         consul_warnings: files.skipped.into_iter().chain(consul_warnings(&settings)).collect(),
-        notices: contradictions.chain(warnings).chain(atlas_notice(&flags)).chain(support_notices(&settings)).collect(),
+        notices: of_files.chain(warnings).chain(atlas_notice(&flags)).chain(support_notices(&settings)).collect(),
         settings,
         paths: flags.paths,
         stamps,

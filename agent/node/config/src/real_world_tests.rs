@@ -266,3 +266,30 @@ fn values_have_the_meaning_of_todays_consul() {
         assert!(messages(&read(&format!("{BIND} {text}")).expect(text)).concat().contains(warning), "{text}");
     }
 }
+
+#[test]
+fn values_that_consul_starts_with_are_warned_of() {
+    let warned = |text: &str, expected: &[&str]| loads(&format!("{BIND} {text}"), expected);
+    let dns = warned("dns_config { udp_answer_limit = 2.5 }", &["udp_answer_limit (flags-0.hcl:1): the fraction"]).dns;
+    assert_eq!(dns.udp_answer_limit, 2);
+    assert_eq!(warned("dns_config { soa { expire = 8589934592 } }", &["too large"]).dns.soa.expire, u32::MAX);
+    assert_eq!(warned("log_rotate_bytes = -1", &["it is negative"]).log.rotate_bytes, 0);
+    warned("limits { kv_max_value_size = 1e30 }", &["the limit is"]);
+    warned(r#"ae_interval = "x""#, &[]);
+    warned(r#"auto_config { enabled = false intro_token = "x" }"#, &["auto_config (flags-0.hcl:1): has no effect"]);
+    let entries = r#"retry_join = ["provider=moon", "provider=file path=a mode=b", "10.0.0.1"]"#;
+    assert_eq!(warned(entries, &["is left out: unknown provider", "is ignored"]).join_lan.retry.len(), 2);
+    warned(r#"watches = [{ type = "nodes" args = [] }]"#, &["watches (flags-0.hcl:1): the watch does not run"]);
+}
+
+#[test]
+fn a_service_is_registered_without_its_unusable_values() {
+    let service = |keys: &str, expected: &[&str]| {
+        loads(&format!(r#"{BIND} service {{ name = "a" {keys} }}"#), expected).services.remove(0)
+    };
+    assert_eq!(service("port = -1", &["without port: -1 is no port"]).fields.port, 0);
+    service(r#"tagged_addresses { wan { address = "b" port = 70000 } }"#, &["without tagged_addresses"]);
+    service(r#"ports = [{ name = "b" port = 70000 default = true }]"#, &["without ports"]);
+    assert_eq!(service(r#"check { ttl = "5s" status = "ok" }"#, &["starts as critical"]).checks[0].status, None);
+    service(r#"kind = "mesh-gateway" meta { consul-wan-federation = "1" }"#, &["kind has no effect"]);
+}

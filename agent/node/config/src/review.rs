@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn all_keys_are_named_and_no_secret_is() {
-        let text = r#"novel = 1 auto_config { intro_token = "s3cret" } peering { enabled = true }"#;
+        let text = r#"novel = 1 auto_config { enabled = true intro_token = "s3cret" } peering { enabled = true }"#;
         check(text, [&["novel in a.hcl", "auto_config is not"], &["peering.enabled has no"], &[]]);
         check("encrypt = s3cret", [&["a.hcl has a syntax error"], &[], &[]]);
         check(r#"encrypt = "s3cret""#, [&["encrypt"], &[], &[]]);

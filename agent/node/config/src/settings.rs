@@ -36,6 +36,8 @@ pub struct Settings {
     current: BTreeMap<&'static str, Setting>,
     /// Values that a later source has replaced.
     replaced: Vec<(&'static str, Setting)>,
+    /// `KEY (FILE:LINE)` of each number that has lost its fraction.
+    pub(super) truncated: Vec<String>,
 }
 
 impl fmt::Debug for Settings {

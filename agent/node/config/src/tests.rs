@@ -317,10 +317,6 @@ fn unsupported_features_are_refused_unless_they_are_off() {
     good(
         "-dev -hcl acl{enabled=false}~services=[]~connect{enabled=false}~ports{https=-1~grpc=0}~verify_incoming=false",
     );
-    refused(
-        "-dev -retry-join provider=aws",
-        "==> retry_join cannot be \"provider=aws\": provider=aws needs tag_key=… and tag_value=…",
-    );
 }
 
 fn address(text: &str) -> JoinTarget {
@@ -335,8 +331,8 @@ fn secrets_of_providers_are_not_shown() {
     ];
     let text = format!("retry_join = {entries:?}");
     let load = |text: &str| load(&["-dev".to_owned(), "-hcl".to_owned(), text.to_owned()], &host());
-    let error = load(&text).expect_err("a mistyped argument").to_string();
-    assert!(error.contains("did you mean tag_name?") && error.contains("secret_access_key=hidden"), "{error}");
+    let error = load(&text).expect("accepted").notices[0].to_string();
+    assert!(error.contains("did you mean tag_name?") && error.contains("api_token=hidden"), "{error}");
     assert!(!error.contains("hunter2"), "{error}");
     let config = load(&format!("retry_join = {:?}", &entries[..1])).expect("a valid entry").config;
     let shown = format!("{config:?} {}", debug_config(&config, "", ""));
@@ -521,7 +517,6 @@ fn checks_parse_with_all_their_keys() {
         r#""name":"n","tcp":"x","interval":"bad""#,
         "check[].interval: invalid duration: \"bad\": time: invalid duration \"bad\"",
     );
-    listed(r#""name":"n","ttl":"1s","status":"bad""#, "check 'n': status cannot be \"bad\"");
     listed(
         r#""name":"n","args":["x"],"interval":"1s""#,
         "Failed to register check 'n': Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or 'enable_local_script_checks' to true",

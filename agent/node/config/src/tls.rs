@@ -60,18 +60,20 @@ pub(super) fn tls(v: &mut Values<'_>) -> Tls {
 
 /// Adds what follows from other settings.
 pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
-    // Consul starts, and fails each handshake. Its test harness always sets the port.
-    let has_certificate = config.tls.https.cert_file.is_some() || config.tls.auto_encrypt.tls;
-    let has_https = !config.listen.https.is_empty() || !config.listen.https_sockets.is_empty();
-    if has_https && !has_certificate {
-        config.listen.https.clear();
-        config.listen.https_sockets.clear();
-        config.ports.https = None;
-        v.warn("ports.https", "the HTTPS port stays closed: set cert_file and key_file, and restart the agent");
-    }
     let Listen { https, https_sockets, dns_tls, dns_https, .. } = &config.listen;
-    config.tls.needs_certificate =
-        !https_sockets.is_empty() || [https, dns_tls, dns_https].iter().any(|addresses| !addresses.is_empty());
+    let has_certificate = config.tls.https.cert_file.is_some() || config.tls.auto_encrypt.tls;
+    let ports = [
+        ("ports.https", !https.is_empty() || !https_sockets.is_empty()),
+        ("ports.dns_tls", !dns_tls.is_empty()),
+        ("ports.dns_https", !dns_https.is_empty()),
+    ];
+    for (key, _) in ports.into_iter().filter(|(_, is_open)| *is_open) {
+        config.tls.needs_certificate = true;
+        // Consul: the port is open, so that a reload can bring the first certificate.
+        if !has_certificate {
+            v.warn(key, "each handshake fails without a certificate: set cert_file and key_file, and reload");
+        }
+    }
     config.tls.is_for_checks = v.bool("enable_agent_tls_for_checks");
     config.tls.server_name = format!("server.{}.{}", config.datacenter, config.dns.domain.trim_end_matches('.'));
 }
@@ -92,11 +94,13 @@ fn auto_encrypt(v: &mut Values<'_>) -> AutoEncrypt {
 }
 
 /// The first two texts are Consul's.
-pub(super) fn check_auto_encrypt(v: &mut Values<'_>, config: &Config) {
-    for name in config.tls.auto_encrypt.dns_san.iter().filter(|_| config.tls.auto_encrypt.tls) {
-        if let Err(error) = check_dns_name(name, &config.dns.domain) {
-            v.refuse("auto_encrypt.dns_san", format!("auto_encrypt.dns_san: {error}"));
-        }
+pub(super) fn check_auto_encrypt(v: &mut Values<'_>, config: &mut Config) {
+    if config.tls.auto_encrypt.tls {
+        // Servers would refuse the whole request.
+        config.tls.auto_encrypt.dns_san.retain(|name| {
+            let checked = check_dns_name(name, &config.dns.domain);
+            checked.map_err(|error| v.warn("auto_encrypt.dns_san", &format!("a name is left out: {error}"))).is_ok()
+        });
     }
     let (key, text) = match (config.server, &config.tls.auto_encrypt) {
         (true, AutoEncrypt { tls: true, .. }) => ("auto_encrypt.tls", "can only be used on a client."),
@@ -105,7 +109,8 @@ pub(super) fn check_auto_encrypt(v: &mut Values<'_>, config: &Config) {
             ("auto_encrypt.tls", "needs ca_file or ca_path with the CA of the servers, or anybody could pose as one.")
         }
         (_, AutoEncrypt { allow_tls: true, .. }) if config.tls.rpc.cert_file.is_none() => {
-            ("auto_encrypt.allow_tls", "needs the server's own certificate: set cert_file and key_file.")
+            let reason = "has no effect without the server's own certificate: set cert_file and key_file, and reload";
+            return v.warn("auto_encrypt.allow_tls", reason);
         }
         _ => return,
     };
@@ -135,12 +140,12 @@ pub(super) fn authority(v: &mut Values<'_>) -> Option<Configuration> {
         Err(CaError::Provider(_)) => {
             v.warn("connect.ca_provider", "only the built-in provider, consul, signs certificates");
         }
-        // The date must not keep a server from starting: its CA may have been rotated since.
-        Err(error @ (CaError::RootExpired(_) | CaError::RootNotYetValid(_))) => {
-            v.warn_secret(key, &format!("a new CA would not sign: {error}"));
+        // Consul refuses it too.
+        Err(error @ CaError::ClusterId) if is_enabled && v.bool("server") => {
+            v.refuse_secret(key, format!("{key}: {error}"));
         }
-        Err(error) if is_enabled && v.bool("server") => v.refuse_secret(key, format!("{key}: {error}")),
-        Err(error) => v.warn_secret(key, &error.to_string()),
+        // A CA that exists has its configuration in the state.
+        Err(error) => v.warn_secret(key, &format!("a new CA would not sign: {error}")),
     }
     is_enabled.then_some(config)
 }
@@ -258,11 +263,8 @@ fn cipher_suites(v: &mut Values<'_>, block: &str) -> Vec<&'static str> {
     }
     if is_first && !missing.is_empty() {
         let missing = missing.join(", ");
-        if suites.is_empty() {
-            v.refuse(&key, format!("{key}: this agent has none of these suites: {missing}"));
-        } else {
-            v.warn(&key, &format!("this agent does not have {missing}"));
-        }
+        let instead = if suites.is_empty() { ", and uses its own suites, which are stronger" } else { "" };
+        v.warn(&key, &format!("this agent does not have {missing}{instead}"));
     }
     suites
 }
@@ -311,13 +313,13 @@ mod tests {
     }
 
     #[test]
-    fn https_without_a_certificate_stays_closed_with_a_warning() {
+    fn https_without_a_certificate_listens_with_a_warning() {
         let load =
             |hcl: &str| load(&["-dev", "-node=one", "-hcl", hcl].map(str::to_owned), &Host::default()).expect(hcl);
         let loaded = load("ports { https = 8501 } cert_file = \"c\"");
-        assert_eq!((loaded.config.listen.https.len(), loaded.config.listen.http.len()), (0, 1));
-        assert_eq!((loaded.config.ports.https, &loaded.config.tls.rpc.cert_file), (None, &None));
-        for words in ["the HTTPS port stays closed", "has no effect without key_file"] {
+        assert_eq!((loaded.config.listen.https.len(), loaded.config.listen.http.len()), (1, 1));
+        assert_eq!((loaded.config.ports.https, &loaded.config.tls.rpc.cert_file), (Some(8501), &None));
+        for words in ["each handshake fails", "has no effect without key_file"] {
             assert_eq!(loaded.notices.iter().filter(|notice| notice.text.contains(words)).count(), 1, "{words}");
         }
         assert_eq!(load("ports { https = 8501 } cert_file = \"c\" key_file = \"k\"").config.listen.https.len(), 1);
@@ -330,14 +332,22 @@ mod tests {
         assert_eq!(text.matches(expected).count(), 1, "{text}");
     }
 
+    #[track_caller]
+    fn check_warned(hcl: &str, expected: &str) {
+        let (_, notices) = loaded(hcl).expect(hcl);
+        assert_eq!(notices.concat().matches(expected).count(), 1, "{notices:?}");
+    }
+
     #[test]
-    fn settings_with_which_no_certificate_is_signed_are_refused() {
+    fn settings_with_which_no_certificate_is_signed_are_reported() {
         let ca = |options: &str| format!("connect {{ ca_config {{ {options} }} }}");
-        check_refused(&ca(r#"private_key_type = "rsa" private_key_bits = 1024"#), "are not generated");
-        check_refused(&ca(r#"private_key = "x""#), "no private key in PEM");
-        check_refused(&ca(r#"leaf_cert_ttl = "1m""#), "greater or equal");
+        check_warned(&ca(r#"private_key_type = "rsa" private_key_bits = 1024"#), "are not generated");
+        check_warned(&ca(r#"private_key = "x""#), "no private key in PEM");
+        check_warned(&ca(r#"leaf_cert_ttl = "1m""#), "greater or equal");
         check_refused(&ca(r#"cluster_id = "a/b""#), "use a UUID");
-        check_refused(r#"auto_encrypt { tls = true dns_san = ["*.dc2.consul"] }"#, "could pose as");
+        let client = r#"server = false ca_file = "a" auto_encrypt { tls = true dns_san = ["*.dc2.consul", "b"] }"#;
+        check_warned(client, "could pose as");
+        assert_eq!(loaded(client).expect("accepted").0.auto_encrypt.dns_san, ["b"]);
         let notices = loaded(&ca(r#"privat_key = "s3cret""#)).expect("accepted").1.concat();
         assert!(notices.contains(r#"no option "privat_key""#) && !notices.contains("s3cret"), "{notices}");
     }
@@ -363,8 +373,8 @@ mod tests {
             "* tls_cipher_suites: invalid tls cipher suites: unsupported cipher \"nope\"",
         );
         check_refused("auto_encrypt { tls = true }", "==> auto_encrypt.tls can only be used on a client.");
-        check_refused("auto_encrypt { allow_tls = true }", "needs the server's own certificate");
-        check_refused("tls_cipher_suites = \"TLS_RSA_WITH_AES_128_CBC_SHA\"", "this agent has none of these suites");
+        check_warned("auto_encrypt { allow_tls = true }", "without the server's own certificate");
+        check_warned("tls_cipher_suites = \"TLS_RSA_WITH_AES_128_CBC_SHA\"", "uses its own suites");
         let both = "tls_cipher_suites = \"TLS_RSA_WITH_AES_128_CBC_SHA,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305\"";
         let (tls, notices) = loaded(both).expect("a suite is left");
         assert_eq!(tls.https.cipher_suites, ["TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256"]);

@@ -101,6 +101,13 @@ impl<'a> Values<'a> {
         self.notices.push(Notice { is_warning: true, text: format!("{}: {reason}", self.location(key)) });
     }
 
+    /// Warns of one entry in a list of definitions. The entry is not shown: it may have a token.
+    pub(super) fn warn_entry(&mut self, key: &str, index: usize, reason: &str) {
+        let source = self.settings.get(key).and_then(|setting| setting.sources.get(index));
+        let source = source.map_or(String::new(), |source| format!(" ({source})"));
+        self.notices.push(Notice { is_warning: true, text: format!("{key}{source}: {reason}") });
+    }
+
     /// As [`Self::warn`], without the value.
     pub(super) fn warn_secret(&mut self, key: &str, reason: &str) {
         let source = self.settings.get(key).map_or(String::new(), |setting| format!(" ({})", setting.source()));
@@ -158,18 +165,17 @@ impl<'a> Values<'a> {
         map.into_iter().flatten().filter_map(|(k, v)| Some((k.clone(), v.as_str()?.to_owned()))).collect()
     }
 
-    /// A number that must not be negative.
+    /// A number that must not be negative. `T` has at least 32 bits.
     pub(super) fn count<T: TryFrom<i64> + FromStr + Default>(&mut self, key: &str) -> T {
-        let default = self.default(key);
-        let Some(given) = self.int_if_set(key) else { return default };
-        match T::try_from(given) {
-            Ok(count) if given >= 0 => count,
-            _ => {
-                let why = if given >= 0 { "It is too large" } else { "Must be greater than or equal to zero" };
-                self.refuse(key, format!("{key} cannot be {given}. {why}"));
-                default
-            }
+        let Some(given) = self.int_if_set(key) else { return self.default(key) };
+        if given < 0 {
+            self.refuse(key, format!("{key} cannot be {given}. Must be greater than or equal to zero"));
+            return self.default(key);
         }
+        T::try_from(given).unwrap_or_else(|_| {
+            self.warn(key, &format!("it is too large, {} is used", u32::MAX));
+            T::try_from(u32::MAX.into()).unwrap_or_default()
+        })
     }
 
     /// A count for which 0 means the default, as in Consul. So does a negative one, with a warning.

@@ -79,6 +79,10 @@ pub(super) fn destinations(settings: &agent_config::Telemetry) -> Result<Vec<(Pr
 
 fn check_port(address: &str) -> Result<(), AddressError> {
     let (_, port) = address.rsplit_once(':').ok_or_else(|| AddressError::MissingPort(address.to_owned()))?;
+    // Consul takes the name of a service. The sender warns that it cannot connect.
+    if port.starts_with(|first: char| first.is_ascii_alphabetic()) {
+        return Ok(());
+    }
     port.parse::<u16>().map(drop).map_err(|_| AddressError::InvalidPort(address.to_owned()))
 }
 
@@ -336,8 +340,9 @@ mod tests {
         };
         let missing = "address 127.0.0.1: missing port in address, give it as host:port (telemetry.dogstatsd_addr)";
         assert_eq!(refused("127.0.0.1"), missing);
-        let invalid = "address 127.0.0.1:x: invalid port, give the address as host:port (telemetry.dogstatsd_addr)";
-        assert_eq!(refused("127.0.0.1:x"), invalid);
+        let invalid = "address 127.0.0.1:99999: invalid port, give the address as host:port (telemetry.dogstatsd_addr)";
+        assert_eq!(refused("127.0.0.1:99999"), invalid);
+        assert!(check_port("127.0.0.1:statsd").is_ok());
         assert!(open(|settings| settings.statsd_address = "bad".to_owned()).is_ok());
         assert!(resolve("bad", 0).is_err());
         assert_eq!(resolve(":8125", 7).expect("this host").to_string(), "127.0.0.1:8125");

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use super::error::{DefinitionError, ParameterError};
+use super::error::{DefinitionError, DefinitionWarning, ParameterError};
 use super::plan::{Plan, refuse_unknown, text, texts};
 
 /// The warning of Consul 1.8.7 for entries with `handler`.
@@ -43,34 +43,47 @@ pub struct HttpHandler {
     pub tls_skip_verify: bool,
 }
 
-/// Parses all entries, or returns the first error.
-pub fn parse_all(entries: &[Value]) -> Result<Vec<Definition>, DefinitionError> {
-    entries.iter().map(Definition::parse).collect()
+/// An entry that does not prevent the start.
+#[derive(Debug)]
+pub struct Parsed {
+    /// None if the watch cannot run. A warning has the reason.
+    pub definition: Option<Definition>,
+    pub warnings: Vec<DefinitionWarning>,
 }
 
-impl Definition {
-    fn parse(entry: &Value) -> Result<Self, DefinitionError> {
-        let mut remaining = entry.as_object().cloned().unwrap_or_default();
-        let kind = remaining.remove("handler_type").unwrap_or_else(|| "script".into());
-        if kind != "http" && kind != "script" {
-            let kind = kind.as_str().map_or_else(|| kind.to_string(), str::to_owned);
-            return Err(DefinitionError::UnknownHandlerType(kind));
-        }
-        let is_http = kind == "http";
-        let parsed = parse_parts(&mut remaining, is_http)
-            .map_err(|cause| DefinitionError::Parameter { entry: Box::new(without_secrets(entry)), cause })?;
-        let Parts { plan, http, args, line, timeout } = parsed;
-        let given = usize::from(is_http) + usize::from(args.is_some()) + usize::from(line.is_some());
-        let handler = match (http, args, line) {
-            _ if given > 1 => return Err(DefinitionError::SeveralHandlers),
-            (Some(http), ..) => Handler::Http(http),
-            (_, Some(args), _) => Handler::Program(args),
-            (.., Some(line)) => Handler::Shell(line),
-            _ => return Err(DefinitionError::NoHandler),
-        };
-        let default = if is_http { HTTP_TIMEOUT } else { PROGRAM_TIMEOUT };
-        Ok(Self { plan, handler, timeout: timeout.unwrap_or(default) })
+/// Returns the watches that can run, or the first error.
+pub fn parse_all(entries: &[Value]) -> Result<Vec<Definition>, DefinitionError> {
+    entries.iter().filter_map(|entry| parse(entry).map(|parsed| parsed.definition).transpose()).collect()
+}
+
+pub fn parse(entry: &Value) -> Result<Parsed, DefinitionError> {
+    let skipped = |reason| Ok(Parsed { definition: None, warnings: vec![reason] });
+    if entry["type"] == "agent_service" {
+        return skipped(DefinitionWarning::AgentService);
     }
+    let mut remaining = entry.as_object().cloned().unwrap_or_default();
+    let names_handler = remaining.contains_key("args") || remaining.contains_key("handler");
+    let kind = remaining.remove("handler_type").unwrap_or_else(|| "script".into());
+    if kind != "http" && kind != "script" {
+        let kind = kind.as_str().map_or_else(|| kind.to_string(), str::to_owned);
+        return Err(DefinitionError::UnknownHandlerType(kind));
+    }
+    let is_http = kind == "http";
+    let mut warnings = Vec::new();
+    let parts = parse_parts(&mut remaining, is_http, &mut warnings)
+        .map_err(|cause| DefinitionError::Parameter { entry: Box::new(without_secrets(entry)), cause })?;
+    let Parts { plan, http, args, line, timeout } = parts;
+    let given = usize::from(is_http) + usize::from(args.is_some()) + usize::from(line.is_some());
+    let handler = match (http, args, line) {
+        _ if given > 1 => return Err(DefinitionError::SeveralHandlers),
+        (Some(http), ..) => Handler::Http(http),
+        (_, Some(args), _) => Handler::Program(args),
+        (.., Some(line)) => Handler::Shell(line),
+        _ if names_handler => return skipped(DefinitionWarning::EmptyHandler),
+        _ => return Err(DefinitionError::NoHandler),
+    };
+    let default = if is_http { HTTP_TIMEOUT } else { PROGRAM_TIMEOUT };
+    Ok(Parsed { definition: Some(Definition { plan, handler, timeout: timeout.unwrap_or(default) }), warnings })
 }
 
 struct Parts {
@@ -81,13 +94,17 @@ struct Parts {
     timeout: Option<Duration>,
 }
 
-fn parse_parts(remaining: &mut Map<String, Value>, is_http: bool) -> Result<Parts, ParameterError> {
+fn parse_parts(
+    remaining: &mut Map<String, Value>,
+    is_http: bool,
+    warnings: &mut Vec<DefinitionWarning>,
+) -> Result<Parts, ParameterError> {
     let mut timeout = timeout(remaining)?;
     let mut http = None;
     if is_http {
         let config = remaining.remove("http_handler_config");
         let config = config.ok_or(ParameterError::NoHttpConfig)?;
-        let parsed = parse_http(config).map_err(|error| ParameterError::InHttpConfig(Box::new(error)))?;
+        let parsed = parse_http(config, warnings).map_err(|error| ParameterError::InHttpConfig(Box::new(error)))?;
         timeout = parsed.1.or(timeout);
         http = Some(parsed.0);
     }
@@ -98,24 +115,31 @@ fn parse_parts(remaining: &mut Map<String, Value>, is_http: bool) -> Result<Part
     Ok(Parts { plan, http, args: args.filter(|args| !args.is_empty()), line, timeout })
 }
 
+/// None unless it is positive: no call could succeed.
 fn timeout(from: &mut Map<String, Value>) -> Result<Option<Duration>, ParameterError> {
     let Some(text) = text(from, "timeout")? else { return Ok(None) };
-    shared_go::duration::parse(&text).map(Some).map_err(ParameterError::Timeout)
+    let timeout = shared_go::duration::parse_signed(&text).map_err(ParameterError::Timeout)?;
+    Ok((!timeout.is_zero()).then_some(timeout))
 }
 
-/// The handler and its time limit.
-fn parse_http(config: Value) -> Result<(HttpHandler, Option<Duration>), ParameterError> {
+/// The handler and its time limit. Consul: unlike in the watch itself, keys may be in any case, null or unknown.
+fn parse_http(
+    config: Value,
+    warnings: &mut Vec<DefinitionWarning>,
+) -> Result<(HttpHandler, Option<Duration>), ParameterError> {
     // HCL: a block is a list with one object.
     let config = match config {
         Value::Array(mut list) if list.len() == 1 => list.swap_remove(0),
         other => other,
     };
-    let Value::Object(mut config) = config else { return Err(ParameterError::ConfigNotMap) };
+    let Value::Object(config) = config else { return Err(ParameterError::ConfigNotMap) };
+    let given = config.into_iter().filter(|(_, value)| !value.is_null());
+    let mut config: Map<String, Value> = given.map(|(name, value)| (name.to_lowercase(), value)).collect();
     let url = text(&mut config, "path")?.ok_or(ParameterError::NoPath)?;
     let method = text(&mut config, "method")?.unwrap_or_else(|| "POST".to_owned());
     let timeout = timeout(&mut config)?;
     let tls_skip_verify = match config.remove("tls_skip_verify") {
-        None | Some(Value::Null) => false,
+        None => false,
         Some(Value::Bool(skip)) => skip,
         Some(_) => return Err(ParameterError::SkipVerifyNotBool),
     };
@@ -127,6 +151,10 @@ fn parse_http(config: Value) -> Result<(HttpHandler, Option<Duration>), Paramete
     match header {
         Value::Null => {}
         Value::Object(mut header) => {
+            header.retain(|_, values| !values.is_null());
+            for value in header.values_mut().filter_map(Value::as_array_mut).flatten().filter(|it| it.is_null()) {
+                *value = "".into();
+            }
             let names: Vec<String> = header.keys().cloned().collect();
             for name in names {
                 let values = texts(&mut header, &name)?;
@@ -135,13 +163,13 @@ fn parse_http(config: Value) -> Result<(HttpHandler, Option<Duration>), Paramete
         }
         _ => return Err(ParameterError::HeaderNotMap),
     }
-    refuse_unknown(&config)?;
+    warnings.extend(config.into_iter().map(|(name, _)| DefinitionWarning::UnknownHttpKey(name)));
     Ok((HttpHandler { url, method, headers, tls_skip_verify }, timeout))
 }
 
 /// Replaces the token and the headers of an entry with `hidden`.
 pub fn without_secrets(value: &Value) -> Value {
-    let shown = |(name, value): (&String, &Value)| match name.as_str() {
+    let shown = |(name, value): (&String, &Value)| match name.to_lowercase().as_str() {
         "token" | "header" => (name.clone(), "hidden".into()),
         _ => (name.clone(), without_secrets(value)),
     };
@@ -193,7 +221,6 @@ mod tests {
     #[test]
     fn a_wrong_entry_is_refused_with_consuls_text() {
         refused(json!({"type": "nodes"}), "Must define a watch handler");
-        refused(json!({"type": "nodes", "args": []}), "Must define a watch handler");
         refused(json!({"type": "nodes", "args": ["a"], "handler": "b"}), "Only one watch handler allowed");
         refused(json!({"type": "nodes", "args": ["a"], "handler_type": "nope"}), "Handler type 'nope' not recognized");
         refused(
@@ -208,6 +235,28 @@ mod tests {
         http(json!({}), "Requires 'path' to be set");
         http(json!({"path": "x", "timeout": "5"}), "Failed to parse timeout: time: missing unit in duration \"5\"");
         http(json!({"path": "x", "header": 5}), "'header' expected a map");
-        http(json!({"path": "x", "bogus": 5}), "Invalid parameters: [bogus]");
+    }
+
+    #[test]
+    fn keys_of_an_http_handler_may_be_null_unknown_or_in_any_case() {
+        let config = json!({"Path": "http://h/", "method": null, "timeout": "-5s", "tls_skip_verify": null,
+            "HEADER": {"a": null, "b": [null]}, "bogus": 5, "unset": null});
+        let entry = json!({"type": "nodes", "handler_type": "http", "http_handler_config": config});
+        assert_eq!(parse(&entry).expect("a good watch").warnings, [DefinitionWarning::UnknownHttpKey("bogus".into())]);
+        let headers = [("b".to_owned(), vec![String::new()])].into();
+        let expected = HttpHandler { url: "http://h/".into(), method: "POST".into(), headers, tls_skip_verify: false };
+        assert_eq!(handler(entry), (Handler::Http(expected), 10));
+    }
+
+    #[test]
+    fn a_watch_that_cannot_run_does_not_stop_the_others() {
+        let entries = [
+            json!({"type": "nodes", "args": []}),
+            json!({"type": "nodes", "handler": ""}),
+            json!({"type": "agent_service", "service_id": "a", "args": ["a"]}),
+            json!({"type": "nodes", "args": ["a"]}),
+        ];
+        assert_eq!(parse_all(&entries).expect("accepted").len(), 1);
+        assert_eq!(entries.map(|entry| parse(&entry).expect("accepted").warnings.len()), [1, 1, 1, 0]);
     }
 }

@@ -16,6 +16,17 @@ pub enum DefinitionError {
     NoHandler,
 }
 
+/// A part of an entry that Consul starts with, and that has no effect here.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DefinitionWarning {
+    #[error("{0:?} in http_handler_config has no effect: use path, method, header, timeout and tls_skip_verify")]
+    UnknownHttpKey(String),
+    #[error("the watch does not run, as its handler is empty: name a program in args")]
+    EmptyHandler,
+    #[error("the watch does not run, as the type agent_service is not supported: use the type service")]
+    AgentService,
+}
+
 /// An invalid parameter of a watch or of its handler.
 #[derive(Debug, thiserror::Error)]
 pub enum ParameterError {

@@ -13,7 +13,7 @@ mod runner;
 mod value;
 
 pub use self::definition::Definition;
-pub use self::error::{DefinitionError, ParameterError, ResponseError};
+pub use self::error::{DefinitionError, DefinitionWarning, ParameterError, ResponseError};
 pub use self::plan::{Plan, Request, Response, refuse_unknown};
 pub use self::progress::Progress;
 pub use self::runner::{Api, Watches};

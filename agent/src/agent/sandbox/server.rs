@@ -112,6 +112,7 @@ fn start_context(settings: &Value) -> Result<StartContext, Error> {
     let config = Config { dev: false, bootstrap: true, ..loaded.config };
     Ok(StartContext {
         settings: loaded.settings,
+        config_notices: Vec::new(),
         config_paths: loaded.paths,
         config_stamps: loaded.stamps,
         certificates: Certificates::default(),

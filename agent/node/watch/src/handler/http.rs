@@ -17,6 +17,8 @@ use crate::definition::HttpHandler;
 
 /// The part of a response that is read. Its end is logged.
 const RESPONSE_BYTES_MAX: u64 = 1 << 20;
+/// Consul's, unless the handler configures another. Firewalls refuse requests without one.
+const USER_AGENT: &str = "Go-http-client/1.1";
 
 /// Why a handler did not respond, in the words of Go.
 #[derive(Debug, thiserror::Error)]
@@ -75,7 +77,8 @@ impl Clients {
             let verifier = if skip_verify { Verifier::insecure() } else { Verifier::system() };
             let tls = Arc::new(verifier).into_config().with_no_client_auth();
             let builder = Client::builder().pool_max_idle_per_host(0).tls_backend_preconfigured(tls);
-            builder.build().map_err(Arc::new)
+            // Handlers that compare names by case expect them as Go writes them.
+            builder.http1_title_case_headers().user_agent(USER_AGENT).build().map_err(Arc::new)
         });
         client.as_ref().map_err(|error| HttpError::Client(Arc::clone(error)))
     }
@@ -92,7 +95,7 @@ impl Clients {
         let method = &handler.method;
         let url = &handler.url;
         let operation = || Operation { method: method.clone(), url: url.clone() };
-        let target = Url::parse(url).map_err(|_| HttpError::InvalidUrl(operation()))?;
+        let target = Url::parse(&shared_go::url::with_brackets(url)).map_err(|_| HttpError::InvalidUrl(operation()))?;
         let address = shared_go::addr::host_port(
             target.host_str().unwrap_or_default().trim_matches(['[', ']']),
             target.port_or_known_default().unwrap_or(80),

@@ -1,0 +1,44 @@
+//! PURE: removes the values of service and check definitions that Consul takes from a file and this agent cannot use,
+//! so that the rest is registered. `definition_parser` logs the returned warnings.
+
+use serde_json::Value;
+
+pub(super) fn service(service: &mut Value) -> Vec<String> {
+    let name = service["name"].as_str().unwrap_or_default().to_owned();
+    let is_mesh_gateway = service["kind"] == "mesh-gateway";
+    let mut warnings = Vec::new();
+    let Some(keys) = service.as_object_mut() else { return warnings };
+    keys.retain(|key, value| {
+        let invalid = match key.as_str() {
+            "port" => invalid_port(value),
+            "ports" => value.as_array().into_iter().flatten().find_map(|entry| invalid_port(&entry["port"])),
+            "tagged_addresses" => {
+                value.as_object().into_iter().flatten().find_map(|(_, entry)| invalid_port(&entry["port"]))
+            }
+            _ => None,
+        };
+        warnings.extend(invalid.map(|port| format!("{name:?} is registered without {key}: {port} is no port")));
+        invalid.is_none()
+    });
+    // Consul permits this reserved key to a mesh gateway. The warning about `kind` covers it.
+    if is_mesh_gateway && let Some(Value::Object(meta)) = keys.get_mut("meta") {
+        meta.remove("consul-wan-federation");
+    }
+    if let Some(Value::Array(checks)) = keys.get_mut("checks") {
+        warnings.extend(checks.iter_mut().flat_map(check));
+    }
+    warnings.extend(keys.get_mut("check").into_iter().flat_map(check));
+    warnings
+}
+
+pub(super) fn check(check: &mut Value) -> Vec<String> {
+    if matches!(check["status"].as_str(), None | Some("" | "passing" | "warning" | "critical")) {
+        return Vec::new();
+    }
+    let status = check["status"].take();
+    vec![format!("a check starts as critical: status {status} is not passing, warning or critical")]
+}
+
+fn invalid_port(port: &Value) -> Option<i64> {
+    port.as_i64().filter(|port| u16::try_from(*port).is_err())
+}
