@@ -29,6 +29,10 @@ from conformance.sequence.judge import Judge
 from conformance.sequence.lockstep import Outcome
 from conformance.sequence.shrink import shrink
 from conformance.side import Side
+from conformance.start import __main__ as starts
+from conformance.start import generate as hosts
+from conformance.start import lockstep as host_lockstep
+from conformance.start import mutations
 from conformance.steps import Answer, Scenario, Step
 from lab.launcher import ExitedError, Launcher
 
@@ -308,6 +312,45 @@ class MockedScenarios(unittest.TestCase):
             results = self.attempt(consul, quorate, faults)
             self.assertTrue(results[-1].has_failed())
             self.assertEqual(is_repeated(results, []), repeats, results)
+
+
+class RandomHosts(unittest.TestCase):
+    def test_each_known_difference_quotes_the_manual(self) -> None:
+        manual = (Path(__file__).parent.parent / "docs/compat.md").read_text()
+        self.assertEqual([it.manual for it in host_lockstep.KNOWN if it.manual not in manual], [])
+
+    def test_known_difference_needs_its_cause_and_explains_no_other_line(self) -> None:
+        refusal = "only Consul refuses to start: invalid character"
+        for story, lines, is_explained in (
+            (["conf/base.json bom", "start"], [refusal], True),
+            (["conf/base.json crlf", "start"], [refusal], False),
+            (["conf/base.json bom", "start"], [refusal, "ports: only Consul has it: 8500"], False),
+        ):
+            self.assertEqual(bool(host_lockstep.explain(story, lines)), is_explained, (story, lines))
+
+    def test_slow_agent_is_no_difference_but_a_crash_is(self) -> None:
+        def run(line: str, case: hosts.Case, patience_s: float) -> host_lockstep.Outcome:
+            return host_lockstep.Outcome(case, lines=[line] if patience_s < starts.PATIENCES_S[-1] else [])
+
+        for line, verdict in ("handlers: none", "both started"), ("Quorate crashes: panic", "differences"):
+            self.assertEqual(starts.verdict(starts.decide(partial(run, line), hosts.draw_case(0))), verdict)
+
+    def test_difference_shrinks_to_its_edit(self) -> None:
+        cause, noise = mutations.Edit("data/node-id", "bom"), mutations.Edit("conf", "symlink")
+        steps = hosts.Step("start", (noise,)), hosts.Step("restart", (noise, cause))
+
+        def run(case: hosts.Case, _patience_s: float) -> host_lockstep.Outcome:
+            has_cause = any(cause in step.edits for step in case.steps[1:])
+            return host_lockstep.Outcome(case, lines=["node ID: differs"] * has_cause)
+
+        found = starts.smallest(run, run(hosts.Case(("base", "logs", "pid"), steps), 0), 50)
+        self.assertEqual(found.case, hosts.Case(("base",), (hosts.Step("start"), hosts.Step("restart", (cause,)))))
+
+    def test_mutation_reaches_each_value_that_it_changes(self) -> None:
+        found = list(mutations.mutated({"a": ["x", 1], "b": "Y"}, "upper-case"))
+        self.assertEqual(found, [(("a", 0), {"a": ["X", 1], "b": "Y"})])
+        [(_, twice)] = mutations.mutated({"a": 1}, "repeated-key")
+        self.assertEqual(mutations.as_json(twice).split(), ["{", '"a":', "1,", '"a":', "2", "}"])
 
 
 class Crashes(unittest.TestCase):
