@@ -121,6 +121,9 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
                     unless this agent is meant to move, correct datacenter in its configuration";
         tracing::warn!(target: "agent", previous, configured = config.datacenter, "{text}");
     }
+    for warning in data.iter().flat_map(DataDir::warnings) {
+        tracing::warn!(target: "agent", "{warning}");
+    }
     let log = logs.clone();
     let audit = Audit::start(&config.audit).map_err(|error| format!("==> failed to start the audit log: {error}"))?;
     let start = StartContext {

@@ -309,11 +309,13 @@ fn a_check_keeps_its_status_until_its_first_run() {
 #[test]
 fn a_trial_start_names_what_would_stop_the_server_and_leaves_no_file() {
     let backups = Backups::new();
-    let predecessors = ["one", "two", "three"].map(|node| json!({"node": node, "expect": 3}));
+    let id = "11111111-2222-3333-4444-555555555555";
+    let predecessors = ["one", "two", "three"].map(|node| json!({"node": node, "id": id, "expect": 3}));
     fs::write(backups.path("trial"), json!({"datacenter": "dc1", "predecessors": predecessors}).to_string()).unwrap();
     let missing = backups.path("missing/file").display().to_string();
     for (name, flags, expected) in [
         ("two", "-bootstrap-expect=5", "set bootstrap_expect = 3"),
+        ("two", "-node-id=00000000-2222-3333-4444-555555555555", "set node_id = \"11111111-"),
         ("two", "-datacenter=fra", "none of the running servers"),
         ("two", &format!("-log-file={missing}"), "missing (log_file)"),
         ("two", &format!("-pid-file={missing}"), "missing (pid_file)"),

@@ -49,7 +49,7 @@ pub fn plan(peers: &[RaftServer], members: &[AgentMember]) -> Result<Trial, Unfi
 fn predecessor(member: &AgentMember, count: usize) -> Predecessor {
     let tags = ServerTags::parse(&member.tags);
     let expect = tags.map_or(count, |tags| expected_servers(tags.is_bootstrap, tags.expect as usize, count));
-    Predecessor { node: member.name.clone(), expect }
+    Predecessor { node: member.name.clone(), id: member.tags.get("id").cloned(), expect }
 }
 
 #[cfg(test)]

@@ -13,6 +13,9 @@ pub struct Trial {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Predecessor {
     pub node: String,
+    /// Its node ID. Earlier consoles do not send it.
+    #[serde(default)]
+    pub id: Option<String>,
     /// The number of servers that its successor waits for.
     pub expect: usize,
 }

@@ -14,10 +14,12 @@ pub enum Error {
     NotDirectory(PathBuf),
     #[error("create data directory {path}")]
     Create { path: PathBuf, source: io::Error },
-    #[error("use data directory {path}: {what}")]
+    #[error("use data directory {path}: {what}{}", advice(source))]
     Unusable { path: PathBuf, what: &'static str, source: io::Error },
     #[error("data directory {path} is in use by a running agent{}", pid.map(|p| format!(" (pid {p})")).unwrap_or_default())]
     InUse { path: PathBuf, pid: Option<u32> },
+    #[error("the file system of data directory {path} has no locks to keep a second agent out, unlike a local disk")]
+    NoLocks { path: PathBuf, source: io::Error },
     #[error(
         "data directory {path} belongs to node {found}, not to {configured}: \
          give it -node-id={found}, or another -data-dir"
@@ -92,6 +94,11 @@ pub enum Error {
          lost for good, delete the file {COPY} alone"
     )]
     Copy { path: PathBuf },
+}
+
+/// One start as root leaves files that the service's user cannot open.
+fn advice(error: &io::Error) -> &'static str {
+    if error.kind() == io::ErrorKind::PermissionDenied { " (the agent's user must own all its files)" } else { "" }
 }
 
 pub(crate) fn unusable(path: &Path, what: &'static str, source: io::Error) -> Error {

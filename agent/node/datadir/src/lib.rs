@@ -1,5 +1,6 @@
 //! Opens the data directory: takes its lock, checks its format and its datacenter, and reads or creates the node ID.
 //! The root does this first; Raft and gossip keep their files in subdirectories. If opening fails, no file is changed.
+//! The guards of Raft data apply only to servers: a client neither reads that data, nor changes what is recorded about it.
 //!
 //! `takeover` starts a server from a snapshot, also on the directory of a HashiCorp server, and `unpack` hands it back.
 
@@ -24,6 +25,7 @@ use agent_runtime::atomic_file::{self, Options, replace_with};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use shared_files::{Access, IfExists};
+use shared_text::error::chain;
 use uuid::Uuid;
 
 pub use self::error::Error;
@@ -50,8 +52,9 @@ pub struct DataDir {
     node_id: Uuid,
     previous_datacenter: Option<String>,
     origin: Origin,
-    /// The kernel releases the lock when the process ends, even after a crash.
-    _lock: File,
+    warnings: Vec<String>,
+    /// The kernel releases the lock when the process ends, even after a crash. None on a file system without locks.
+    _lock: Option<File>,
 }
 
 impl DataDir {
@@ -59,7 +62,7 @@ impl DataDir {
     pub fn open(path: &Path, config: &Config) -> Result<Self, Error> {
         let path = path.to_path_buf();
         // Only a directory that was ours before has a log to read. Others get no file before the snapshot is verified.
-        let early_lock = has_raft_log(&path).then(|| lock(&path)).transpose()?;
+        let early_lock = (config.server && has_raft_log(&path)).then(|| lock(&path)).transpose()?;
         let format = if path.is_dir() { read_format(&path)? } else { None };
         let origin = takeover::examine(&path, config)?;
         match fs::metadata(&path) {
@@ -70,22 +73,37 @@ impl DataDir {
             }
             Err(source) => return Err(unusable(&path, "read its metadata", source)),
         }
-        if path.join(COPY).exists() {
+        if config.server && path.join(COPY).exists() {
             return Err(Error::Copy { path });
         }
-        let lock = early_lock.map_or_else(|| lock(&path), Ok)?;
-        let recorded = recorded_datacenter(&path)?;
+        let mut warnings = Vec::new();
+        let lock = match early_lock.map_or_else(|| lock(&path), Ok) {
+            Err(error @ Error::NoLocks { .. }) if !config.server => {
+                warnings.push(chain(&error));
+                None
+            }
+            locked => Some(locked?),
+        };
+        let has_raft_data = has_raft_log(&path) || RaftDir::of(&path).has_consul_data();
+        let owns_raft_data = config.server && has_raft_data;
+        let recorded = match recorded_datacenter(&path) {
+            Err(_) if !owns_raft_data => None,
+            recorded => recorded?,
+        };
         let is_recorded = recorded.as_ref() == Some(&config.datacenter);
         let found = recorded.or_else(|| datacenter_in_wan_pool(&path, config));
         let previous_datacenter = found.filter(|found| *found != config.datacenter);
-        let has_raft_data = has_raft_log(&path) || RaftDir::of(&path).has_consul_data();
-        if let Some(found) = previous_datacenter.clone().filter(|_| has_raft_data) {
+        if let Some(found) = previous_datacenter.clone().filter(|_| owns_raft_data) {
             return Err(Error::OtherDatacenter { path, found, configured: config.datacenter.clone() });
         }
-        let node_id = node_id(&path, config, origin.snapshot().and_then(|snapshot| snapshot.node_id))?;
-        if !is_recorded {
-            atomic_file::replace(&path.join(DATACENTER), format!("{}\n", config.datacenter).as_bytes())
-                .map_err(|source| unusable(&path, "write its datacenter", source))?;
+        let restored = origin.snapshot().and_then(|snapshot| snapshot.node_id);
+        let node_id = node_id(&path, config, restored, &mut warnings)?;
+        let is_former_server = !config.server && has_raft_data;
+        if !is_recorded && !is_former_server {
+            match write_datacenter(&path, &config.datacenter) {
+                Err(error) if !config.server => warnings.push(chain(&error)),
+                written => written?,
+            }
         }
         // Before any other file gets the new format, so that an earlier version refuses the directory.
         if format != Some(FORMAT) {
@@ -95,7 +113,13 @@ impl DataDir {
             takeover::begin(&path, snapshot)
                 .map_err(|source| unusable(&path, "prepare it for the snapshot", source))?;
         }
-        Ok(Self { path, node_id, previous_datacenter, origin, _lock: lock })
+        warnings.extend(missing_sync_warning(&path));
+        Ok(Self { path, node_id, previous_datacenter, origin, warnings, _lock: lock })
+    }
+
+    /// The troubles that did not prevent the start. The log opens only after the directory.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
     }
 
     pub fn take_origin(&mut self) -> Origin {
@@ -111,7 +135,7 @@ impl DataDir {
         self.node_id
     }
 
-    /// The datacenter of the last start, if it was another. Only a directory without Raft data can change it.
+    /// The datacenter of the last start, if it was another. A server with Raft data cannot change it.
     pub fn previous_datacenter(&self) -> Option<&str> {
         self.previous_datacenter.as_deref()
     }
@@ -155,6 +179,9 @@ fn lock(path: &Path) -> Result<File, Error> {
             let _ = file.take(SMALL_FILE_BYTES_MAX).read_to_string(&mut text);
             return Err(Error::InUse { path: path.to_path_buf(), pid: text.trim().parse().ok() });
         }
+        Err(errno) if [Errno::NOLCK, Errno::NOSYS, Errno::OPNOTSUPP].contains(&errno) => {
+            return Err(Error::NoLocks { path: path.to_path_buf(), source: errno.into() });
+        }
         Err(errno) => return Err(failed(errno.into())),
     }
     // Ignore errors such as a full disk: the lock is held without the process ID too.
@@ -174,25 +201,63 @@ fn read_format(path: &Path) -> Result<Option<u32>, Error> {
     }
 }
 
-/// Returns the node ID. If the directory has Raft data, its owner's ID must be used: with another ID the server could
-/// vote twice in one term, or not at all.
-fn node_id(path: &Path, config: &Config, restored: Option<Uuid>) -> Result<Uuid, Error> {
-    let stored = stored_id(path)?;
-    let server = server_id::read(path).map_err(|source| unusable(path, "read the owner of its Raft data", source))?;
-    let owner = server.or(stored);
-    let id = match (owner, config.node_id.or(stored)) {
-        (Some(found), Some(configured)) if found != configured => {
-            return Err(Error::OtherNode { path: path.to_path_buf(), found, configured });
-        }
-        (Some(found), None) => return Err(Error::LostId { path: path.to_path_buf(), found }),
-        (None, None) if has_raft_log(path) => return Err(Error::UnknownId { path: path.to_path_buf() }),
-        (_, given) => given.or(restored).unwrap_or_else(|| new_node_id(config)),
+/// `raft/` may be another file system.
+fn missing_sync_warning(path: &Path) -> Option<String> {
+    let directory =
+        [path.to_owned(), path.join("raft")].into_iter().find(|it| shared_files::lacks_directory_sync(it))?;
+    Some(format!(
+        "the file system of {} cannot sync directories, so a power failure may lose new files: use a local disk for \
+         data that must last",
+        directory.display()
+    ))
+}
+
+/// Returns the node ID, and records it for the next start. The configured ID counts before the recorded one.
+fn node_id(path: &Path, config: &Config, restored: Option<Uuid>, warnings: &mut Vec<String>) -> Result<Uuid, Error> {
+    let stored = match stored_id(path) {
+        Err(_) if config.node_id.is_some() => None,
+        stored => stored?,
     };
-    if stored != Some(id) {
-        atomic_file::replace(&path.join(NODE_ID), id.to_string().as_bytes())
-            .map_err(|source| unusable(path, "write its node ID", source))?;
+    let given = config.node_id.or(stored);
+    if config.server {
+        check_raft_owner(path, stored, given)?;
+    }
+    let id = given.or(restored).unwrap_or_else(|| new_node_id(config));
+    let has_foreign_data = RaftDir::of(path).has_consul_data() || (!config.server && has_raft_log(path));
+    let names_other_server = stored.is_some() && has_foreign_data;
+    if stored == Some(id) || names_other_server {
+        return Ok(id);
+    }
+    let needs_file = config.server || config.node_id.is_none();
+    match write_id(path, id).map_err(|source| unusable(path, "write its node ID", source)) {
+        Err(error) if !needs_file => warnings.push(chain(&error)),
+        written => written?,
     }
     Ok(id)
+}
+
+/// Raft data must keep its owner's ID: with another one the server could vote twice in one term, or not at all.
+fn check_raft_owner(path: &Path, stored: Option<Uuid>, given: Option<Uuid>) -> Result<(), Error> {
+    let server = server_id::read(path).map_err(|source| unusable(path, "read the owner of its Raft data", source))?;
+    let has_log = has_raft_log(path);
+    // Early releases wrote no `server-id`.
+    let owner = if has_log { server.or(stored) } else { server };
+    let path = path.to_path_buf();
+    match (owner, given) {
+        (Some(found), Some(configured)) if found != configured => Err(Error::OtherNode { path, found, configured }),
+        (Some(found), None) => Err(Error::LostId { path, found }),
+        (None, None) if has_log => Err(Error::UnknownId { path }),
+        _ => Ok(()),
+    }
+}
+
+fn write_id(path: &Path, id: Uuid) -> io::Result<()> {
+    atomic_file::replace(&path.join(NODE_ID), id.to_string().as_bytes())
+}
+
+fn write_datacenter(path: &Path, name: &str) -> Result<(), Error> {
+    atomic_file::replace(&path.join(DATACENTER), format!("{name}\n").as_bytes())
+        .map_err(|source| unusable(path, "write its datacenter", source))
 }
 
 fn stored_id(path: &Path) -> Result<Option<Uuid>, Error> {
@@ -263,8 +328,16 @@ mod tests {
 
     /// Opens as the server `one` of `dc1`, at 127.0.0.1.
     fn open(path: &Path, node_id: Option<Uuid>) -> Result<DataDir, Error> {
+        DataDir::open(path, &Config { node_id, ..server() })
+    }
+
+    fn server() -> Config {
         let loaded = agent_config::load(&["-dev", "-node=one"].map(str::to_owned), &agent_config::Host::default());
-        DataDir::open(path, &Config { node_id, ..loaded.expect("valid flags").config })
+        loaded.expect("valid flags").config
+    }
+
+    fn open_as_client(path: &Path, node_id: Option<Uuid>) -> Result<DataDir, Error> {
+        DataDir::open(path, &Config { node_id, server: false, ..server() })
     }
 
     fn directory_with(files: &[(&str, &str)]) -> tempfile::TempDir {
@@ -329,7 +402,42 @@ mod tests {
         refuses(&[("node-id", "nobody")], None, "does not hold a node ID");
         let found = Uuid::from_u128(1);
         let text = found.to_string();
-        refuses(&[("node-id", &text)], Some(Uuid::from_u128(2)), &format!("belongs to node {found}"));
+        refuses(&[("node-id", &text), LOG], Some(Uuid::from_u128(2)), &format!("belongs to node {found}"));
+    }
+
+    #[test]
+    fn the_configured_node_id_counts_without_raft_data() {
+        let id = Uuid::from_u128(2);
+        for open in [open, open_as_client] {
+            for stored in [ID, ("node-id", "")] {
+                let dir = directory_with(&[stored]);
+                assert_eq!(open(dir.path(), Some(id)).expect("opens").node_id(), id);
+                assert_eq!(open(dir.path(), None).expect("opens without the flag").node_id(), id);
+            }
+        }
+    }
+
+    #[test]
+    fn a_client_starts_beside_raft_data_and_leaves_its_records() {
+        let id = Uuid::from_u128(2);
+        for data in [LOG, ("raft/raft.db", "bolt")] {
+            let files = [ID, data, ("server-id", ID.1), ("datacenter", "prod\n"), ("copy", "")];
+            let dir = directory_with(&files);
+            let opened = open_as_client(dir.path(), Some(id)).expect("opens");
+            assert_eq!((opened.node_id(), opened.previous_datacenter()), (id, Some("prod")));
+            for (name, text) in files {
+                assert_eq!(fs::read_to_string(dir.path().join(name)).expect("still there"), text, "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_client_warns_of_records_that_it_cannot_write() {
+        let dir = directory_with(&[("node-id/in-the-way", ""), ("datacenter/in-the-way", "")]);
+        let id = Some(Uuid::from_u128(2));
+        assert_eq!(open_as_client(dir.path(), id).expect("opens").warnings().len(), 2);
+        assert!(open_as_client(dir.path(), None).is_err(), "its ID would change at each start");
+        assert!(open(dir.path(), id).is_err());
     }
 
     #[test]

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use crate::archive::Archive;
 use crate::error::{Error, unusable};
 use crate::raft_dir::RaftDir;
-use crate::{consul_log, read_format, stored_id};
+use crate::{consul_log, read_format, stored_id, write_id};
 
 /// The place from which a server gets its state.
 #[derive(Default)]
@@ -53,16 +53,19 @@ pub struct BootstrapSnapshot {
     pub implied_expect: Option<u32>,
 }
 
-/// Refuses Consul's data without a current snapshot.
+/// Refuses Consul's data to a server without a current snapshot.
 pub(crate) fn examine(data_dir: &Path, config: &Config) -> Result<Origin, Error> {
     let raft = RaftDir::of(data_dir);
+    if !config.server {
+        return raft.check_consul_stopped().map(|()| Origin::Directory);
+    }
     let path = data_dir.to_owned();
     let handback = raft.handback()?;
     if handback.as_ref().is_some_and(|handback| !handback.is_complete) {
         return Err(Error::Interrupted { path });
     }
     let Some(file) = &config.bootstrap_snapshot else {
-        return check_without_snapshot(&raft, config, handback.is_some()).map(|()| Origin::Directory);
+        return check_without_snapshot(&raft, handback.is_some()).map(|()| Origin::Directory);
     };
     let has_state = raft.has_own_state();
     if has_state && !raft.has_consul_data() {
@@ -93,10 +96,11 @@ pub(crate) fn examine(data_dir: &Path, config: &Config) -> Result<Origin, Error>
     }
     // With a new ID, this agent could not register under the name of its restored node.
     let namesake = store.node_health(&config.node_name).and_then(|health| health.node.fields.id.parse().ok());
+    let configured_id = config.node_id;
     Ok(Origin::Snapshot(Box::new(BootstrapSnapshot {
         node_id: namesake.filter(|id| archive.lists_server(*id)),
         implied_expect: implied_expect(data_dir, config, &archive)?,
-        seed: Seed { store, takeover: Takeover::new(move || complete(&raft)) },
+        seed: Seed { store, takeover: Takeover::new(move || complete(&raft, configured_id)) },
         index: archive.index(),
         warnings,
         fingerprint: archive.fingerprint,
@@ -114,13 +118,11 @@ pub fn check_takeover(data_dir: &Path, config: &Config) -> Result<(), Error> {
     if raft.has_own_state() && !raft.has_consul_data() {
         return Err(Error::HasState { path });
     }
-    match (stored_id(data_dir)?, config.node_id) {
-        (Some(found), Some(configured)) if found != configured => Err(Error::OtherNode { path, found, configured }),
-        (None, None) if !config.bootstrap && config.bootstrap_expect == 0 => {
-            Err(Error::NoServerCount { file: config.bootstrap_snapshot.clone().unwrap_or_default() })
-        }
-        _ => Ok(()),
+    let has_id = config.node_id.is_some() || stored_id(data_dir)?.is_some();
+    if !has_id && !config.bootstrap && config.bootstrap_expect == 0 {
+        return Err(Error::NoServerCount { file: config.bootstrap_snapshot.clone().unwrap_or_default() });
     }
+    Ok(())
 }
 
 /// Refuses a snapshot after which Consul has taken writes. Returns a warning if this server cannot tell.
@@ -145,7 +147,7 @@ fn check_consul_log(raft: &RaftDir, archive: &Archive) -> Result<Option<String>,
     Err(Error::LaterWrites { file: archive.path.clone(), path: raft.data_dir.clone(), writes })
 }
 
-fn check_without_snapshot(raft: &RaftDir, config: &Config, is_handed_back: bool) -> Result<(), Error> {
+fn check_without_snapshot(raft: &RaftDir, is_handed_back: bool) -> Result<(), Error> {
     let path = raft.data_dir.clone();
     if is_handed_back {
         return Err(Error::BothKinds { path });
@@ -155,7 +157,7 @@ fn check_without_snapshot(raft: &RaftDir, config: &Config, is_handed_back: bool)
     }
     let has_state = raft.has_own_state();
     // Earlier releases started beside a WAL.
-    let is_leftover = !raft.path.join("raft.db").exists() && (has_state || !config.server);
+    let is_leftover = !raft.path.join("raft.db").exists() && has_state;
     if is_leftover {
         return Ok(());
     }
@@ -167,7 +169,8 @@ fn implied_expect(data_dir: &Path, config: &Config, archive: &Archive) -> Result
     if config.bootstrap || config.bootstrap_expect > 0 {
         return Ok(None);
     }
-    if !config.node_id.or(stored_id(data_dir)?).is_some_and(|id| archive.lists_server(id)) {
+    let id = if config.node_id.is_some() { config.node_id } else { stored_id(data_dir)? };
+    if !id.is_some_and(|id| archive.lists_server(id)) {
         return Err(Error::NoServerCount { file: archive.path.clone() });
     }
     let servers = &archive.metadata.configuration.servers;
@@ -187,13 +190,15 @@ pub(crate) fn begin(data_dir: &Path, snapshot: &BootstrapSnapshot) -> io::Result
     raft.record_attempt(&snapshot.fingerprint)
 }
 
-fn complete(raft: &RaftDir) -> io::Result<()> {
+fn complete(raft: &RaftDir, configured_id: Option<Uuid>) -> io::Result<()> {
     let failed = |source| {
         io::Error::other(shared_text::error::chain(&unusable(&raft.data_dir, "set Consul's data aside", source)))
     };
     if let Some(folder) = raft.set_consul_aside().map_err(failed)? {
         tracing::info!(target: "agent.server", folder = %folder.display(), "set the Raft data of HashiCorp Consul aside");
     }
+    // Consul does not record a configured ID, so the file may have an earlier one, which `unpack` would look for.
+    configured_id.map_or(Ok(()), |id| write_id(&raft.data_dir, id)).map_err(failed)?;
     raft.remove_handback().map_err(failed)?;
     agent_local::handover::remove_consul_files(&raft.data_dir).map_err(failed)
 }
