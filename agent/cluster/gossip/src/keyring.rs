@@ -26,7 +26,7 @@ const STREAM_HEADER_BYTES: usize = 5;
 /// Version 1 has no padding. Version 0 has, and is only decrypted.
 const VERSION: u8 = 1;
 const VERSION_PADDED: u8 = 0;
-/// Limit on the keyring: a packet may be tried with every key.
+/// No key is installed beyond this number: a packet may be tried with every key.
 pub const KEYS_MAX: usize = 16;
 
 /// An AES key of 16, 24 or 32 bytes.

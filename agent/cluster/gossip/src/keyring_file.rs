@@ -9,7 +9,7 @@ use agent_runtime::atomic_file;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::keyring::{KEYS_MAX, Key};
+use super::keyring::Key;
 
 /// The file and the keys are unchanged in every case.
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +27,7 @@ pub enum KeyringError {
 pub enum ContentError {
     #[error(transparent)]
     Encoding(#[from] shared_text::encoding::Error),
-    #[error("it is not a JSON list of 1 to {KEYS_MAX} base64 keys")]
+    #[error("it is not a JSON list of base64 keys with 16, 24 or 32 bytes")]
     NotKeys,
 }
 
@@ -64,18 +64,36 @@ fn to_json(keys: &[Key]) -> String {
     serde_json::json!(keys.iter().map(to_text).collect::<Vec<_>>()).to_string()
 }
 
+/// Consul: the file may have more keys than can be installed here, and a key twice.
 fn from_json(bytes: Vec<u8>) -> Result<Vec<Key>, ContentError> {
     let text = shared_text::encoding::decode(bytes)?;
-    let keys = || -> Option<Vec<Key>> {
-        let texts: Vec<String> = serde_json::from_str(&text).ok()?;
-        texts.iter().map(|text| Key::new(&shared_go::base64::decode(text.as_bytes()).ok()?).ok()).collect()
-    };
-    keys().filter(|keys| (1..=KEYS_MAX).contains(&keys.len())).ok_or(ContentError::NotKeys)
+    let texts: Vec<String> = serde_json::from_str(&text).map_err(|_| ContentError::NotKeys)?;
+    let mut keys = Vec::new();
+    for text in &texts {
+        let key = from_text(text).ok_or(ContentError::NotKeys)?;
+        if !keys.contains(&key) {
+            keys.push(key);
+        }
+    }
+    if keys.is_empty() { Err(ContentError::NotKeys) } else { Ok(keys) }
+}
+
+fn from_text(text: &str) -> Option<Key> {
+    Key::new(&shared_go::base64::decode(text.as_bytes()).ok()?).ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_files_of_consul_are_read() {
+        let read = |json: &str| from_json(json.into()).expect("a keyring");
+        let keys = read(r#"["OurOwnGossipKeyForTest==\n", "OurOwnGossipKeyForTesg=="]"#);
+        assert_eq!(to_json(&keys), r#"["OurOwnGossipKeyForTesg=="]"#);
+        let many: Vec<Key> = (0..20).map(|byte| Key::new(&[byte; 16]).expect("a key's size")).collect();
+        assert_eq!(read(&to_json(&many)), many);
+    }
 
     #[test]
     fn given_key_is_written_once_and_then_the_file_counts() {

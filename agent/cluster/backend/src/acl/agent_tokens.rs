@@ -9,7 +9,8 @@ use std::sync::Arc;
 use agent_runtime::atomic_file;
 use agent_runtime::conditions;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
+use serde_json::{Map, Value};
 use shared_acl::AclTokens;
 use shared_api::conditions::Kind;
 use tokio::sync::watch;
@@ -77,12 +78,11 @@ struct Inner {
 }
 
 /// The contents of the file.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Default, Serialize)]
 struct Persisted {
     #[serde(skip_serializing_if = "String::is_empty")]
     agent: String,
-    #[serde(skip_serializing_if = "String::is_empty", alias = "agent_recovery")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     agent_master: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     config_file_service_registration: String,
@@ -134,19 +134,19 @@ impl AgentTokens {
     /// read is logged, and has no effect.
     pub fn open(configured: &AclTokens, data_dir: &Path) -> Self {
         let path = data_dir.join(FILE);
-        let mut persisted = read(&path).unwrap_or_else(|error| {
-            tracing::warn!(target: "agent", path = %path.display(), %error, "unable to load persisted tokens");
-            Persisted::default()
-        });
+        let mut persisted = load(&path);
         let tokens = combine(configured, &mut persisted);
         Self::with(tokens, persisted, Some(path))
     }
 
-    /// Takes over the tokens of a new configuration, unless kept ones count before them. Returns whether any changed.
+    /// Takes over the tokens of a new configuration and of the file, as a start does. Returns whether any changed.
     pub fn reload(&self, configured: &AclTokens) -> bool {
         let mut persisted = self.0.persisted.lock();
-        let tokens = match self.0.file {
-            Some(_) => combine(configured, &mut persisted),
+        let tokens = match &self.0.file {
+            Some(path) => {
+                *persisted = load(path);
+                combine(configured, &mut persisted)
+            }
             None => configured.clone(),
         };
         self.0.current.send_if_modified(|current| {
@@ -203,14 +203,40 @@ fn combine(configured: &AclTokens, persisted: &mut Persisted) -> AclTokens {
     tokens
 }
 
-fn read(path: &Path) -> io::Result<Persisted> {
+/// Consul: names match in any case, and a field that is no text does not affect the others.
+fn load(path: &Path) -> Persisted {
+    let warn = |error: &str| {
+        tracing::warn!(target: "agent", path = %path.display(), error, "unable to load persisted tokens");
+    };
+    let mut fields = Vec::new();
+    match read(path) {
+        Ok(read) => fields.extend(read.into_iter().map(|(name, value)| (name.to_lowercase(), value))),
+        Err(error) => warn(&error.to_string()),
+    }
+    // The later name wins.
+    let names = TokenKind::ALL.map(|kind| (kind.name(), kind)).into_iter();
+    let mut persisted = Persisted::default();
+    for (name, kind) in names.chain([("agent_recovery", TokenKind::AgentMaster)]) {
+        for (_, value) in fields.iter().filter(|(found, _)| found == name) {
+            match value {
+                Value::String(secret) if !secret.is_empty() => secret.clone_into(persisted.of(kind)),
+                Value::String(_) | Value::Null => {}
+                _ => warn(&format!("{name} is not a string")),
+            }
+        }
+    }
+    persisted
+}
+
+fn read(path: &Path) -> io::Result<Map<String, Value>> {
     match std::fs::metadata(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Persisted::default()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Map::new()),
         Ok(found) if found.len() > FILE_BYTES_MAX => return Err(io::Error::other("the file is too long")),
         _ => {}
     }
+    let text = shared_text::encoding::decode(std::fs::read(path)?).map_err(io::Error::other)?;
     // The position alone: the text of an error may have a part of a token.
-    serde_json::from_slice(&std::fs::read(path)?).map_err(|error| {
+    serde_json::from_str(&text).map(Option::unwrap_or_default).map_err(|error| {
         io::Error::other(format!("invalid JSON or type at line {}, column {}", error.line(), error.column()))
     })
 }
@@ -244,10 +270,43 @@ mod tests {
     #[test]
     fn damaged_file_gives_no_token_and_no_error_text_with_one() {
         let dir = tempfile::tempdir().expect("a directory");
-        std::fs::write(dir.path().join(FILE), r#"{"agent":"s3cret","default":5}"#).expect("a file");
+        std::fs::write(dir.path().join(FILE), r#""s3cret""#).expect("a file");
         let error = read(&dir.path().join(FILE)).expect_err("damaged").to_string();
         assert!(!error.contains("s3cret"), "{error}");
         assert_eq!(AgentTokens::open(&configured(), dir.path()).current().agent, "from-file");
+    }
+
+    #[test]
+    fn the_file_is_read_as_by_go() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for (text, agent, recovery) in [
+            (r#"{"default":null,"agent":"a"}"#, "a", ""),
+            (r#"{"default":5,"agent":"a","later":[]}"#, "a", ""),
+            (r#"{"agent":"old","agent":"a"}"#, "a", ""),
+            (r#"{"Agent":"a"}"#, "a", ""),
+            (r#"{"agent":null,"agent_recovery":"r","agent_master":"old"}"#, "from-file", "r"),
+            (r#"{"agent_master":"r","agent_recovery":""}"#, "from-file", "r"),
+            ("null", "from-file", ""),
+        ] {
+            std::fs::write(dir.path().join(FILE), text).expect("a file");
+            let tokens = AgentTokens::open(&configured(), dir.path()).current();
+            assert_eq!((&*tokens.agent, &*tokens.agent_master), (agent, recovery), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_reload_reads_the_file() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join(FILE);
+        let tokens = AgentTokens::open(&configured(), dir.path());
+        std::fs::write(&path, r#"{"agent":"edited"}"#).expect("a file");
+        assert!(tokens.reload(&configured()));
+        assert_eq!(tokens.current().agent, "edited");
+        std::fs::remove_file(&path).expect("removed");
+        assert!(tokens.reload(&configured()));
+        assert_eq!(tokens.current().agent, "from-file");
+        tokens.set(TokenKind::Dns, "d").expect("kept");
+        assert_eq!(std::fs::read_to_string(&path).expect("a file"), r#"{"dns":"d"}"#);
     }
 
     #[test]

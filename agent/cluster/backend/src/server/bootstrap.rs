@@ -1,8 +1,7 @@
 //! The first token of a cluster, and the ACLs of a restored archive.
 
-use std::fmt::Debug;
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use agent_store::command::{AclCommand, AclOutcome, AdoptedAcl, Outcome, Secret};
 use uuid::Uuid;
@@ -54,7 +53,7 @@ impl LocalServer {
         let expected = self.store().acl_bootstrap_index();
         let path = self.data_dir().map(|dir| dir.join(RESET_FILE)).filter(|_| expected > 0);
         let reset_index = match &path {
-            Some(path) => read_index(path).await.map_err(AttemptError::refused)?,
+            Some(path) => read_index(path).await,
             None => 0,
         };
         if reset_index != expected && reset_index > 0 {
@@ -74,27 +73,40 @@ impl LocalServer {
     }
 }
 
-/// These go to callers without a token, so they show no content of the file.
-#[derive(Debug, thiserror::Error)]
-enum ResetFileError {
-    #[error("read {}: {cause}", path.display())]
-    Read { path: PathBuf, cause: std::io::Error },
-    #[error("{RESET_FILE} in the data directory of the leader has no index")]
-    NoIndex,
+/// The index in the file. Consul: a file without one counts as missing, so that the caller learns the right index.
+async fn read_index(path: &Path) -> u64 {
+    let error = match tokio::fs::read(path).await.map(|bytes| first_number(&String::from_utf8_lossy(&bytes))) {
+        Ok(Some(index)) => return index,
+        Ok(None) => "it does not begin with an index".to_owned(),
+        Err(error) if error.kind() == ErrorKind::NotFound => return 0,
+        Err(error) => error.to_string(),
+    };
+    tracing::error!(target: "agent.server.acl", path = %path.display(), error, "failed to read bootstrap file");
+    0
 }
 
-/// The index in the file. 0: there is no file.
-async fn read_index(path: &Path) -> Result<u64, ResetFileError> {
-    let text = match tokio::fs::read_to_string(path).await {
-        Ok(text) => text,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(0),
-        Err(cause) => return Err(ResetFileError::Read { path: path.to_owned(), cause }),
-    };
-    text.trim().parse().map_err(|_| ResetFileError::NoIndex)
+fn first_number(text: &str) -> Option<u64> {
+    text.trim_start().split(|letter: char| !letter.is_ascii_digit()).next()?.parse().ok()
 }
 
 async fn remove(path: &Path) {
     if let Err(error) = tokio::fs::remove_file(path).await {
         tracing::warn!(target: "agent.server.acl", path = %path.display(), %error, "failed to remove bootstrap file");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_first_number_of_the_reset_file_counts() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join(RESET_FILE);
+        assert_eq!(read_index(&path).await, 0);
+        for (text, index) in [("12", 12), ("12\n13\n", 12), (" 12)\r\n", 12), ("", 0), ("-12", 0), ("index 12", 0)] {
+            std::fs::write(&path, text).expect("a file");
+            assert_eq!(read_index(&path).await, index, "{text:?}");
+        }
     }
 }
