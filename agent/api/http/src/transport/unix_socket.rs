@@ -1,7 +1,7 @@
 //! Unix sockets for the HTTP API, with a configured owner and mode.
 //!
-//! A socket that a killed agent left behind is replaced. One that is in use, or another file, is an error.
-//! Consul: replaces any file.
+//! Whatever has the path is replaced, unless it is a socket in use or has contents.
+//! Consul: replaces those too.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 use agent_config::UnixSockets;
 use agent_runtime::sockets;
 use nix::unistd::{Group, User};
+use rustix::io::Errno;
+use shared_go::os::error_text;
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::{TcpStream, UnixListener};
 
@@ -33,6 +35,18 @@ pub enum PermissionsError {
     Group(String),
     #[error("invalid mode specified: {0}")]
     Mode(String),
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum BindError {
+    #[error("bind: {}", error_text(.0))]
+    Bind(#[from] io::Error),
+    #[error("the path is a file with contents, or a device: remove it, or choose another path")]
+    Occupied,
+    #[error("remove the old file: {}", error_text(.0))]
+    Remove(io::Error),
+    #[error("set the owner and mode of unix_sockets: {}", error_text(.0))]
+    Permissions(io::Error),
 }
 
 impl Permissions {
@@ -78,12 +92,12 @@ pub struct UnixSocket {
 
 impl UnixSocket {
     /// Nobody can connect before the file has its owner and mode.
-    pub fn bind(path: &Path, permissions: Permissions) -> io::Result<Self> {
+    pub fn bind(path: &Path, permissions: Permissions) -> Result<Self, BindError> {
         remove_unused(path)?;
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         socket.set_nonblocking(true)?;
         socket.bind(&SockAddr::unix(path)?)?;
-        permissions.apply(path)?;
+        permissions.apply(path).map_err(BindError::Permissions)?;
         socket.listen(BACKLOG)?;
         let listener = UnixListener::from_std(OwnedFd::from(socket).into())?;
         Ok(Self { listener, path: path.to_owned(), inode: std::fs::symlink_metadata(path)?.ino() })
@@ -118,20 +132,29 @@ impl Drop for UnixSocket {
     }
 }
 
-/// Removes a socket that no process listens on.
-fn remove_unused(path: &Path) -> io::Result<()> {
+/// Frees the path, if that loses nothing. Container runtimes create an empty directory for a missing mount.
+fn remove_unused(path: &Path) -> Result<(), BindError> {
     let Ok(file) = std::fs::symlink_metadata(path) else { return Ok(()) };
-    let is_unused = file.file_type().is_socket() && {
+    let is_socket_or_link = file.file_type().is_socket() || file.is_symlink();
+    let is_empty_file = file.is_file() && file.len() == 0;
+    if is_socket_or_link {
         let client = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         client.set_nonblocking(true)?;
-        let connected = client.connect(&SockAddr::unix(path)?);
-        connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
-    };
-    if !is_unused {
-        return Err(io::Error::from_raw_os_error(rustix::io::Errno::ADDRINUSE.raw_os_error()));
+        if proves_use(client.connect(&SockAddr::unix(path)?)) {
+            return Err(BindError::Bind(Errno::ADDRINUSE.into()));
+        }
+    } else if !is_empty_file && !file.is_dir() {
+        return Err(BindError::Occupied);
     }
     tracing::warn!(target: "agent", path = %path.display(), "Replacing socket");
-    std::fs::remove_file(path)
+    let removed = if file.is_dir() { std::fs::remove_dir(path) } else { std::fs::remove_file(path) };
+    removed.map_err(BindError::Remove)
+}
+
+/// A full backlog and a socket of another type have an owner too. A denied connection proves nothing.
+fn proves_use(connected: io::Result<()>) -> bool {
+    let Err(error) = connected else { return true };
+    matches!(Errno::from_io_error(&error), Some(Errno::AGAIN | Errno::INPROGRESS | Errno::PROTOTYPE))
 }
 
 #[cfg(test)]
@@ -157,13 +180,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_an_unused_socket_is_replaced() {
+    async fn only_an_unused_socket_or_an_empty_file_is_replaced() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("http.sock");
         let bind = || UnixSocket::bind(&path, Permissions { mode: Some(0o640), ..Permissions::default() });
         let first = bind().expect("a free path");
         assert_eq!(std::fs::metadata(&path).expect("the socket").mode() & 0o7777, 0o640);
-        assert_eq!(bind().expect_err("in use").kind(), io::ErrorKind::AddrInUse);
+        assert_eq!(bind().expect_err("in use").to_string(), "bind: address already in use");
         // The refused one had connected to find out.
         drop(first.accept().await);
         let (client, mut accepted) = tokio::join!(UnixStream::connect(&path), first.accept());
@@ -176,8 +199,20 @@ mod tests {
         // A killed agent leaves its file.
         drop(std::os::unix::net::UnixListener::bind(&path).expect("a free path"));
         drop(bind().expect("replaced"));
+        std::fs::write(&path, "").expect("a file");
+        drop(bind().expect("an empty file is replaced"));
+        std::fs::create_dir(&path).expect("a directory");
+        drop(bind().expect("an empty directory is replaced"));
+        std::os::unix::fs::symlink("nowhere", &path).expect("a link");
+        drop(bind().expect("a link is replaced"));
         std::fs::write(&path, "data").expect("a file");
-        assert_eq!(bind().expect_err("a file").kind(), io::ErrorKind::AddrInUse);
+        assert!(matches!(bind(), Err(BindError::Occupied)));
         assert_eq!(std::fs::read(&path).expect("the file"), b"data");
+    }
+
+    #[test]
+    fn the_socket_of_another_user_is_not_known_to_be_in_use() {
+        let proves = |errno: Errno| proves_use(Err(errno.into()));
+        assert_eq!([Errno::ACCESS, Errno::CONNREFUSED, Errno::AGAIN].map(proves), [false, false, true]);
     }
 }
