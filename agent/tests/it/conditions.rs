@@ -10,6 +10,7 @@ use shared_api::conditions::{Condition, Conditions, Kind, PATH};
 use shared_api::self_test::CONSOLE_USER_AGENT;
 
 use crate::dns::questions;
+use crate::strangers::wait_for_id;
 use crate::support::single_server::{ACCESSOR, ACL, ROOT, SECRET, client, run, server, server_with_acls};
 use crate::support::{Agent, SmallDisk, eventually, http_request_with, scratch, throughout};
 
@@ -183,6 +184,7 @@ fn a_refused_join_is_a_condition_at_both_ends() {
     let mut stranger = server(dirs[3].path(), &["-node=stranger"]);
     for server in [&first, &stranger] {
         put(server, "/v1/kv/own", &json!(1));
+        wait_for_id(server);
     }
     assert_eq!(first.put(&format!("/v1/agent/join/{}", stranger.address), "").status, 500);
     expect(&keyed, &[(Kind::GossipKey, "", "Failed to join")], || {});

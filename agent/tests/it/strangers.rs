@@ -34,7 +34,7 @@ fn cluster_id(dir: &TempDir) -> String {
 }
 
 #[track_caller]
-fn wait_for_id(server: &Agent) {
+pub(crate) fn wait_for_id(server: &Agent) {
     eventually("the cluster ID", || server.log(), |log| log.contains("this agent belongs to a cluster"));
 }
 

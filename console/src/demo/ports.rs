@@ -77,11 +77,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_are_free_until_one_is_bound() {
-        let ports = Ports::random().expect("free ports");
-        assert!(ports.are_free());
-        let listener = TcpListener::bind(ports.http()).expect("the HTTP port");
-        assert!(!ports.are_free());
-        drop(listener);
+    fn ports_are_free_unless_one_is_bound() {
+        // No port is bound twice: a child that another test forks keeps a dropped listener open for a moment.
+        let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
+        let http = taken.local_addr().expect("its address").port();
+        let any = Ports { address: Ipv4Addr::LOCALHOST, server: 0, serf_lan: 0, serf_wan: 0, http: 0, dns: 0 };
+        assert!(any.are_free());
+        assert!(!Ports { http, ..any }.are_free());
     }
 }

@@ -158,7 +158,11 @@ fn refuse(mut stream: &TcpStream, arrivals: &Mutex<BTreeSet<String>>) {
 /// Runs a command of the palette.
 fn run(console: &Console, command: &str) {
     console.press(&format!(":{command}"));
-    console.wait_for_text(&format!(":{command}"));
+    console.wait_for_text(&format!(":{command}▏"));
+    // Overview may name a member before the list of members has arrived.
+    if command.starts_with("goto ") {
+        console.wait_until_gone("no command matches");
+    }
     console.press("\r");
     console.wait_until_gone(&format!(":{command}▏"));
 }
