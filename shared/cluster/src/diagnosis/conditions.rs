@@ -146,7 +146,7 @@ fn finding<'a>(facts: &Facts<'_>, pool: &Pool<'a>, culprit: &str, all: &[&'a Con
         Some(reason),
         if LOOKUPS.contains(&kind) { similar_service(facts, &sample.subject) } else { None },
         (!witnesses.is_empty()).then(|| t!("seen by {agents}", agents = names(witnesses))),
-        is_withheld.then(|| t!("the details need agent:read, and its path to the servers").to_owned()),
+        is_withheld.then(|| t!("see its log: your token lacks agent:read, or its calls to servers fail").to_owned()),
     ]);
     let since = all.iter().map(|it| it.since).filter(|since| *since != WallTime::default()).min();
     let member = pool.find(only_witness.unwrap_or(culprit)).map_or("", |state| &state.name);
