@@ -276,6 +276,10 @@ impl AgentSession {
     /// Reports a list, after the news that ACLs now hide rows of it, or no longer.
     pub(crate) async fn report_rows(&self, rows: Rows<Polled>) -> Result<(), ConnectionError> {
         let Rows { data: polled, is_filtered } = rows;
+        if let Polled::Services(catalog) = &polled {
+            // The model forgets the same lists when it gets this response.
+            self.filtered.send_modify(|lists| lists.retain(|list| !list.is_of_removed_service(catalog)));
+        }
         let changed = polled.listing().filter(|list| self.filtered.borrow().contains(list) != is_filtered);
         if let Some(list) = changed {
             self.report_polled(Polled::FilteredByAcls { list: list.clone(), is_filtered }).await?;

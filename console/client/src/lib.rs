@@ -72,7 +72,7 @@ use shared_api::address;
 use shared_client::Settings;
 use shared_events::Level;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 
 use crate::secret::Secret;
 
@@ -102,6 +102,8 @@ pub struct Client {
     periods: Arc<Periods>,
     contexts: Contexts,
     agents: JoinSet<()>,
+    /// One handle per agent, to its task in `agents`.
+    connectors: Vec<AbortHandle>,
     messages: mpsc::Sender<Msg>,
     requests: RequestTasks,
     node_log: node_log::LogTask,
@@ -137,12 +139,13 @@ impl Client {
             periods: Arc::new(periods),
             contexts: Contexts::new(),
             agents: JoinSet::new(),
+            connectors: Vec::new(),
             messages: messages.clone(),
             requests: RequestTasks::new(agents, messages),
             node_log: node_log::LogTask::default(),
         };
-        for settings in agents {
-            client.start_connector(settings)?;
+        for (id, settings) in (0..=u8::MAX).zip(agents) {
+            client.start_connector(AgentId(id), settings)?;
         }
         Ok(client)
     }
@@ -153,23 +156,20 @@ impl Client {
         Self { contexts, ..self }
     }
 
-    fn start_connector(&mut self, settings: &Settings) -> Result<(), shared_client::Error> {
-        let Ok(id) = u8::try_from(self.refresh.len()) else { return Ok(()) };
+    fn start_connector(&mut self, id: AgentId, settings: &Settings) -> Result<(), shared_client::Error> {
         let (refresh, refresh_signal) = watch::channel(0);
         let (new_http, http) = watch::channel(shared_client::Client::new(settings)?);
         let interest = self.interest.subscribe();
         let current = http.borrow().clone();
         let messages = self.messages.clone();
-        let session = AgentSession::new(AgentId(id), current, messages, refresh_signal, interest, self.periods.clone());
+        let session = AgentSession::new(id, current, messages, refresh_signal, interest, self.periods.clone());
         let connector = Connector::new(session, http, self.active_agent.clone(), self.log_level.subscribe());
-        self.refresh.push(refresh);
-        self.http.push(new_http);
-        let is_relayed = usize::from(id) >= self.configured && address::node(&settings.address).is_some();
-        if is_relayed {
-            self.agents.spawn(connector.only_observe());
-        } else {
-            self.agents.spawn(connector.run());
-        }
+        set_or_push(&mut self.refresh, id, refresh);
+        set_or_push(&mut self.http, id, new_http);
+        let is_relayed = usize::from(id.0) >= self.configured && address::node(&settings.address).is_some();
+        let task =
+            if is_relayed { self.agents.spawn(connector.only_observe()) } else { self.agents.spawn(connector.run()) };
+        set_or_push(&mut self.connectors, id, task);
         Ok(())
     }
 
@@ -211,6 +211,7 @@ impl Client {
             Effect::Connect { agent, like, address, with_token, proven_name } => {
                 self.connect(agent, like, &address, with_token, proven_name.as_deref());
             }
+            Effect::Disconnect(agent) => self.disconnect(agent),
             Effect::LogLevel(level) => drop(self.log_level.send_replace(level)),
             Effect::Send { id, to, node, request } => self.requests.send(id, &to, node, request),
             Effect::Authorize { agent, node } => self.requests.authorize(agent, node),
@@ -238,14 +239,27 @@ impl Client {
         None
     }
 
-    /// Connects to one more agent, with the settings of `like`. It must have the next ID.
+    /// Connects to one more agent, with the settings of `like`. It must have the next ID, or be disconnected.
     fn connect(&mut self, agent: AgentId, like: AgentId, address: &str, with_token: bool, proven_name: Option<&str>) {
-        if usize::from(agent.0) != self.refresh.len() {
+        if usize::from(agent.0) > self.refresh.len() {
             return;
         }
         // The address was built from valid settings.
-        if let Some(settings) = self.requests.add_agent(like, address, with_token, proven_name) {
-            let _ = self.start_connector(&settings);
+        if let Some(settings) = self.requests.set_agent(agent, like, address, with_token, proven_name) {
+            self.disconnect(agent);
+            let _ = self.start_connector(agent, &settings);
+        }
+    }
+
+    fn disconnect(&mut self, agent: AgentId) {
+        let at = usize::from(agent.0);
+        let Some(connector) = self.connectors.get(at) else { return };
+        connector.abort();
+        while self.agents.try_join_next().is_some() {}
+        // The idle connections end with the last clone of the HTTP client.
+        let unused = self.requests.settings(agent, None).and_then(|it| shared_client::Client::new(&it).ok());
+        if let Some((http, unused)) = self.http.get(at).zip(unused) {
+            http.send_replace(unused);
         }
     }
 
@@ -259,5 +273,13 @@ impl Client {
         if let Some(refresh) = self.refresh.get(usize::from(agent.0)) {
             refresh.send_modify(|count| *count += 1);
         }
+    }
+}
+
+/// Sets the item of an agent in a list by ID. A new agent has the next ID.
+fn set_or_push<T>(list: &mut Vec<T>, agent: AgentId, item: T) {
+    match list.get_mut(usize::from(agent.0)) {
+        Some(known) => *known = item,
+        None => list.push(item),
     }
 }

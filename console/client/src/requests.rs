@@ -91,7 +91,7 @@ impl RequestTasks {
     }
 
     /// The settings of a configured agent, with another address if one is given.
-    fn settings(&self, agent: AgentId, address: Option<&str>) -> Option<Settings> {
+    pub(crate) fn settings(&self, agent: AgentId, address: Option<&str>) -> Option<Settings> {
         let settings = self.agents.get(usize::from(agent.0))?;
         Some(settings.at(address.unwrap_or(&settings.address)))
     }
@@ -110,9 +110,10 @@ impl RequestTasks {
         self.agents.iter().cloned().enumerate().filter(|(_, agent)| agent.is_trusted()).collect()
     }
 
-    /// Adds an agent with the settings of another one, and returns its settings.
-    pub(crate) fn add_agent(
+    /// Adds or replaces an agent, with the settings of another one, and returns its settings.
+    pub(crate) fn set_agent(
         &mut self,
+        agent: AgentId,
         like: AgentId,
         address: &str,
         with_token: bool,
@@ -124,7 +125,7 @@ impl RequestTasks {
             None => {}
         }
         let settings = self.settings(like, Some(address))?;
-        self.agents.push(settings.clone());
+        crate::set_or_push(&mut self.agents, agent, settings.clone());
         Some(settings)
     }
 

@@ -3,7 +3,7 @@
 //! It has the form of a new connection: an event stream begins with a snapshot, and every endpoint has answered once.
 //! Each message keeps its arrival time, so that the age of a state stays right.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use console_ui::connection::{AgentId, Listing};
 use console_ui::msg::{Msg, Source, StreamFrame};
@@ -61,6 +61,16 @@ impl Subject {
         }
     }
 
+    /// Whether the subject is a service that is missing from this agent's catalog.
+    pub(crate) fn is_removed_service(&self, agent: AgentId, catalog: &BTreeMap<String, Vec<String>>) -> bool {
+        let is_removed = match self {
+            Self::Endpoint(_, Source::Instances, service) => !catalog.contains_key(service),
+            Self::Filtered(_, list) => list.is_of_removed_service(catalog),
+            _ => false,
+        };
+        is_removed && self.agent() == agent
+    }
+
     /// The agent, if the subject belongs to the snapshot of its event stream.
     fn stream(&self) -> Option<AgentId> {
         let is_polled =
@@ -88,10 +98,7 @@ impl Picture {
             Msg::Frame { agent, frame, .. } => self.frame(*agent, frame),
             Msg::Event { agent, at, event } => self.event(*agent, *at, event, encoded),
             Msg::Polled { agent, polled: Polled::Services(services), .. } => {
-                self.messages.retain(|subject, _| match subject {
-                    Subject::Endpoint(of, Source::Instances, service) => of != agent || services.contains_key(service),
-                    _ => true,
-                });
+                self.messages.retain(|subject, _| !subject.is_removed_service(*agent, services));
                 self.put(subject(msg), msg, encoded.clone());
             }
             Msg::Discovered { servers, .. } => {

@@ -158,6 +158,9 @@ impl Writer {
     fn is_due(&mut self, msg: &Msg) -> bool {
         let Some(at) = msg.at() else { return true };
         let Some(subject) = subject(msg) else { return true };
+        if let Msg::Polled { agent, polled: Polled::Services(catalog), .. } = msg {
+            self.written.retain(|other, _| !other.is_removed_service(*agent, catalog));
+        }
         let content = match msg {
             Msg::Polled { polled, .. } => serde_json::to_vec(polled),
             Msg::PollFailed { error, .. } => serde_json::to_vec(error),

@@ -353,18 +353,16 @@ async fn elections_of_a_hashicorp_server_that_is_not_in_use_are_read() {
 }
 
 #[tokio::test]
-async fn agent_that_is_added_later_is_observed() {
+async fn agent_that_is_added_later_is_observed_also_after_a_disconnection() {
     let first = FakeAgent::new(hashicorp);
     let second = FakeAgent::new(hashicorp);
     let mut client = TestClient::new(&[&first.address]);
-    let address = second.address.clone();
-    client.client.perform(Effect::Connect {
-        agent: AgentId(1),
-        like: AGENT,
-        address,
-        with_token: false,
-        proven_name: None,
-    });
-    let is_observed = |link: &ConnectionState| matches!(link, ConnectionState::Observed { .. });
-    assert_eq!(client.wait_for_link("the added agent", is_observed).await, AgentId(1));
+    let agent = AgentId(1);
+    for what in ["the added agent", "the agent that has returned"] {
+        let address = second.address.clone();
+        client.client.perform(Effect::Connect { agent, like: AGENT, address, with_token: false, proven_name: None });
+        let is_observed = |link: &ConnectionState| matches!(link, ConnectionState::Observed { .. });
+        assert_eq!(client.wait_for_link(what, is_observed).await, agent);
+        assert_eq!(client.client.perform(Effect::Disconnect(agent)), None);
+    }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use console_ui::connection::{AgentId, ConnectionError, ConnectionState};
+use console_ui::model::discovery::Discover;
 use console_ui::msg::{DiscoveredServer, Effect, ListedServer, Msg};
 use console_ui::polled::Polled;
 use console_ui::subjects::elections::post_mortem;
@@ -308,6 +309,30 @@ fn discovery_connects_to_the_servers_that_answer() {
         [Effect::Connect { agent, like, address, with_token: false, proven_name: None }]
     );
     assert_eq!(connects(&mut scenario), []);
+}
+
+#[test]
+fn a_former_server_that_is_out_of_reach_is_given_up_until_it_is_found_again() {
+    let mut scenario = fixture::three();
+    scenario.model.setup.discover = Discover::WithoutToken;
+    let effects = |scenario: &mut Scenario| {
+        let mut effects = refresh_derived(&mut scenario.model);
+        effects.retain(|effect| matches!(effect, Effect::Connect { .. } | Effect::Disconnect(_)));
+        effects
+    };
+    let former = || discovered("srv-9", "172.20.20.19:8500", None);
+    let servers = vec![discovered("srv-2", "172.20.20.11:8500", None), former()];
+    scenario.send(Msg::Discovered { at: t(61_000), with_token: false, servers });
+    assert!(matches!(effects(&mut scenario)[..], [Effect::Connect { .. }, Effect::Connect { .. }]));
+    for agent in [AgentId(1), AgentId(2)] {
+        let state = ConnectionState::Unobserved { error: ConnectionError::Refused };
+        scenario.send(Msg::Connection { agent, at: t(62_000), state });
+    }
+    assert_eq!(effects(&mut scenario), [Effect::Disconnect(AgentId(2))]);
+    assert_eq!(effects(&mut scenario), []);
+    assert!(!scenario.model.cluster.agents[2].can_be_used());
+    scenario.send(Msg::Discovered { at: t(63_000), with_token: false, servers: vec![former()] });
+    assert!(matches!(effects(&mut scenario)[..], [Effect::Connect { agent: AgentId(2), .. }]));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use console_recording::{Limits, Recorder, Recording, Writer};
-use console_ui::connection::{AgentId, AgentKind, ConnectionState};
+use console_ui::connection::{AgentId, AgentKind, ConnectionState, Listing};
 use console_ui::model::discovery::Discover;
 use console_ui::model::{Model, Recording as Kind, Setup};
 use console_ui::msg::{DiscoveredServer, Effect, Msg, Screen, Seek, SeekTo, StreamFrame};
@@ -216,6 +216,27 @@ fn unchanged_responses_about_raft_are_all_recorded() {
     let text = content(directory.path());
     let counts = ["Leader", "Stats", "Autopilot", "Checks"].map(|name| text.matches(&format!("{{\"{name}\":")).count());
     assert_eq!(counts, [20, 20, 20, 1]);
+}
+
+#[test]
+fn a_removed_service_is_forgotten_and_recorded_again_when_it_returns() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut live = Scenario::new(&["172.20.20.10:8500"]);
+    let list = Listing::Instances("job".into());
+    live.link(0, ConnectionState::Live { kind: AgentKind::HashiCorp });
+    for ms in [1_000, 21_000] {
+        live.polled(ms, Polled::Services(BTreeMap::from([("job".to_owned(), Vec::new())])));
+        live.polled(ms, Polled::FilteredByAcls { list: list.clone(), is_filtered: true });
+        live.polled(ms, Polled::Instances { service: "job".into(), entries: Vec::new() });
+        assert!(live.model.cluster.agents[0].filtered.contains(&list));
+        live.polled(ms + 10_000, Polled::Services(BTreeMap::new()));
+        assert!(live.model.cluster.agents[0].filtered.is_empty());
+    }
+    let mut recorder = recorder(directory.path(), 0);
+    feed(&mut recorder, &live.sent);
+    recorder.flush(t(40_000));
+    let text = content(directory.path());
+    assert_eq!(["{\"FilteredByAcls\":", "\"service\":\"job\""].map(|it| text.matches(it).count()), [2, 2]);
 }
 
 #[test]

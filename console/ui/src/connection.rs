@@ -1,6 +1,6 @@
 //! Agents that the console connects to, and the state of each connection. Plain data.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -66,6 +66,13 @@ pub enum Listing {
     Instances(String),
     /// The folder that was listed last.
     Keys,
+}
+
+impl Listing {
+    /// Whether it lists the instances of a service that the catalog no longer has.
+    pub fn is_of_removed_service(&self, catalog: &BTreeMap<String, Vec<String>>) -> bool {
+        matches!(self, Self::Instances(service) if !catalog.contains_key(service))
+    }
 }
 
 /// Destination of a change request: the agent itself, or another address that is contacted with that agent's

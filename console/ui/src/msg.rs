@@ -535,8 +535,10 @@ pub enum Effect {
     Discover { agent: AgentId, servers: Vec<ListedServer>, with_token: bool },
     /// Find out whether these ports accept connections. The result is a [`Msg::RaftPorts`].
     ProbeRaftPorts(Vec<RaftPort>),
-    /// Connect to another agent, with the settings of the one in use.
+    /// Connect to another agent, with the settings of the one in use. Its ID is the next one, or was disconnected.
     Connect { agent: AgentId, like: AgentId, address: String, with_token: bool, proven_name: Option<String> },
+    /// Stop trying to reach this agent, and close its connections.
+    Disconnect(AgentId),
     /// Trust these addresses with the token until the screen closes. The operator has accepted them.
     Accept(Vec<String>),
     /// Ask the servers with these Raft addresses what they tell without a token, at the port of this agent.

@@ -2,10 +2,11 @@
 //!
 //! Filled from elections and member changes. Unobserved periods stay unknown.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use shared_events::VoteAnswer;
+use shared_events::{MemberStatus, VoteAnswer};
 use shared_time::WallTime;
 
 use crate::election::{Election, ElectionLog, OutageDuration, Outcome};
@@ -85,12 +86,16 @@ impl Span {
 
 /// A server notices the loss of its leader at most this long after the leader noticed its silence.
 const SILENCE_US: u64 = 1_500_000;
+/// Rows kept. A new server takes the row of the one that departed first.
 const NODES_MAX: usize = 32;
 const STRETCHES_MAX: usize = 500;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timeline {
     rows: BTreeMap<String, Vec<Interval>>,
+    /// Nodes that are no servers any more. The last interval of such a row counts as the time of the departure.
+    #[serde(default)]
+    departed: BTreeSet<String>,
     /// Time when each term's leader was elected.
     pub terms: BTreeMap<u64, WallTime>,
     /// Periods in which no write succeeded: their start by their end.
@@ -114,6 +119,7 @@ impl Timeline {
                 let has_answered = matches!(answer, VoteAnswer::Granted | VoteAnswer::Refused);
                 timeline.record(voter, *until, if has_answered { Phase::Follower } else { Phase::Unknown });
             }
+            timeline.set_servers(servers);
         }
         for row in servers {
             match row.role {
@@ -134,8 +140,56 @@ impl Timeline {
         self.rows.iter().map(|(node, row)| (node.as_str(), row.as_slice()))
     }
 
-    pub fn len(&self) -> usize {
-        self.rows.len()
+    /// The rows without those of the servers that departed before `start`.
+    pub fn nodes_since(&self, start: WallTime) -> impl Iterator<Item = (&str, &[Interval])> {
+        self.nodes().filter(move |(node, _)| self.departure(node).is_none_or(|at| at >= start))
+    }
+
+    /// The rows of the last day, by name. If there are more than `count_max`, the earliest departures are left out.
+    pub fn recent_nodes(&self, now: WallTime, count_max: usize) -> Vec<(&str, &[Interval])> {
+        let start = WallTime::from_micros(now.micros().saturating_sub_unsigned(MOST_US));
+        let mut rows: Vec<_> = self.nodes_since(start).collect();
+        rows.sort_by_key(|(node, _)| self.departure(node).map(Reverse));
+        rows.truncate(count_max);
+        rows.sort_by_key(|(node, _)| *node);
+        rows
+    }
+
+    /// The number of rows of the last day.
+    pub fn recent_count(&self, now: WallTime) -> usize {
+        self.recent_nodes(now, NODES_MAX).len()
+    }
+
+    /// Takes the current servers. Those that have left, and all other nodes, count as departed.
+    pub fn set_servers(&mut self, servers: &[ServerRow]) {
+        // Without a single server the list is unknown.
+        if servers.is_empty() {
+            return;
+        }
+        let has_left = |server: &ServerRow| !server.in_raft && server.status == Some(MemberStatus::Left);
+        let is_current = |node: &String| servers.iter().any(|it| !has_left(it) && (it.node == *node || it.id == *node));
+        let nodes = self.rows.keys().chain(servers.iter().map(|server| &server.node));
+        self.departed = nodes.filter(|node| !is_current(node)).cloned().collect();
+    }
+
+    fn departure(&self, node: &str) -> Option<WallTime> {
+        let last = self.rows.get(node)?.last()?;
+        self.departed.contains(node).then_some(last.at)
+    }
+
+    fn current_nodes(&self) -> Vec<String> {
+        self.rows.keys().filter(|node| !self.departed.contains(*node)).cloned().collect()
+    }
+
+    /// Returns whether a node without a row can have one. A departed node displaces no other.
+    fn make_room_for(&mut self, node: &str) -> bool {
+        if self.rows.len() >= NODES_MAX && !self.departed.contains(node) {
+            let departures = self.rows.keys().filter_map(|other| Some((self.departure(other)?, other)));
+            if let Some(earliest) = departures.min().map(|(_, other)| other.clone()) {
+                self.rows.remove(&earliest);
+            }
+        }
+        self.rows.len() < NODES_MAX
     }
 
     pub fn is_empty(&self) -> bool {
@@ -203,7 +257,7 @@ impl Timeline {
     /// With `again`, a new interval starts even if the phase stays the same.
     fn enter(&mut self, node: &str, at: WallTime, phase: Phase, again: bool) {
         if !self.rows.contains_key(node) {
-            if self.rows.len() >= NODES_MAX || node.is_empty() {
+            if node.is_empty() || !self.make_room_for(node) {
                 return;
             }
             self.rows.insert(node.to_owned(), Vec::new());
@@ -306,18 +360,16 @@ impl Timeline {
         self.outages.iter().map(|(end, start)| (*start, *end))
     }
 
-    /// Marks all nodes as unobserved from now on.
+    /// Marks all current servers as unobserved from now on.
     pub fn record_unknown(&mut self, at: WallTime) {
-        let nodes: Vec<String> = self.rows.keys().cloned().collect();
-        for node in nodes {
+        for node in self.current_nodes() {
             self.record(&node, at, Phase::Unknown);
         }
     }
 
-    /// Records that the cluster has no leader, for all nodes that are not known to be down.
+    /// Records that the cluster has no leader, for all current servers that are not known to be down.
     pub fn record_leaderless(&mut self, at: WallTime) {
-        let nodes: Vec<String> = self.rows.keys().cloned().collect();
-        for node in nodes {
+        for node in self.current_nodes() {
             if matches!(self.at(&node, at), Some(Phase::Leader | Phase::Follower | Phase::CutOff | Phase::Unknown)) {
                 self.record(&node, at, Phase::NoLeader);
             }
@@ -426,5 +478,64 @@ mod tests {
         line.record("one", t(1), Phase::Follower);
         line.record("one", t(2), Phase::Follower);
         assert_eq!(line.nodes().next().map(|(_, row)| row.len()), Some(1));
+    }
+
+    fn servers(names: &[&str]) -> Vec<ServerRow> {
+        names.iter().map(|name| ServerRow { node: (*name).to_owned(), in_raft: true, ..ServerRow::default() }).collect()
+    }
+
+    /// Beside the server `z`, one server after the other joins at a full hour and departs a minute later.
+    fn replaced_servers(count: i64) -> Timeline {
+        let mut line = Timeline::default();
+        line.record("z", t(0), Phase::Follower);
+        for number in 0..count {
+            let name = format!("s{number:03}");
+            line.set_servers(&servers(&[&name, "z"]));
+            line.record(&name, t(number * 3_600), Phase::Follower);
+            line.record(&name, t(number * 3_600 + 60), Phase::Down);
+        }
+        line.set_servers(&servers(&["z"]));
+        line
+    }
+
+    #[test]
+    fn a_new_server_takes_the_row_of_the_one_that_departed_first() {
+        let line = replaced_servers(100);
+        let has_row = ["z", "s099", "s069", "s068"].map(|node| line.at(node, t(400_000)).is_some());
+        assert_eq!(has_row, [true, true, true, false]);
+    }
+
+    #[test]
+    fn a_server_that_is_listed_as_left_takes_no_row_of_a_full_timeline() {
+        let mut line = replaced_servers(100);
+        let mut listed = servers(&["z"]);
+        listed.push(ServerRow { node: "s000".into(), status: Some(MemberStatus::Left), ..ServerRow::default() });
+        line.set_servers(&listed);
+        line.record("s000", t(400_000), Phase::Down);
+        assert_eq!(line.at("s000", t(400_000)), None);
+    }
+
+    #[test]
+    fn departed_servers_are_shown_for_a_day_and_give_way_to_current_ones() {
+        let line = replaced_servers(3);
+        for (now, count_max, expected) in [
+            (10_000, 9, "s000 s001 s002 z"),
+            (10_000, 2, "s002 z"),
+            (10_000, 1, "z"),
+            (87_000, 9, "s001 s002 z"),
+            (400_000, 9, "z"),
+        ] {
+            let names: Vec<&str> = line.recent_nodes(t(now), count_max).into_iter().map(|(node, _)| node).collect();
+            assert_eq!(names.join(" "), expected, "{now} {count_max}");
+        }
+    }
+
+    #[test]
+    fn a_departed_server_stays_down_through_a_lost_connection_and_an_election() {
+        let mut line = replaced_servers(1);
+        line.record_unknown(t(100));
+        line.record_leaderless(t(101));
+        line.record_leader("z", 2, t(102), false);
+        assert_eq!(line.at("s000", t(103)), Some(Phase::Down));
     }
 }

@@ -47,16 +47,16 @@ pub fn svg(timeline: &Timeline, start: WallTime, end: WallTime) -> Markup {
     let span = end.micros_since(start).max(1) as f64;
     let x = |at: WallTime| (LABELS + (WIDTH - LABELS - 2.0) * at.min(end).micros_since(start) as f64 / span).round();
     let middle = |row: usize| ROW * (row as f64 + 0.5);
-    let outages = timeline.len();
-    let terms = timeline.len() + 1;
-    let axis = timeline.len() + 2;
-    let legend = timeline.len() + 3;
+    let outages = timeline.nodes_since(start).count();
+    let terms = outages + 1;
+    let axis = outages + 2;
+    let legend = outages + 3;
     let mut labelled = f64::MIN;
     let mut has_room = |at: f64| (at - labelled >= TERM_GAP).then(|| labelled = at).is_some();
     let tick = |part: i64| WallTime::from_micros(start.micros() + end.micros_since(start).cast_signed() / 4 * part);
     html! {
         svg .timeline role="img" aria-label=(t!("the role of each server over time")) viewBox=(format!("0 0 {WIDTH} {}", middle(legend) + ROW / 2.0)) {
-            @for (row, (node, intervals)) in timeline.nodes().enumerate() {
+            @for (row, (node, intervals)) in timeline.nodes_since(start).enumerate() {
                 (label("", 0.0, middle(row), "start", &format::clean(node).chars().take(NAME_CHARS_MAX).collect::<String>()))
                 @for (at, interval) in intervals.iter().enumerate().filter(|(_, it)| it.phase != Phase::Unknown) {
                     @let until = intervals.get(at + 1).map_or(end, |next| next.at);

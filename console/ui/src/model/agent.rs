@@ -64,7 +64,12 @@ impl Agent {
 
     /// Whether it can be the agent in use.
     pub fn can_be_used(&self) -> bool {
-        self.discovered.is_none() || !self.is_relayed()
+        self.discovered.is_none() || !(self.is_relayed() || self.has_departed())
+    }
+
+    /// It was found in the member list, and is no server any more.
+    pub fn has_departed(&self) -> bool {
+        self.discovered.is_some_and(|discovered| discovered.has_departed)
     }
 
     /// Its data are those of another datacenter, by `?dc=`.

@@ -33,6 +33,8 @@ pub struct Discovered {
     pub with_token: bool,
     /// The client has been asked to connect.
     pub is_requested: bool,
+    /// The client has been asked to disconnect. If the server returns, it is discovered again.
+    pub has_departed: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -75,18 +77,33 @@ pub fn without_own_connection(model: &Model) -> Vec<ListedServer> {
 
 /// Servers that are none of this console's agents, be they connected or not.
 pub fn undiscovered(model: &Model) -> Vec<ListedServer> {
-    // An agent that was given by its IP address need not have named itself.
-    let is_at = |agent: &Agent, server: &ListedServer| match address::node(&agent.address) {
-        Some(node) => node == server.node,
-        None => agent.route == Route::Direct && address::host(&agent.address) == server.host,
-    };
     let mut servers = listed(model, |_| true);
-    servers.retain(|server| !model.cluster.agents.iter().any(|agent| is_at(agent, server)));
+    servers.retain(|server| !current_agents(model).any(|agent| is_at(agent, server)));
     servers
 }
 
+/// Whether a discovered agent is out of reach, and neither the member list nor Raft has it as a server.
+pub fn is_departing(model: &Model, agent: &Agent) -> bool {
+    let is_followed = agent.discovered.is_some() && !agent.has_departed();
+    let is_out_of_reach = matches!(agent.connection, ConnectionState::Unobserved { .. });
+    let is_listed = || listed(model, |_| false).iter().any(|it| is_at(agent, it) || agent.is_node(&it.node));
+    is_followed && is_out_of_reach && !is_listed()
+}
+
+/// An agent that was given by its IP address need not have named itself.
+fn is_at(agent: &Agent, server: &ListedServer) -> bool {
+    match address::node(&agent.address) {
+        Some(node) => node == server.node,
+        None => agent.route == Route::Direct && address::host(&agent.address) == server.host,
+    }
+}
+
+fn current_agents(model: &Model) -> impl Iterator<Item = &Agent> {
+    model.cluster.agents.iter().filter(|agent| !agent.has_departed())
+}
+
 fn listed(model: &Model, counts: impl Fn(&Agent) -> bool) -> Vec<ListedServer> {
-    let is_known = |node: &str| model.cluster.agents.iter().any(|agent| counts(agent) && agent.is_node(node));
+    let is_known = |node: &str| current_agents(model).any(|agent| counts(agent) && agent.is_node(node));
     let members = model.cluster.members.lan().filter(|it| it.is_server() && it.state.status != MemberStatus::Left);
     let mut hosts: BTreeMap<&String, &str> = members.map(|it| (&it.state.name, it.state.address.as_str())).collect();
     // The token may hide members.

@@ -234,7 +234,7 @@ impl Model {
             are_events_focused: self.focused() == &RECENT_EVENTS,
             concerns: self.cluster.attention.rows.len(),
             services: self.cluster.services.troubled().count().div_ceil(panes::services_across(self)),
-            timeline: self.cluster.raft.timeline.len(),
+            timeline: self.cluster.raft.timeline.recent_count(self.now),
             is_raft_calm: self.cluster.attention.lead != Lead::Raft,
             elections: self.cluster.raft.elections.len(),
         }

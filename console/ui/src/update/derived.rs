@@ -46,6 +46,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     let second = model.second();
     if model.cluster.attention.gathered_in.replace(second) != Some(second) {
         model.cluster.members.find_late(model.now);
+        model.cluster.network.forget_departed(&model.cluster.members, model.now);
         model.cluster.attention.rows = attention::gather(model);
     }
     model.cluster.attention.lead = focus::lead(model);
@@ -119,6 +120,7 @@ fn timeline(model: &mut Model) {
         model.cluster.raft.timeline.terms.entry(term).or_insert(since);
     }
     let is_unseen = matches!(model.cluster.raft.leader, Leader::Unseen { .. });
+    model.cluster.raft.timeline.set_servers(&model.cluster.servers);
     let mut changes = Vec::new();
     for row in &model.cluster.servers {
         if row.node != row.id && !row.node.is_empty() {

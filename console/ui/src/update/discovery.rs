@@ -7,7 +7,7 @@ use shared_cluster::raft::{Leader, Peer};
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use crate::connection::AgentId;
+use crate::connection::{AgentId, ConnectionError};
 use crate::model::Model;
 use crate::model::agent::Agent;
 use crate::model::discovery::{self, Attempt, Discover, Discovered};
@@ -22,6 +22,8 @@ const SEARCH_PAUSE_US: (u64, u64) = (30_000_000, 3_000_000);
 const PROBE_PAUSE_US: (u64, u64) = (5_000_000, 500_000);
 /// Servers that are searched for, and probed.
 const SERVERS_MAX: usize = 32;
+/// Agents of a session. None is ever removed, since its position is its ID in the history and in recordings.
+const AGENTS_MAX: usize = u8::MAX as usize;
 
 /// Asks the servers whose agents are not connected for their HTTP addresses, on a key.
 pub(super) fn begin(model: &mut Model, with_token: bool) -> Vec<Effect> {
@@ -54,6 +56,7 @@ pub(super) fn effects(model: &mut Model) -> Vec<Effect> {
     // Behind ssh, the addresses of the servers mean other hosts here, or none.
     let is_same_network = !address::is_ssh(&agent.address);
     if model.cluster.is_live() {
+        effects.extend(disconnect(model));
         effects.extend(search(model));
     }
     if is_same_network && model.has_live_verdict() {
@@ -92,8 +95,9 @@ fn search(model: &mut Model) -> Vec<Effect> {
         let last = model.cluster.discovery.attempts.get(&server.node);
         // A server that has just joined or returned opens its HTTP port a moment later.
         let member = model.cluster.members.find(shared_events::Pool::Lan, &server.node);
-        let is_new = member.and_then(|it| it.since).is_some_and(|at| model.now.micros_since(at) < SEARCH_PAUSE_US.0);
-        let pauses = if is_new { (SEARCH_PAUSE_US.1, SEARCH_PAUSE_US.1) } else { SEARCH_PAUSE_US };
+        let has_joined =
+            member.and_then(|it| it.since).is_some_and(|at| model.now.micros_since(at) < SEARCH_PAUSE_US.0);
+        let pauses = if has_joined { (SEARCH_PAUSE_US.1, SEARCH_PAUSE_US.1) } else { SEARCH_PAUSE_US };
         if last.is_none_or(|last| !last.is_running && is_due(model, last.at, pauses)) {
             let attempt = model.cluster.discovery.attempts.entry(server.node.clone()).or_default();
             (attempt.at, attempt.is_running) = (model.now, true);
@@ -148,6 +152,7 @@ pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: 
     let mut refused = Vec::new();
     let mut failed = Vec::new();
     for DiscoveredServer { node, address, error, proven_name } in servers {
+        let error = error.or_else(|| lack_of_room(model, &address));
         let before = model
             .cluster
             .discovery
@@ -155,7 +160,12 @@ pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: 
             .insert(node.clone(), Attempt { at, is_running: false, error: error.clone() });
         if error.is_none() {
             let with_token = with_token || proven_name.is_some();
-            add(model, &address, Discovered { like, with_token, is_requested: false }, proven_name);
+            add(
+                model,
+                &address,
+                Discovered { like, with_token, is_requested: false, has_departed: false },
+                proven_name,
+            );
         }
         match error {
             _ if !is_asked && before.is_some_and(|before| before.error == error) => {}
@@ -185,23 +195,44 @@ pub(super) fn found(model: &mut Model, at: WallTime, with_token: bool, servers: 
     true
 }
 
+fn lack_of_room(model: &Model, address: &str) -> Option<ConnectionError> {
+    let agents = &model.cluster.agents;
+    let lacks_room = agents.len() >= AGENTS_MAX && agents.iter().all(|agent| agent.address != address);
+    let text = || t!("exceeds the {count} agents of a session: start the console again", count = AGENTS_MAX);
+    lacks_room.then(|| ConnectionError::Other(text()))
+}
+
 fn add(model: &mut Model, address: &str, discovered: Discovered, proven_name: Option<String>) {
-    let is_full = model.cluster.agents.len() >= usize::from(u8::MAX);
-    if !is_full && !model.cluster.agents.iter().any(|agent| agent.address == address) {
-        model.cluster.agents.push(Agent {
-            address: address.to_owned(),
-            discovered: Some(discovered),
-            proven_name,
-            ..Agent::default()
-        });
+    let new = Agent { address: address.to_owned(), discovered: Some(discovered), proven_name, ..Agent::default() };
+    match model.cluster.agents.iter_mut().find(|agent| agent.address == address) {
+        Some(agent) if agent.has_departed() => *agent = new,
+        Some(_) => {}
+        None => model.cluster.agents.push(new),
     }
+}
+
+/// The requests to give up former servers, each of which would keep a connection and repeat its requests for ever.
+fn disconnect(model: &mut Model) -> Vec<Effect> {
+    let cluster = &model.cluster;
+    if !cluster.members.known || !cluster.raft.peers_known {
+        return Vec::new();
+    }
+    let others = (0..=u8::MAX).map(AgentId).zip(&cluster.agents).filter(|(id, _)| *id != cluster.active);
+    let departing: Vec<AgentId> =
+        others.filter(|(_, agent)| discovery::is_departing(model, agent)).map(|(id, _)| id).collect();
+    for id in &departing {
+        if let Some(discovered) = model.cluster.agent_mut(*id).and_then(|agent| agent.discovered.as_mut()) {
+            discovered.has_departed = true;
+        }
+    }
+    departing.into_iter().map(Effect::Disconnect).collect()
 }
 
 /// The requests to connect to agents that were added since the last call.
 fn connect(model: &mut Model) -> Vec<Effect> {
     let mut effects = Vec::new();
     for (id, agent) in (0..=u8::MAX).zip(&mut model.cluster.agents) {
-        if let Some(Discovered { like, with_token, is_requested }) = &mut agent.discovered
+        if let Some(Discovered { like, with_token, is_requested, .. }) = &mut agent.discovered
             && !std::mem::replace(is_requested, true)
         {
             let like = *like;
@@ -217,4 +248,22 @@ fn connect(model: &mut Model) -> Vec<Effect> {
 
 fn names<'a>(names: impl Iterator<Item = &'a String>) -> String {
     names.map(String::as_str).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::Setup;
+
+    #[test]
+    fn a_server_beyond_the_limit_of_agents_is_reported_with_the_next_step() {
+        let addresses = (1..=AGENTS_MAX).map(|port| format!("127.0.0.1:{port}")).collect();
+        let mut model = Model::new(Setup { addresses, ..Setup::default() });
+        model.cluster.discovery.asked.insert("new".into());
+        let server =
+            DiscoveredServer { node: "new".into(), address: "new:8500".into(), error: None, proven_name: None };
+        found(&mut model, WallTime::default(), false, vec![server]);
+        let text = model.place.status_message.map(|message| message.text);
+        assert_eq!(text.as_deref(), Some("new: new:8500 exceeds the 255 agents of a session: start the console again"));
+    }
 }

@@ -25,9 +25,6 @@ use crate::subjects::services::catalog;
 /// Event origins remembered to detect duplicates. When the limit is reached, all are forgotten.
 const ORIGINS_MAX: usize = 1_000;
 
-/// Servers whose relayed state is kept for a client.
-const RELAYED_MAX: usize = 32;
-
 /// Maximum number of events held back. Further ones are applied at once or dropped.
 const HELD_MAX: usize = 2_000;
 
@@ -115,11 +112,7 @@ fn witness(model: &mut Model, agent: AgentId, at: WallTime, event: &Event) -> bo
     let is_client = from.identity.as_ref().is_some_and(|identity| !identity.server);
     let state = match &event.body {
         Body::Raft(RaftEvent::State(state)) if is_client => {
-            let relayed = &mut from.witness.get_or_insert_default().relayed;
-            if relayed.len() >= RELAYED_MAX {
-                relayed.pop_first();
-            }
-            relayed.insert(event.origin.node.clone(), state.clone());
+            from.witness.get_or_insert_default().keep_relayed(&event.origin.node, state.clone());
             state.clone()
         }
         Body::Raft(RaftEvent::State(state)) if is_own => state.clone(),

@@ -56,7 +56,12 @@ pub(super) fn polled(model: &mut Model, agent: AgentId, at: WallTime, polled: Po
         }
         Polled::CheckAges(ages) => catalog::check_ages(model, &ages),
         Polled::Conditions(conditions) => model.cluster.last_conditions = Some((agent, conditions.into())),
-        Polled::Services(services) => catalog::services(model, services),
+        Polled::Services(services) => {
+            if let Some(agent) = model.cluster.agent_mut(agent) {
+                agent.filtered.retain(|list| !list.is_of_removed_service(&services));
+            }
+            catalog::services(model, services);
+        }
         Polled::Instances { service, entries } => catalog::instances(model, &service, catalog::instance_rows(entries)),
         Polled::InstanceRows { service, rows } => catalog::instances(model, &service, rows),
         Polled::InstanceKeys { service, keys } => model.cluster.services.set_instances(&service, keys),

@@ -132,7 +132,10 @@ impl Metrics {
         let hour_us = SAMPLES_MAX as u64 * u64::from(INTERVAL_S) * 1_000_000;
         self.samples.retain(|_, samples| samples.back().is_some_and(|(last, _)| at.micros_since(*last) < hour_us));
         if self.samples.len() >= NODES_MAX && !self.samples.contains_key(&node) {
-            return;
+            // Only an agent that has stopped answering gives way, or more than the limit would displace each other.
+            let silent = self.latest().filter(|(_, last, _)| at.micros_since(*last) > 2 * COVERED_US);
+            let Some(oldest) = silent.min_by_key(|(_, last, _)| *last).map(|(it, ..)| it.to_owned()) else { return };
+            self.samples.remove(&oldest);
         }
         let samples = self.samples.entry(node).or_default();
         // The clock was set back.
@@ -186,5 +189,18 @@ mod tests {
         let at = |chart: usize, start, end| metrics.value(&CHARTS[chart], second(start), second(end));
         assert_eq!([at(1, 5, 6), at(3, 5, 6), at(1, 5, 95)], [Some(2.0), Some(3.0), Some(5.0)]);
         assert_eq!([at(1, 50, 51), at(1, 105, 106), at(1, 120, 121), at(0, 5, 6)], [None, Some(3.0), None, None]);
+    }
+
+    #[test]
+    fn a_new_agent_takes_the_place_of_a_silent_one_but_not_of_one_that_answers() {
+        let mut metrics = Metrics::default();
+        for node in 0..NODES_MAX {
+            metrics.add(node.to_string(), WallTime::default(), Sample::default());
+        }
+        for (second, is_kept) in [(10, false), (60, true)] {
+            metrics.add("new".into(), WallTime::from_micros(second * 1_000_000), Sample::default());
+            assert_eq!(metrics.latest().any(|(node, ..)| node == "new"), is_kept, "{second}");
+            assert_eq!(metrics.latest().count(), NODES_MAX);
+        }
     }
 }

@@ -13,8 +13,10 @@ use shared_time::WallTime;
 use crate::model::list::ListState;
 use crate::subjects::members::state::Members;
 
-/// Pairs kept. Further ones are not counted.
+/// Pairs kept. A further one displaces the pair whose last suspicion is the oldest.
 const PAIRS_MAX: usize = 5_000;
+/// A pair with a node that is no member any more is kept this long after its last suspicion.
+const DEPARTED_US: u64 = 24 * 3_600_000_000;
 /// A suspected member that is alive after this time has refuted the suspicion, even if nobody reported it.
 const REFUTED_US: u64 = 30_000_000;
 /// Gossip may suspect members this long before Raft notices that their accuser is cut off.
@@ -31,6 +33,7 @@ pub struct Suspicions {
     pub open: Option<WallTime>,
     /// Start of the last confirmed suspicion, unless it was overturned.
     pub last_confirmed: Option<WallTime>,
+    last_reported: WallTime,
 }
 
 impl Suspicions {
@@ -52,6 +55,7 @@ impl Suspicions {
             confirmed: self.confirmed + other.confirmed,
             open: self.open.or(other.open),
             last_confirmed: self.last_confirmed.max(other.last_confirmed),
+            last_reported: self.last_reported.max(other.last_reported),
         }
     }
 }
@@ -85,12 +89,39 @@ impl Network {
 
     /// Records a suspicion. Repeated reports of the same one count once.
     pub fn suspect(&mut self, accuser: &str, target: &str, at: WallTime) {
-        let pairs: usize = self.suspicions.values().map(BTreeMap::len).sum();
-        if accuser == target || accuser.is_empty() || pairs >= PAIRS_MAX {
+        if accuser == target || accuser.is_empty() {
             return;
+        }
+        let is_new = !self.suspicions.get(accuser).is_some_and(|targets| targets.contains_key(target));
+        if is_new && self.suspicions.values().map(BTreeMap::len).sum::<usize>() >= PAIRS_MAX {
+            self.forget_oldest();
         }
         let pair = self.suspicions.entry(accuser.to_owned()).or_default().entry(target.to_owned()).or_default();
         pair.open.get_or_insert(at);
+        pair.last_reported = pair.last_reported.max(at);
+    }
+
+    fn forget_oldest(&mut self) {
+        let pairs = self.suspicions.iter().flat_map(|(accuser, targets)| {
+            targets.iter().map(move |(target, pair)| (pair.last_reported, accuser, target))
+        });
+        let Some(oldest) = pairs.min().map(|(_, accuser, target)| (accuser.clone(), target.clone())) else { return };
+        self.retain(|accuser, target, _| accuser != oldest.0 || target != oldest.1);
+    }
+
+    /// Removes the old pairs of former members, so that none of them remains the culprit.
+    pub fn forget_departed(&mut self, members: &Members, now: WallTime) {
+        let is_member = |node: &str| members.find(shared_events::Pool::Lan, node).is_some();
+        self.retain(|accuser, target, pair| {
+            now.micros_since(pair.last_reported) < DEPARTED_US || (is_member(accuser) && is_member(target))
+        });
+    }
+
+    fn retain(&mut self, is_kept: impl Fn(&str, &str, &Suspicions) -> bool) {
+        self.suspicions.retain(|accuser, targets| {
+            targets.retain(|target, pair| is_kept(accuser, target, pair));
+            !targets.is_empty()
+        });
     }
 
     /// Ends all suspicions against a node.
@@ -241,5 +272,27 @@ mod tests {
     fn repeated_reports_of_a_suspicion_count_once() {
         let Suspicions { refuted, confirmed, open, .. } = network("ab- ab+").between("a", "b");
         assert_eq!((refuted, confirmed, open), (1, 1, None));
+    }
+
+    #[test]
+    fn a_new_pair_displaces_the_one_whose_last_suspicion_is_the_oldest() {
+        let mut network = Network::default();
+        for (at, target) in (0..).zip(0..PAIRS_MAX) {
+            network.suspect("a", &target.to_string(), WallTime::from_micros(at));
+        }
+        network.settle("0", true);
+        network.suspect("a", "0", WallTime::from_micros(1_000_000));
+        network.suspect("b", "new", WallTime::from_micros(1_000_001));
+        let pairs = [("a", "0"), ("a", "1"), ("a", "2"), ("b", "new")];
+        assert_eq!(pairs.map(|(accuser, target)| network.between(accuser, target).total()), [2, 0, 1, 1]);
+    }
+
+    #[test]
+    fn a_former_member_is_no_culprit_a_day_after_its_last_suspicion() {
+        let mut network = network("ab- ac- ad-");
+        for (hours, is_named) in [(23, true), (25, false)] {
+            network.forget_departed(&Members::default(), WallTime::from_micros(hours * 3_600_000_000));
+            assert_eq!(network.culprit().is_some(), is_named, "{hours}");
+        }
     }
 }

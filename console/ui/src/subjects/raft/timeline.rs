@@ -93,7 +93,8 @@ impl TimelineView<'_> {
     pub(super) fn draw(&self, area: Rect, buf: &mut Buffer) {
         let label_rows = 1 + u16::from(self.with_leader) + u16::from(self.with_terms);
         let rows = area.height.saturating_sub(label_rows);
-        let longest = self.timeline.nodes().map(|(node, _)| text_width::of(node)).max().unwrap_or(0);
+        let nodes = self.timeline.recent_nodes(self.now, usize::from(rows));
+        let longest = nodes.iter().map(|(node, _)| text_width::of(node)).max().unwrap_or(0);
         let name = u16::try_from(longest.clamp(6, 24)).unwrap_or(24);
         let line = |at: u16| {
             let area = row(area, at);
@@ -106,7 +107,7 @@ impl TimelineView<'_> {
             }
         };
         let mut at = 0;
-        for (node, stretches) in self.timeline.nodes().take(usize::from(rows)) {
+        for &(node, stretches) in &nodes {
             let all = self.timeline.nodes().map(|(node, _)| node);
             let is_cut = text_width::of(node) > usize::from(name);
             let short = is_cut.then(|| super::short_names::shorten(node, all, self.theme.lines().ellipsis));

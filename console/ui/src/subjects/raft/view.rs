@@ -164,7 +164,11 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         (theme.glyph(Mark::Failed).to_owned(), Mark::Failed, t!(" down")),
     ];
     // A cluster without a failure shows no colour of one.
-    let has_failure = model.cluster.raft.timeline.nodes().flat_map(|(_, row)| row).any(|it| it.phase == Phase::Down);
+    let has_failure = timeline
+        .recent_nodes(model.now, usize::MAX)
+        .into_iter()
+        .flat_map(|(_, row)| row)
+        .any(|it| it.phase == Phase::Down);
     let style = |mark| if mark == Mark::Failed && !has_failure { faint } else { theme.mark(mark) };
     let note = legend.into_iter().flat_map(|(glyph, mark, word)| [piece(glyph, style(mark)), piece(word, faint)]);
     let inner = Panel {
@@ -177,7 +181,8 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if timeline.is_empty() {
         return placeholder::draw(scene, inner, &placeholder::waiting(scene), buf);
     }
-    let room = inner.height.saturating_sub(u16::try_from(timeline.len()).unwrap_or(u16::MAX));
+    let servers = timeline.recent_count(model.now);
+    let room = inner.height.saturating_sub(u16::try_from(servers).unwrap_or(u16::MAX));
     TimelineView {
         theme,
         timeline,
@@ -185,7 +190,7 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         now: model.now,
         utc_offset_s: model.setup.utc_offset_s,
         is_present: model.moment.is_none(),
-        with_leader: room >= 3 && timeline.len() > 1,
+        with_leader: room >= 3 && servers > 1,
         with_terms: room >= 2,
     }
     .draw(inner, buf);

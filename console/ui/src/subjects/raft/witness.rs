@@ -3,8 +3,6 @@
 //! Quorate's agents report changes only, so a report holds for as long as the connection does. The client ends the
 //! connection to an agent that hangs.
 
-use std::collections::BTreeMap;
-
 use shared_cluster::raft::Report;
 use shared_events::{EventId, RaftState};
 use shared_time::WallTime;
@@ -17,14 +15,16 @@ const CATCH_UP_US: i64 = 1_500_000;
 const LASTING_DOUBT_US: u64 = 2_000_000;
 /// An agent gives up a request for relayed events after this time, and asks again.
 const RELAY_TIMEOUT_US: u64 = 16_000_000;
+/// Servers whose relayed state is kept.
+const RELAYED_MAX: usize = 32;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Witness {
     pub report: Report,
     /// The event that the report comes from; `None` if it was polled.
     pub event: Option<EventId>,
-    /// The last state of each server that one of Quorate's clients relayed, by node name.
-    pub relayed: BTreeMap<String, RaftState>,
+    /// The last state of each server that one of Quorate's clients relayed, with its node name; oldest first.
+    pub relayed: Vec<(String, RaftState)>,
     /// The time of the newest relayed event, by its server's clock.
     relayed_until: WallTime,
     /// When an event last brought or confirmed the report.
@@ -53,10 +53,20 @@ impl Witness {
         self.relayed_until == published
     }
 
+    /// Keeps the relayed state of a server. The server that has been silent longest gives way.
+    pub fn keep_relayed(&mut self, server: &str, state: RaftState) {
+        self.relayed.retain(|(node, _)| node != server);
+        if self.relayed.len() >= RELAYED_MAX {
+            self.relayed.remove(0);
+        }
+        self.relayed.push((server.to_owned(), state));
+    }
+
     /// The relayed state that the progress of `server` confirms; `None` if the report is of a later term. A relay that
     /// begins anew delivers a deposed leader's last progress before its new state.
     pub fn confirmed_by(&self, server: &str) -> Option<&RaftState> {
-        self.relayed.get(server).filter(|state| self.report.term.is_none_or(|term| term <= state.term))
+        let (_, state) = self.relayed.iter().find(|(node, _)| node == server)?;
+        self.report.term.is_none_or(|term| term <= state.term).then_some(state)
     }
 
     pub fn doubt(&mut self, now: WallTime) {
@@ -96,4 +106,38 @@ impl Witness {
 
 fn after(at: WallTime, us: i64) -> WallTime {
     WallTime::from_micros(at.micros().saturating_add(us))
+}
+
+#[cfg(test)]
+mod tests {
+    use shared_events::Role;
+
+    use super::*;
+
+    #[test]
+    fn the_states_of_former_servers_give_way_to_those_of_new_ones() {
+        let state = RaftState {
+            role: Role::Follower,
+            term: 1,
+            leader_id: None,
+            confirmed: false,
+            leader_since: None,
+            last_log: 0,
+            commit: 0,
+            applied: 0,
+            snapshot: 0,
+            peers: Vec::new(),
+            differences: Vec::new(),
+            is_excluded: false,
+            is_disk_slow: false,
+            widened_timing: None,
+        };
+        let mut witness = Witness::default();
+        let former = (0..RELAYED_MAX).map(|number| format!("old-{number}"));
+        for server in former.chain(["a", "b", "b"].map(str::to_owned)) {
+            witness.keep_relayed(&server, state.clone());
+        }
+        let is_kept = ["a", "b", "old-1", "old-2"].map(|server| witness.confirmed_by(server).is_some());
+        assert_eq!(is_kept, [true, true, false, true]);
+    }
 }
