@@ -35,6 +35,7 @@ from .faults import FAULTS, Fault
 from .installation import Installation
 from .reader import ProcedureError
 from .recovery import run as recovery
+from .soak import run as soak
 from .supervisor import Supervisor
 from .troubles import TROUBLES
 
@@ -47,6 +48,7 @@ DRILLS = (
     "recovery",
     "rehearsal",
     "restart",
+    "soak",
     "strangers",
     "up",
     "wan",
@@ -203,6 +205,8 @@ def main() -> bool:
     parser.add_argument("--console", type=programs.executable, help="default: the release build")
     parser.add_argument("--earlier", type=programs.executable, help="manual, strangers: the agent before an upgrade")
     parser.add_argument("--minutes", type=float, default=60, help="healthy, recovery --seed, up: the duration")
+    parser.add_argument("--days", type=float, default=365, help="soak: the simulated time")
+    parser.add_argument("--churn", type=int, default=1, help="soak: a factor on the new names of each round")
     parser.add_argument("--every", type=float, default=15, help="healthy: seconds between the starts of the doctor")
     parser.add_argument("--nodes", type=int, default=10_000, help="healthy: external nodes in the catalog")
     parser.add_argument("--jobs", type=int, default=6, help="labs at a time; recovery: sequences at a time")
@@ -220,12 +224,14 @@ def main() -> bool:
     parser.add_argument("--pause-max", type=float, default=150, help="recovery --seed: the longest pause, in seconds")
     parser.add_argument("--limit", type=float, default=60, help="recovery: seconds to wait for a recovery")
     parser.add_argument("--shrink", type=int, default=0, help="recovery: candidates to try for each kind of failure")
-    parser.add_argument("--out", type=Path, help="recovery: keep the logs of each run in this directory")
+    parser.add_argument("--out", type=Path, help="recovery, soak: keep the logs of each run in this directory")
     args = parser.parse_intermixed_args()
     args.times = args.times or (1 if args.drill == "recovery" else 4)
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     programs.require("ip", "ss", "openssl")
+    if args.drill == "soak":
+        return soak.run(args.agent or programs.built("agent"), args.console or programs.built("console"), args)
     if args.drill not in ("recovery", "strangers"):
         programs.require("haproxy", "ssh", "sshd")
     programs.require(

@@ -75,11 +75,12 @@ class Cluster(Launcher):
         self.far_datacenter = "dc2" if is_open else "sin"
         self.console_flags: list[str] = []
         self.host_count = 9
+        self.certificate_days = 365
 
     def __enter__(self) -> Self:
         if not self.is_open:
-            certify(self.directory, "ca")
-            certify(self.directory, "operator")
+            certify(self.directory, "ca", days=self.certificate_days)
+            certify(self.directory, "operator", days=self.certificate_days)
         self.lab.up(self.host_count)
         return self
 
@@ -109,7 +110,8 @@ class Cluster(Launcher):
     def protection(self, host: str, own: Settings) -> Settings:
         """Issues the certificate of an agent, and returns its settings for ACLs, TLS and gossip."""
         role = "server" if own.get("server") else "client"
-        certify(self.directory, host, [f"DNS:{role}.{own['datacenter']}.consul", f"IP:{address(host)}", "IP:127.0.0.1"])
+        names = [f"DNS:{role}.{own['datacenter']}.consul", f"IP:{address(host)}", "IP:127.0.0.1"]
+        certify(self.directory, host, names, self.certificate_days)
         tokens = {"agent": secret(host), "default": secret("dns")}
         tokens |= {"master": TOKEN} if host in SERVERS else {}
         tokens |= {"replication": secret("replication")} if host in FAR_SERVERS else {}

@@ -22,7 +22,7 @@ import struct
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -125,12 +125,16 @@ class Lab:
 
     def connect(self, host: str, port: int, seconds: float, target: str = "127.0.0.1") -> socket.socket:
         """Connects from a host, by default to its own loopback."""
+        return self.open_socket(host, lambda: socket.create_connection((target, port), seconds))
+
+    def open_socket(self, host: str, create: Callable[[], socket.socket]) -> socket.socket:
+        """Returns the socket of `create`, which belongs to the host."""
 
         def from_inside() -> socket.socket:
             with Path("/run/netns", self.namespace(host)).open() as namespace:
                 if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
                     raise LabError(f"cannot enter {host}: {os.strerror(ctypes.get_errno())}")
-            return socket.create_connection((target, port), seconds)
+            return create()
 
         # Only the thread enters the namespace.
         with ThreadPoolExecutor(1) as thread:
