@@ -50,3 +50,19 @@ fn the_doctor_finds_backups_that_fail_and_are_overdue() {
         text.contains("backup-failing") && text.contains("backup-overdue")
     });
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "needs user namespaces"]
+fn a_single_backup_makes_room_on_a_full_disk() {
+    let agent = DevAgent::start(r#"datacenter = "fra""#);
+    let script = r#"mkdir disk && mount -t tmpfs -o size=1m none disk || exit
+        for _ in 1 2 3 4 5; do "$@" >&2 || exit; done
+        cat /dev/zero > disk/ballast
+        "$@" --retain 3 >&2 && ls disk"#;
+    let mut command = std::process::Command::new("unshare");
+    command.args(["--user", "--map-root-user", "--mount", "sh", "-c", script, "sh", env!("CARGO_BIN_EXE_console")]);
+    command.args(["backup", "disk", "--addr", &agent.address]).env("CONSUL_HTTP_TOKEN", crate::dev_agent::TOKEN);
+    let output = command.current_dir(agent.directory.path()).output().expect("it runs");
+    assert_eq!(String::from_utf8_lossy(&output.stdout).matches(".snap").count(), 3, "{output:?}");
+}

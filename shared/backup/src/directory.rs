@@ -133,7 +133,7 @@ impl Directory {
         result
     }
 
-    /// Removes the backups that one of `now` would displace, except the newest intact one. False if there are none.
+    /// Removes the backups that one of `now` would displace, if a newer one is intact. False if there are none.
     pub(crate) async fn make_room(&self, now: WallTime, retain: usize) -> Result<bool, Error> {
         let files = self.list().await?;
         let backups = files.iter().rev().filter(|(at, kind)| *at <= now && *kind == Kind::Backup);
@@ -142,12 +142,9 @@ impl Directory {
         let mut has_removed = false;
         for (newer, &(at, kind)) in backups.enumerate() {
             if !has_intact {
-                // A file that cannot be read may be intact, so it stays.
-                let Ok(is_intact) = on_disk("verify", &self.file(at, kind), Box::new(verify)).await else { continue };
-                has_intact = is_intact;
-                if is_intact {
-                    continue;
-                }
+                // A failed read looks like damage, so such a file stays too.
+                has_intact = on_disk("verify", &self.file(at, kind), Box::new(verify)).await.unwrap_or_default();
+                continue;
             }
             // One file that cannot be removed does not keep the others.
             if newer + 1 >= retain && self.remove(at, kind).await.is_ok() {

@@ -191,7 +191,7 @@ async fn room_is_made_for_the_next_backup_but_never_by_the_last_intact_one() {
     for (retain, damaged, expected) in [
         (3, None, &[300, 400][..]),
         (1, None, &[400]),
-        (1, Some(400), &[300]),
+        (1, Some(400), &[300, 400]),
         (2, Some(400), &[300, 400]),
         (6, None, &[0, 100, 200, 300, 400]),
     ] {
