@@ -573,7 +573,7 @@ pub(crate) fn with_port(address: &str) -> String {
     let (host, rest) = host.split_at(host.find(['/', '?', '#']).unwrap_or(host.len()));
     let is_bare_v6 = host.matches(':').count() > 1 && !host.contains(['[', '@']);
     let has_no_port = if host.starts_with('[') { host.ends_with(']') } else { !host.contains(':') };
-    if is_bare_v6 && ends_in_port(host, !scheme.is_empty()) {
+    if is_bare_v6 && ends_in_port(host) {
         url::with_brackets(address)
     } else if is_bare_v6 {
         format!("{scheme}[{host}]:8500{rest}")
@@ -584,10 +584,10 @@ pub(crate) fn with_port(address: &str) -> String {
     }
 }
 
-/// Whether IPv6 without brackets has a port. Outside a URL, `fd00::1:2` is a whole address: only Consul's ports count.
-fn ends_in_port(host: &str, is_url: bool) -> bool {
+/// Whether IPv6 without brackets has a port. `fd00::1:2` may be a whole address, so only Consul's ports count there.
+fn ends_in_port(host: &str) -> bool {
     let Some(port) = url::split_port(host).1.and_then(|port| port.parse::<u16>().ok()) else { return false };
-    is_url || matches!(port, 8500 | 8501) || host.parse::<std::net::Ipv6Addr>().is_err()
+    matches!(port, 8500 | 8501) || host.parse::<std::net::Ipv6Addr>().is_err()
 }
 
 fn parse_address(value: &str) -> Result<String> {
@@ -692,7 +692,8 @@ mod tests {
             ("fd00::1:2", "[fd00::1:2]:8500"),
             ("::1:8500#srv-2", "[::1]:8500#srv-2"),
             ("::1:18500", "[::1]:18500"),
-            ("http://::1:80", "http://[::1]:80"),
+            ("http://::1:8500", "http://[::1]:8500"),
+            ("http://fd00::1:2", "http://[fd00::1:2]:8500"),
             ("http://fd00::a:b", "http://[fd00::a:b]:8500"),
             ("[::1]", "[::1]:8500"),
             ("[::1]:2", "[::1]:2"),
