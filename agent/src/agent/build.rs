@@ -196,16 +196,27 @@ async fn bind(start: &StartContext) -> Result<(Option<TcpListener>, edges::Socke
     }
     let mut https = Vec::new();
     for address in sockets::without_redundant(&config.listen.https) {
-        https.push(listen(address)?);
+        https.extend(if_https_needs_it(config, listen(address))?);
     }
     let http_unix = bind_unix(config, &config.listen.http_sockets)?;
-    let https_unix = bind_unix(config, &config.listen.https_sockets)?;
+    let https_unix = if_https_needs_it(config, bind_unix(config, &config.listen.https_sockets))?.unwrap_or_default();
     let serves_dns = !dns.is_empty() || !encrypted_dns.is_empty();
     let recursors = if serves_dns { agent_dns::recursors(&config.dns.recursors).await? } else { Vec::new() };
     Ok((
         rpc,
         edges::Sockets { dns, encrypted_dns, recursors, api: edges::ApiSockets { http, http_unix, https, https_unix } },
     ))
+}
+
+/// Turns the error into a warning if HTTPS has no certificate, and so would serve nobody.
+fn if_https_needs_it<T, E: std::fmt::Display>(config: &Config, bound: Result<T, E>) -> Result<Option<T>, E> {
+    match bound {
+        Err(error) if !config.tls.has_https_certificate() => {
+            tracing::warn!(target: "agent", %error, "ports.https stays closed until a restart, also if a reload brings a certificate");
+            Ok(None)
+        }
+        bound => bound.map(Some),
+    }
 }
 
 fn bind_unix(config: &Config, paths: &[std::path::PathBuf]) -> Result<Vec<UnixSocket>, StartError> {

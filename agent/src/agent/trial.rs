@@ -95,7 +95,8 @@ fn check_settings(config: &Config, certificates: &Certificates) -> Result<(), St
 /// The old server has the ports. The kernel checks the address, and the right to a low port, before it notices that.
 fn check_addresses(config: &Config) -> Result<(), StartError> {
     let listen = &config.listen;
-    let of_clients = [&listen.dns, &listen.dns_tls, &listen.dns_https, &listen.http, &listen.https];
+    let https = if config.tls.has_https_certificate() { listen.https.clone() } else { Vec::new() };
+    let of_clients = [&listen.dns, &listen.dns_tls, &listen.dns_https, &listen.http, &https];
     let of_agents = [listen.rpc_bind, listen.serf_lan_bind].into_iter().chain(listen.serf_wan_bind);
     for address in of_clients.into_iter().flatten().copied().chain(of_agents) {
         if let Some(cause) = TcpListener::bind(address).err().filter(|cause| cause.kind() != ErrorKind::AddrInUse) {

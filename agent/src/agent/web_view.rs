@@ -19,7 +19,8 @@ pub(super) fn open(
     events: &Bus,
     edges: &Tasks,
 ) -> Option<Ui> {
-    let (port, is_https) = linked_port(&config.listen);
+    let https = if config.tls.has_https_certificate() { config.listen.https.clone() } else { Vec::new() };
+    let (port, is_https) = linked_port(&Listen { https, ..config.listen.clone() });
     let context = agent_web::Context {
         backend: backend.clone(),
         lan: lan.clone(),

@@ -184,6 +184,13 @@ fn a_reload_brings_the_first_https_certificate_and_never_takes_the_last() {
 }
 
 #[test]
+fn a_taken_https_port_without_a_certificate_prevents_no_start() {
+    let dir = scratch();
+    let agent = Agent::start(dir.path(), &["-dev", "-https-port=8500"]);
+    eventually("the warning", || agent.log(), |log| log.contains("ports.https stays closed"));
+}
+
+#[test]
 fn servers_with_tls_elect_a_leader_at_once_when_theirs_dies() {
     let dir = scratch();
     make_certificates(dir.path());

@@ -55,6 +55,13 @@ pub struct AutoEncrypt {
     pub ip_san: Vec<IpAddr>,
 }
 
+impl Tls {
+    /// Whether HTTPS has a certificate from a file, or will get one from the servers.
+    pub fn has_https_certificate(&self) -> bool {
+        self.https.cert_file.is_some() || self.auto_encrypt.tls
+    }
+}
+
 impl TlsInterface {
     /// Whether certificates of a CA are configured.
     pub fn has_ca(&self) -> bool {

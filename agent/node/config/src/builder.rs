@@ -20,6 +20,8 @@ use super::*;
 
 /// Stands in for an address that was refused; such a configuration is never used.
 const PLACEHOLDER: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+/// No pool has more members, and gossip reserves memory for this many.
+const GOSSIP_NODES_MAX: u32 = 1 << 17;
 
 /// Returns the configuration, everything that is wrong with it, and notices for the log.
 pub(super) fn build(settings: &Settings, dev: bool, host: &Host) -> (Config, Vec<Problem>, Vec<Notice>) {
@@ -358,6 +360,8 @@ fn tagged_addresses(v: &mut Values<'_>, addresses: &Addresses) -> BTreeMap<Strin
 /// How to join one pool; its keys end in `suffix`.
 fn join(v: &mut Values<'_>, suffix: &str) -> Join {
     let key = |name: &str| format!("{name}{suffix}");
+    // Without its entry, such a server would found a second cluster after it has lost its data.
+    let needs_all = suffix.is_empty() && (v.bool("bootstrap") || v.int("bootstrap_expect") == 1);
     let mut retry = Vec::new();
     for key in ["retry_join", "start_join"].map(key) {
         for text in v.hosts(&key).iter().filter(|text| !text.is_empty()) {
@@ -370,6 +374,9 @@ fn join(v: &mut Values<'_>, suffix: &str) -> Join {
                         );
                     }
                     retry.push(target);
+                }
+                Err(error) if needs_all => {
+                    v.refuse(&key, format!("{key} cannot be {:?}: {error}", without_secrets(text)))
                 }
                 // Consul: the other entries, or the members from before a restart, may find the pool.
                 Err(error) => v.warn_secret(&key, &format!("{:?} is left out: {error}", without_secrets(text))),
@@ -419,7 +426,7 @@ fn gossip(v: &mut Values<'_>, pool: &str) -> Gossip {
     };
     Gossip {
         gossip_interval,
-        gossip_nodes: count("gossip_nodes"),
+        gossip_nodes: u32::min(count("gossip_nodes"), GOSSIP_NODES_MAX),
         probe_interval,
         probe_timeout,
         retransmit_mult: count("retransmit_mult"),

@@ -134,11 +134,12 @@ impl JoinTarget {
             entry.values.retain(|(name, _)| *name != "addr_type");
             ignored.push(JoinTargetError::EcsAddressType);
         }
-        if let Err(error) = entry.check() {
-            // A misspelled argument explains a missing one.
-            let misspelled = ignored.into_iter().find(|it| matches!(it, JoinTargetError::MisspelledArgument { .. }));
-            return Err(misspelled.unwrap_or(error));
+        // A misspelled filter would select more than was meant.
+        let hides_argument = |error: &JoinTargetError| matches!(error, JoinTargetError::MisspelledArgument { similar, .. } if entry.value(similar).is_none());
+        if let Some(at) = ignored.iter().position(hides_argument) {
+            return Err(ignored.swap_remove(at));
         }
+        entry.check()?;
         entry.ignored = ignored.iter().map(ToString::to_string).collect();
         Ok(Self::Provider(entry))
     }
@@ -291,6 +292,7 @@ mod tests {
         refused("provider=moon", "unknown provider moon: use one of aliyun aws azure");
         refused("provider=", "provider= needs a name: aliyun aws azure");
         refused("provider=aws tag_kye=a", "the provider aws has no setting tag_kye: did you mean tag_key?");
+        refused("provider=k8s label_selecter=app=consul", "did you mean label_selector?");
     }
 
     #[test]

@@ -279,6 +279,7 @@ fn values_that_consul_starts_with_are_warned_of() {
     warned(r#"auto_config { enabled = false intro_token = "x" }"#, &["auto_config (flags-0.hcl:1): has no effect"]);
     let entries = r#"retry_join = ["provider=moon", "provider=file path=a mode=b", "10.0.0.1"]"#;
     assert_eq!(warned(entries, &["is left out: unknown provider", "is ignored"]).join_lan.retry.len(), 2);
+    refused(&format!("{BIND} server = true bootstrap_expect = 1 {entries}"), "retry_join cannot be");
     warned(r#"watches = [{ type = "nodes" args = [] }]"#, &["watches (flags-0.hcl:1): the watch does not run"]);
 }
 

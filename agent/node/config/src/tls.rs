@@ -61,7 +61,7 @@ pub(super) fn tls(v: &mut Values<'_>) -> Tls {
 /// Adds what follows from other settings.
 pub(super) fn complete(v: &mut Values<'_>, config: &mut Config) {
     let Listen { https, https_sockets, dns_tls, dns_https, .. } = &config.listen;
-    let has_certificate = config.tls.https.cert_file.is_some() || config.tls.auto_encrypt.tls;
+    let has_certificate = config.tls.has_https_certificate();
     let ports = [
         ("ports.https", !https.is_empty() || !https_sockets.is_empty()),
         ("ports.dns_tls", !dns_tls.is_empty()),

@@ -103,7 +103,9 @@ fn address_conflicts(v: &mut Values<'_>, config: &Config) {
     uses.extend(listen.dns_tls.iter().map(|addr| ("DNS over TLS", "ports.dns_tls", *addr)));
     uses.extend(listen.dns_https.iter().map(|addr| ("DNS over HTTPS", "ports.dns_https", *addr)));
     uses.extend(listen.http.iter().map(|addr| ("HTTP", "ports.http", *addr)));
-    uses.extend(listen.https.iter().map(|addr| ("HTTPS", "ports.https", *addr)));
+    if config.tls.has_https_certificate() {
+        uses.extend(listen.https.iter().map(|addr| ("HTTPS", "ports.https", *addr)));
+    }
     uses.push(("RPC Advertise", "ports.server", listen.rpc_advertise));
     uses.push(("Serf Advertise LAN", "ports.serf_lan", listen.serf_lan_advertise));
     uses.extend(listen.serf_wan_advertise.map(|addr| ("Serf Advertise WAN", "ports.serf_wan", addr)));
