@@ -8,7 +8,7 @@ use agent_store::command::{
     CheckFields, CheckStatus, Command, Deregistration, NodeFields, Registration, ServiceFields,
 };
 use agent_store::query::NodeHealth;
-use agent_store::{SERF_HEALTH, SERVER_SERVICE};
+use agent_store::{SERF_HEALTH, SERVER_SERVICE, fold_name, is_same_name};
 use shared_events::consul_server::{ConsulServer, is_client};
 use shared_events::{MemberState, MemberStatus};
 
@@ -44,34 +44,64 @@ pub struct Step {
 /// Returns no step for members that the catalog has as they are.
 pub fn plan(context: &PlanContext, members: &[MemberState], catalog: &[NodeHealth]) -> Vec<Step> {
     let nodes: BTreeMap<String, &NodeHealth> =
-        catalog.iter().map(|health| (health.node.fields.name.to_lowercase(), health)).collect();
-    let mut present = BTreeSet::new();
-    let mut steps = Vec::new();
+        catalog.iter().map(|health| (fold_name(&health.node.fields.name), health)).collect();
+    let mut present: BTreeMap<String, Vec<&MemberState>> = BTreeMap::new();
     for member in members.iter().filter(|member| is_node(context, member)) {
-        let name = member.name.to_lowercase();
-        let node = nodes.get(&name).copied();
-        present.insert(name);
-        let planned = match member.status {
-            MemberStatus::Alive | MemberStatus::Suspect => {
-                register_alive(context, member, node).map(|command| (Reason::Joined, command))
-            }
-            MemberStatus::Failed => node.and_then(mark_failed).map(|command| (Reason::Failed, command)),
-            MemberStatus::Left => {
-                node.and_then(|node| deregister(context, node)).map(|command| (Reason::Left, command))
-            }
-            MemberStatus::Leaving => None,
-        };
-        steps.extend(planned.map(|(reason, command)| Step { member: member.name.clone(), reason, command }));
+        present.entry(fold_name(&member.name)).or_default().push(member);
+    }
+    let mut steps = Vec::new();
+    for (name, namesakes) in &present {
+        let node = nodes.get(name).copied();
+        steps.extend(representatives(namesakes, node).filter_map(|member| step(context, member, node)));
     }
     // Nodes that were registered from outside have no serfHealth check, and stay.
-    let is_gone =
-        |name: &String| !present.contains(name) && (context.knows_all_members || context.seen_members.contains(name));
+    let is_gone = |name: &String| {
+        !present.contains_key(name) && (context.knows_all_members || context.seen_members.contains(name))
+    };
     let reaped = nodes.iter().filter(|(name, node)| is_gone(name) && serf_health(node).is_some());
     steps.extend(reaped.filter_map(|(_, node)| {
         let member = node.node.fields.name.clone();
         deregister(context, node).map(|command| Step { member, reason: Reason::Reaped, command })
     }));
     steps
+}
+
+/// Chooses the members that decide about a node. Gossip tells `HOST` from `host`, and the catalog does not.
+///
+/// The first is the member that the node belongs to. If that one has stopped, a running one follows, for which the
+/// store frees the name once the node is critical or gone.
+fn representatives<'a>(
+    namesakes: &[&'a MemberState],
+    node: Option<&NodeHealth>,
+) -> impl Iterator<Item = &'a MemberState> + use<'a> {
+    let fields = node.map(|node| &node.node.fields);
+    let claim = |member: &&MemberState| {
+        let has_id = fields.is_some_and(|fields| fields.id.eq_ignore_ascii_case(node_id(member)));
+        let has_spelling = fields.is_some_and(|fields| fields.name == member.name);
+        (has_id, is_running(member), has_spelling)
+    };
+    let owner = namesakes.iter().copied().max_by_key(claim);
+    let has_stopped = owner.is_some_and(|owner| !is_running(owner));
+    let successor = namesakes.iter().copied().find(|member| has_stopped && is_running(member));
+    owner.into_iter().chain(successor)
+}
+
+fn is_running(member: &MemberState) -> bool {
+    matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect)
+}
+
+fn node_id(member: &MemberState) -> &str {
+    member.tags.get("id").map_or("", String::as_str)
+}
+
+fn step(context: &PlanContext, member: &MemberState, node: Option<&NodeHealth>) -> Option<Step> {
+    let (reason, command) = match member.status {
+        MemberStatus::Alive | MemberStatus::Suspect => (Reason::Joined, register_alive(context, member, node)?),
+        MemberStatus::Failed => (Reason::Failed, mark_failed(node?)?),
+        MemberStatus::Left => (Reason::Left, deregister(context, node?)?),
+        MemberStatus::Leaving => return None,
+    };
+    Some(Step { member: member.name.clone(), reason, command })
 }
 
 /// Whether the member is an agent of this datacenter. Other members, such as a bare `serf`, are not in the catalog.
@@ -83,10 +113,10 @@ fn is_node(context: &PlanContext, member: &MemberState) -> bool {
 fn register_alive(context: &PlanContext, member: &MemberState, node: Option<&NodeHealth>) -> Option<Command> {
     let service = server_service(member);
     let check = check(CheckStatus::Passing);
-    let id = member.tags.get("id").map_or("", String::as_str);
+    let id = node_id(member);
     let is_same_node = node.is_some_and(|node| {
         let fields = &node.node.fields;
-        fields.address == member.address && (id.is_empty() || fields.id == id)
+        fields.name == member.name && fields.address == member.address && (id.is_empty() || fields.id == id)
     });
     let has_service = service
         .as_ref()
@@ -96,11 +126,10 @@ fn register_alive(context: &PlanContext, member: &MemberState, node: Option<&Nod
         return None;
     }
     // The agent registers its other addresses and its metadata itself.
-    let mut fields = node.map(|node| node.node.fields.clone()).unwrap_or_else(|| NodeFields {
-        name: member.name.clone(),
-        datacenter: context.datacenter.clone(),
-        ..NodeFields::default()
-    });
+    let mut fields = node
+        .map(|node| node.node.fields.clone())
+        .unwrap_or_else(|| NodeFields { datacenter: context.datacenter.clone(), ..NodeFields::default() });
+    fields.name = member.name.clone();
     fields.address = member.address.clone();
     if !id.is_empty() {
         fields.id = id.to_owned();
@@ -125,7 +154,7 @@ fn mark_failed(node: &NodeHealth) -> Option<Command> {
 
 fn deregister(context: &PlanContext, node: &NodeHealth) -> Option<Command> {
     let name = &node.node.fields.name;
-    let is_self = name.to_lowercase() == context.node_name.to_lowercase();
+    let is_self = is_same_name(name, &context.node_name);
     (!is_self).then(|| Command::Deregister(Deregistration::Node { node: name.clone() }))
 }
 
@@ -258,6 +287,38 @@ mod tests {
             (at(Leaving), None),
             (at(Left), Some(Reason::Left)),
         ]);
+    }
+
+    fn client(name: &str, id: &str, status: MemberStatus) -> MemberState {
+        let mut client = member(name, "node", status);
+        client.tags.insert("id".to_owned(), id.to_owned());
+        client
+    }
+
+    #[test]
+    fn a_node_follows_the_member_that_has_returned_with_its_name_in_another_case() {
+        use MemberStatus::{Alive, Failed, Left};
+        const NEW_ID: &str = "50e4a748-2192-161a-0510-9bf59fe950b5";
+        for (old, new) in [("HOST", "host"), ("host", "HOST"), ("É", "é")] {
+            for (end, id) in [(Failed, ID), (Left, ID), (Failed, NEW_ID), (Left, NEW_ID)] {
+                let mut world = check_story(&[(client(old, ID, Alive), Some(Reason::Joined))]);
+                let with = |status| [client(old, ID, end), client(new, id, status)];
+                world.settle(&with(Alive));
+                let node = world.catalog().remove(0);
+                assert_eq!((&*node.node.fields.name, &*node.node.fields.id), (new, id));
+                assert_eq!(serf_health(&node).unwrap().status, CheckStatus::Passing);
+                for (status, reason) in [(Failed, Reason::Failed), (Alive, Reason::Joined), (Left, Reason::Left)] {
+                    assert_eq!(world.settle(&with(status)), [(new.to_owned(), reason)], "{old} {end:?} {id}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_running_namesake_does_not_take_the_node_of_a_running_member() {
+        let owner = client("HOST", ID, MemberStatus::Alive);
+        let mut world = check_story(&[(owner.clone(), Some(Reason::Joined))]);
+        assert_eq!(world.settle(&[owner, member("host", "node", MemberStatus::Alive)]), []);
     }
 
     #[test]
