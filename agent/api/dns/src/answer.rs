@@ -67,12 +67,6 @@ pub(super) struct AnswerBuilder<'a> {
     pub(super) aliases: &'a BTreeMap<String, Vec<Record>>,
 }
 
-/// Whether the node is shown with its WAN address, which resolvers elsewhere would not get for its name.
-fn is_translated(node: &Node) -> bool {
-    let is = |tag: &str| node.fields.tagged_addresses.get(tag).map(|address| *address == node.fields.address);
-    is("wan") == Some(true) && is("lan") == Some(false)
-}
-
 impl AnswerConfig {
     /// Consul: an exact name wins over patterns, and the longest pattern over others.
     pub(super) fn service_ttl(&self, service: &str) -> u32 {
@@ -380,7 +374,7 @@ impl AnswerBuilder<'_> {
             InstanceAddress::Node(ip) | InstanceAddress::Service(ip) if self.request.record_type != RecordType::SRV => {
                 answers.push(Record { owner: self.request.name.clone(), ttl, data: Data::address(ip) });
             }
-            InstanceAddress::Node(ip) if !is_translated(node) => {
+            InstanceAddress::Node(ip) if !self.shows_wan_address(node) => {
                 let target = self.node_name(node, self.datacenter);
                 let second = self.second_address(node, ip);
                 let second = second.and_then(|data| Some(Record { owner: target.clone()?, ttl, data }));
@@ -393,6 +387,13 @@ impl AnswerBuilder<'_> {
             }
             InstanceAddress::Name(name) => self.push_alias(instance, name, ttl, answers, additionals),
         }
+    }
+
+    /// Whether the node is shown with its WAN address, which resolvers elsewhere would not get for its name.
+    fn shows_wan_address(&self, node: &Node) -> bool {
+        let tagged = node.fields.tagged_addresses.iter();
+        let mut tags = tagged.filter(|(_, address)| **address == node.fields.address).map(|(tag, _)| tag);
+        self.is_translated && tags.clone().any(|tag| tag.starts_with("wan")) && tags.all(|tag| tag != "lan")
     }
 
     /// Consul: this comparison is case-sensitive.

@@ -48,9 +48,13 @@ impl Family {
         };
         let mut chosen = tagged(lan_tag);
         if is_translated {
+            // The backend has chosen the WAN address. The tags only add one of the other family.
+            if own.parse().is_ok_and(|ip| self.has(ip)) {
+                return None;
+            }
             // An agent copies a service's address into both tags. Such a copy does not replace the `wan` address.
             let wan = tagged(wan_tag).filter(|wan| Some(*wan) != chosen);
-            let lacks_family = own.is_empty() || own.parse().is_ok_and(|ip| !self.has(ip));
+            let lacks_family = own.is_empty() || own.parse::<IpAddr>().is_ok();
             chosen = wan.or(chosen.filter(|_| lacks_family));
         }
         chosen?.parse().ok().filter(|ip| self.has(*ip))
@@ -89,6 +93,7 @@ mod tests {
         check(Family::Ipv6, "192.0.2.1", true, "lan_ipv6=fd00::1 wan_ipv6=fd00::2", Some("fd00::2"));
         check(Family::Ipv6, "192.0.2.1", true, "lan_ipv6=fd00::1 wan_ipv6=fd00::1", Some("fd00::1"));
         check(Family::Ipv4, "192.0.2.1", true, "lan_ipv4=10.0.0.1 wan_ipv4=10.0.0.1", None);
+        check(Family::Ipv4, "192.0.2.1", true, "lan_ipv4=10.0.0.2 wan_ipv4=10.0.0.1", None);
         check(Family::Ipv4, "gateway.example", true, "lan_ipv4=10.0.0.1", None);
     }
 }

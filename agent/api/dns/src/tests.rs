@@ -250,6 +250,26 @@ fn check_service(name: &str, record_type: RecordType, instances: &[InstanceHealt
 }
 
 #[test]
+fn a_and_srv_answers_have_the_wan_address_that_the_backend_chooses() {
+    let mut found = instance("far", "10.0.0.1", "", 80, CheckStatus::Passing);
+    let tags = [("lan", "10.0.0.1"), ("lan_ipv4", "10.0.0.1"), ("wan", "10.0.0.1"), ("wan_ipv4", "192.0.2.1")];
+    let node = Arc::make_mut(&mut found.node);
+    node.fields.meta.clear();
+    node.fields.tagged_addresses = tags.map(|(tag, address)| (tag.to_owned(), address.to_owned())).into();
+    node.fields.address = agent_backend::Backend::wan_address(node).unwrap().to_owned();
+    let answer = |record_type| {
+        let request = request("web.service.consul.", record_type, None);
+        lines(&exchange(&request, Transport::Udp, &config(), |builder| {
+            AnswerBuilder { is_translated: true, ..builder }.service("web", std::slice::from_ref(&found), &mut rng())
+        }))
+    };
+    assert!(answer(RecordType::A)[1].ends_with(" A 192.0.2.1"));
+    let srv = answer(RecordType::SRV);
+    assert!(srv[1].ends_with(" 80 c0000201.addr.dc1.consul."), "{srv:?}");
+    assert!(srv[2].ends_with(" A 192.0.2.1"), "{srv:?}");
+}
+
+#[test]
 fn only_the_answer_of_a_prepared_query_is_scoped_to_the_client_subnet() {
     let mut request = request("web.query.consul.", RecordType::A, Some(1232));
     request.edns.as_mut().unwrap().subnet = Some(vec![0, 1, 24, 0, 10, 1, 2]);

@@ -106,6 +106,6 @@ impl ServerWatch {
 
     fn requested_wan_address(&self, node: &str) -> Option<String> {
         let server = self.backend.local_server().filter(|_| self.request.wan)?;
-        server.store().node_health(node)?.node.fields.tagged_addresses.get("wan").cloned()
+        Backend::wan_address(&server.store().node_health(node)?.node).map(str::to_owned)
     }
 }
