@@ -7,6 +7,7 @@ use std::time::Duration;
 use agent_config::check_definition::{Check, Probe};
 use agent_config::service_definition::validate_weights;
 use agent_store::command::{CheckStatus, Secret, ServiceFields};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use shared_api::catalog::NodeService;
@@ -309,8 +310,16 @@ pub(super) fn to_report_file(report: &CheckReport) -> Value {
     json!({"CheckID": report.id, "Output": report.output, "Status": report.status.as_str(), "Expires": expires})
 }
 
-fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, FileError> {
-    Ok(serde_json::from_slice(text)?)
+/// Consul: a field that is `null` has its default, and the last of two equal keys counts.
+fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, FileError> {
+    let mut file: Value = serde_json::from_slice(text)?;
+    if let Some(fields) = file.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+        for record in fields.values_mut().filter_map(Value::as_object_mut) {
+            record.retain(|_, value| !value.is_null());
+        }
+    }
+    Ok(serde_json::from_value(file)?)
 }
 
 fn status(text: &str) -> Result<CheckStatus, FileError> {
@@ -347,6 +356,13 @@ mod tests {
             service(bare).map(|service| (service.fields.tags.len(), service.fields.weights)).expect("a valid file"),
             (0, (1, 1))
         );
+    }
+
+    #[test]
+    fn null_is_the_default_and_the_last_of_two_keys_counts() {
+        let text = br#"{"Token":null,"Service":{"ID":"a","Service":"a","Address":null,"Port":1,"Port":2}}"#;
+        let fields = service(text).expect("a valid file").fields;
+        assert_eq!((fields.address.as_str(), fields.port), ("", 2));
     }
 
     #[test]
