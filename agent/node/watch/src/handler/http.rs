@@ -128,7 +128,7 @@ fn headers(handler: &HttpHandler, index: u64) -> Result<HeaderMap, HttpError> {
         for value in values {
             headers.append(
                 &header,
-                HeaderValue::from_str(value).map_err(|_| HttpError::InvalidHeaderValue(name.clone()))?,
+                HeaderValue::from_bytes(value.as_bytes()).map_err(|_| HttpError::InvalidHeaderValue(name.clone()))?,
             );
         }
     }
@@ -142,5 +142,18 @@ async fn read(mut response: Response, tail: &mut Tail) {
         if tail.total() > RESPONSE_BYTES_MAX {
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_may_have_characters_beyond_ascii() {
+        let configured = [("X-Team".to_owned(), vec!["café".to_owned()])].into();
+        let handler =
+            HttpHandler { url: String::new(), method: String::new(), headers: configured, tls_skip_verify: false };
+        assert_eq!(headers(&handler, 1).expect("valid headers")["x-team"].as_bytes(), "café".as_bytes());
     }
 }
