@@ -15,7 +15,7 @@ SINK = f"127.0.0.1:{SINK_PORT}"
 SOCKET = "run/http.sock"
 RESET_FILE = "data/acl-bootstrap-reset"
 KEYRING = "data/serf/local.keyring"
-OLD_LOGS = tuple(f"log/consul-160000000{number}000000000.log" for number in range(4))
+OLD_LOGS = tuple(f"log/consul-160000000{number}123456789.log" for number in range(4))
 HANDLER = '#!/bin/sh\ncat >"out/.$1" && mv "out/.$1" "out/$1"\n'
 DIRECTORIES = ("conf", "flags", "data", "run", "log", "out", "tls")
 
@@ -124,6 +124,10 @@ FEATURES = {
         conf("logs", log_file="log/consul.log", log_rotate_bytes=200, log_rotate_max_files=2)
         | dict.fromkeys(OLD_LOGS, "an old line\n"),
         uses=("log",),
+    ),
+    "log-folder": Feature(
+        flags("log-folder", log_file="log/", log_rotate_bytes=200, log_rotate_max_files=2)
+        | dict.fromkeys(OLD_LOGS, "an old line\n"),
     ),
     "https": Feature(
         conf("https", ports={"https": 8443}, tls_min_version="tls12")

@@ -36,6 +36,9 @@ class Case:
     steps: tuple[Step, ...]
     is_killed: bool = True
 
+    def late_files(self) -> list[str]:
+        return sorted({edit.target for step in self.steps for edit in step.edits if edit.mutation == LATE})
+
     def has_takeover(self) -> bool:
         return any(step.verb == "takeover" for step in self.steps)
 
@@ -49,7 +52,7 @@ def draw_case(seed: int) -> Case:
     if "takeover" in verbs:
         # The index in that file belongs to Consul's Raft state, which moves only by a snapshot.
         names.discard("reset")
-    subjects = [name for name in ("base", *chosen, *chosen) if name in names]
+    subjects = [name for name in ("base", *chosen * 4) if name in names]
     steps = []
     for number, verb in enumerate(verbs, 1):
         # Most edits come last, since a refusal ends the case.
@@ -64,9 +67,10 @@ def draw_edit(rng: random.Random, name: str, verb: str) -> Edit | None:
     # A reload has the flags of the start.
     targets = [it for it in (*feature.files, *feature.uses) if verb != "reload" or not it.startswith("flags/")]
     if verb != "start":
-        targets += feature.leaves
+        # The operator's own files can be edited in every step, and these only now.
+        targets += feature.leaves * 2
     if verb == "takeover":
-        targets = [it for it in targets if it != "data/raft"] + [*feature.consul_leaves]
+        targets = [it for it in targets if it != "data/raft"] + [*feature.consul_leaves * 2]
     if not targets:
         return None
     target = rng.choice(targets)
@@ -78,11 +82,11 @@ def mutations_for(rng: random.Random, target: str, verb: str, is_written_by_oper
     of_values = [*VALUES, *KEYS, *["changed", "null"] * 3]
     is_json = target.endswith((".json", ".keyring", "*"))
     is_text = is_json or target.endswith((".pem", ".snapshot", "-id", "-reset", "/pid"))
-    kinds = [[*FILES]] + [[*TEXTS]] * is_text + [of_values] * (4 * is_json)
+    kinds = [[*FILES]] + [[*TEXTS]] * is_text + ([of_values] * 4 if is_json else [[*TEXTS]] * is_text)
     if target.startswith("flags/"):
         kinds = [of_values] * 4
     if is_written_by_operator and verb != "start":
-        kinds.append([LATE, "changed", "removed"])
+        kinds += [[LATE], ["changed", "removed"]]
     if target.startswith("conf/"):
         kinds.append([AS_HCL, *of_values[:3]])
     return rng.choice(kinds)

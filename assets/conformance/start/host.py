@@ -64,8 +64,8 @@ class Host:
         self.name = ""
         # The node IDs that the agent has drawn, in their order.
         self.node_ids: list[str] = []
-        # The TCP ports on which the agent listens.
-        self.ports: list[int] = []
+        # The TCP ports on which the agent listens, each with its address.
+        self.ports: dict[int, str] = {}
         # The headers of the last response that come from `http_config`.
         self.added_headers: list[str] = []
         self.furnish(certificates)
@@ -83,9 +83,8 @@ class Host:
         shutil.copytree(certificates, self.root / "tls", dirs_exist_ok=True)
         self.write("handler", features.HANDLER).chmod(0o755)
         self.write("fixed.json", features.FIXED | (features.FIXED_FOR_SERVERS if self.is_server else {}))
-        late = {edit.target for step in self.case.steps for edit in step.edits if edit.mutation == LATE}
         for name, content in self.files().items():
-            if name not in late:
+            if name not in self.case.late_files():
                 self.write(name, content)
         for path in self.root, *self.root.rglob("*"):
             mutations.give_to_user(path)
@@ -201,13 +200,15 @@ class Host:
 
     def find_ports(self) -> None:
         rows = subprocess.run(["ss", "-Hltn"], capture_output=True, text=True, check=True).stdout.splitlines()
-        self.ports = sorted({int(row.split()[3].rpartition(":")[2]) for row in rows} - {SINK_PORT})
+        listeners = sorted(row.split()[3].replace("*", "0.0.0.0").rpartition(":") for row in rows)
+        self.ports = {int(port): address for address, _, port in listeners if int(port) != SINK_PORT}
 
     def port(self, candidates: tuple[int, ...]) -> int | None:
         return next((port for port in self.ports if port in candidates), None)
 
     def ask(self, method: str, path: str, body: Any = None, token: str = ROOT_TOKEN) -> tuple[int, Any]:
-        connection = http.client.HTTPConnection("127.0.0.1", self.port(HTTP_PORTS) or 1, timeout=LIMIT_S)
+        port = self.port(HTTP_PORTS) or HTTP_PORTS[0]
+        connection = http.client.HTTPConnection(self.ports.get(port, "127.0.0.1"), port, timeout=LIMIT_S)
         with contextlib.closing(connection):
             content = None if body is None else json.dumps(body)
             connection.request(method, f"/v1/{path}", content, {"X-Consul-Token": token} if token else {})
@@ -229,7 +230,7 @@ class Host:
             return {"exited": self.last_words()}
         self.find_ports()
         seen: Observation = {
-            "ports": ["any" if port in EPHEMERAL_PORTS else str(port) for port in self.ports],
+            "ports": sorted(f"{at}:{'any' if port in EPHEMERAL_PORTS else port}" for port, at in self.ports.items()),
             "handlers": {path.name: payload(path.read_text()) for path in self.handler_outputs()},
             "webhooks": dict(self.sink.requests),
             "old logs": sum((self.root / name).exists() for name in features.OLD_LOGS),
@@ -261,7 +262,7 @@ class Host:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
         try:
-            with socket.create_connection(("127.0.0.1", port), LIMIT_S) as plain, context.wrap_socket(plain):
+            with socket.create_connection((self.ports[port], port), LIMIT_S) as plain, context.wrap_socket(plain):
                 return True
         except (ssl.SSLError, ConnectionError):
             return False
@@ -280,6 +281,8 @@ class Host:
             "services": normalise.body(self.ask("GET", "agent/services")[1]),
             "checks": self.ask("GET", "agent/checks")[1],
         }
+        # Consul joins these addresses as they are written, but shows them without white space.
+        seen["settings"]["RetryJoinLAN"] = [" ".join(it.split()) for it in seen["settings"]["RetryJoinLAN"] or []]
         for check in seen["checks"].values() if isinstance(seen["checks"], dict) else ():
             # Consul has no type for a check from a file, and only a TTL check has a status before it has run.
             has_output = bool(check.pop("Output"))
@@ -302,7 +305,7 @@ class Host:
         status, rings = self.ask("GET", "operator/keyring?local-only=true")
         seen["keys"] = [sorted(ring["Keys"]) for ring in rings] if status == 200 else status
         if "dns" in self.case.features and (port := self.port(DNS_PORTS)):
-            dig = ["dig", "@127.0.0.1", "-p", str(port), "+nocookie", "+time=20", "consul.service.consul"]
+            dig = ["dig", f"@{self.ports[port]}", "-p", str(port), "+nocookie", "+time=20", "consul.service.consul"]
             output = subprocess.run(dig, capture_output=True, text=True, timeout=2 * LIMIT_S).stdout
             seen["dns"] = normalise.dig(output, False)["answer"]
         return seen

@@ -113,7 +113,7 @@ class Pair:
 
 
 def run(case: Case, bench: Bench, patience_s: float) -> Outcome:
-    outcome = Outcome(case)
+    outcome = Outcome(case, [f"{name} missing" for name in case.late_files()])
     with ExitStack() as stack:
         pair = Pair(case, bench, stack)
         for step in case.steps:

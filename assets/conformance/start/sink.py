@@ -11,8 +11,8 @@ from conformance.start.features import SINK_PORT
 
 # Their values depend on the program, or on its Raft log.
 OWN_HEADERS = ("user-agent", "x-consul-index", "content-length")
-# They concern the connection, which each HTTP library keeps in its own way.
-TRANSPORT_HEADERS = ("accept-encoding", "connection")
+# Each HTTP library has its own defaults for these.
+TRANSPORT_HEADERS = ("accept", "accept-encoding", "connection")
 
 
 def payload(text: str) -> Any:
