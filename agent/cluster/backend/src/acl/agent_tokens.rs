@@ -134,17 +134,20 @@ impl AgentTokens {
     /// read is logged, and has no effect.
     pub fn open(configured: &AclTokens, data_dir: &Path) -> Self {
         let path = data_dir.join(FILE);
-        let mut persisted = load(&path);
+        let mut persisted = load(&path).unwrap_or_default();
         let tokens = combine(configured, &mut persisted);
         Self::with(tokens, persisted, Some(path))
     }
 
-    /// Takes over the tokens of a new configuration and of the file, as a start does. Returns whether any changed.
+    /// Takes over the tokens of a new configuration and of the file. Returns whether any changed.
+    /// If the file cannot be read, as in the middle of an edit, its earlier tokens stay.
     pub fn reload(&self, configured: &AclTokens) -> bool {
         let mut persisted = self.0.persisted.lock();
         let tokens = match &self.0.file {
             Some(path) => {
-                *persisted = load(path);
+                if let Some(loaded) = load(path) {
+                    *persisted = loaded;
+                }
                 combine(configured, &mut persisted)
             }
             None => configured.clone(),
@@ -204,20 +207,16 @@ fn combine(configured: &AclTokens, persisted: &mut Persisted) -> AclTokens {
 }
 
 /// Consul: names match in any case, and a field that is no text does not affect the others.
-fn load(path: &Path) -> Persisted {
+fn load(path: &Path) -> Option<Persisted> {
     let warn = |error: &str| {
         tracing::warn!(target: "agent", path = %path.display(), error, "unable to load persisted tokens");
     };
-    let mut fields = Vec::new();
-    match read(path) {
-        Ok(read) => fields.extend(read.into_iter().map(|(name, value)| (name.to_lowercase(), value))),
-        Err(error) => warn(&error.to_string()),
-    }
+    let fields = read(path).inspect_err(|error| warn(&error.to_string())).ok()?;
     // The later name wins.
     let names = TokenKind::ALL.map(|kind| (kind.name(), kind)).into_iter();
     let mut persisted = Persisted::default();
     for (name, kind) in names.chain([("agent_recovery", TokenKind::AgentMaster)]) {
-        for (_, value) in fields.iter().filter(|(found, _)| found == name) {
+        for (_, value) in fields.iter().filter(|(found, _)| found.eq_ignore_ascii_case(name)) {
             match value {
                 Value::String(secret) if !secret.is_empty() => secret.clone_into(persisted.of(kind)),
                 Value::String(_) | Value::Null => {}
@@ -225,7 +224,7 @@ fn load(path: &Path) -> Persisted {
             }
         }
     }
-    persisted
+    Some(persisted)
 }
 
 fn read(path: &Path) -> io::Result<Map<String, Value>> {
@@ -302,6 +301,8 @@ mod tests {
         std::fs::write(&path, r#"{"agent":"edited"}"#).expect("a file");
         assert!(tokens.reload(&configured()));
         assert_eq!(tokens.current().agent, "edited");
+        std::fs::write(&path, r#"{"agent":"ha"#).expect("a file");
+        assert!(!tokens.reload(&configured()), "a damaged file changes nothing");
         std::fs::remove_file(&path).expect("removed");
         assert!(tokens.reload(&configured()));
         assert_eq!(tokens.current().agent, "from-file");
