@@ -221,6 +221,9 @@ fn node_id(path: &Path, config: &Config, restored: Option<Uuid>, warnings: &mut 
     let given = config.node_id.or(stored);
     if config.server {
         check_raft_owner(path, stored, given)?;
+    } else if has_raft_log(path) && !path.join(server_id::NAME).exists() {
+        // A later server would take a new `node-id` for the owner of this log.
+        return given.ok_or_else(|| Error::UnknownId { path: path.to_path_buf() });
     }
     let id = given.or(restored).unwrap_or_else(|| new_node_id(config));
     let has_foreign_data = RaftDir::of(path).has_consul_data() || (!config.server && has_raft_log(path));
@@ -429,6 +432,17 @@ mod tests {
                 assert_eq!(fs::read_to_string(dir.path().join(name)).expect("still there"), text, "{name}");
             }
         }
+    }
+
+    #[test]
+    fn a_client_does_not_become_the_owner_of_a_raft_log() {
+        let dir = directory_with(&[LOG]);
+        open_as_client(dir.path(), Some(Uuid::from_u128(2))).expect("opens");
+        assert!(matches!(open_as_client(dir.path(), None), Err(Error::UnknownId { .. })));
+        assert!(matches!(open(dir.path(), None), Err(Error::UnknownId { .. })));
+        let dir = directory_with(&[LOG, ("server-id", ID.1)]);
+        open_as_client(dir.path(), None).expect("opens");
+        assert!(matches!(open(dir.path(), None), Err(Error::OtherNode { .. })));
     }
 
     #[test]
