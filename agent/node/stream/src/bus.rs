@@ -400,7 +400,8 @@ impl Bus {
         let event = Event { id, origin: header.origin.clone(), time: header.at, node: header.node.clone(), body };
         // Serialization cannot fail: events are maps with text keys and plain values.
         let data = serde_json::to_string(&event).unwrap_or_default();
-        let text = Bytes::from(format!("id: {}\nevent: {kind}\ndata: {data}\n\n", event.id));
+        // The buffers keep this allocation. `concat` makes it exact; `format!` would double it for the last piece.
+        let text = Bytes::from(["id: ", &event.id.to_string(), "\nevent: ", kind, "\ndata: ", &data, "\n\n"].concat());
         Arc::new(Frame { seq, kind, node: event.node, level, relayed, text })
     }
 
