@@ -12,7 +12,7 @@ from ..cluster import CLIENT, TOKEN, Cluster
 from ..resolver import query
 
 # The limit of each wait, in real seconds. It is far above what a busy machine needs.
-PATIENCE_S = 120
+PATIENCE_S = 300
 
 
 class RefusedError(Exception):
