@@ -146,7 +146,7 @@ FEATURES = {
     "watches": Feature(conf("watches", watches=PROGRAM_WATCHES), writes=(COLOR,), handlers=3, needs=("server",)),
     "webhook": Feature(conf("webhook", watches=[HTTP_WATCH]), writes=(COLOR,), handlers=1, needs=("server",)),
     "acl": Feature(
-        conf("acl", primary_datacenter="fra", acl={"enabled": True, "tokens": {"master": ROOT_TOKEN}}),
+        conf("acl", acl={"enabled": True, "tokens": {"master": ROOT_TOKEN}}),
         needs=("server",),
     ),
     "tokens": Feature(

@@ -11,6 +11,7 @@ import socket
 import ssl
 import subprocess
 from collections.abc import Callable
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
@@ -155,13 +156,13 @@ class Host:
         return None
 
     def has_settled(self) -> bool:
-        """A server needs a leader. With ACLs, Consul then takes a moment to leave its legacy mode."""
+        """A server needs a leader. With ACLs, that one creates the anonymous token last."""
         if not self.is_server or not self.port(HTTP_PORTS):
             return True
         if not self.ask("GET", "status/leader")[1]:
             return False
-        status, body = self.ask("GET", "acl/token/self", token="")
-        return status != 500 and "bootstrapped" not in str(body)
+        status, _ = self.ask("GET", "acl/token/self", token="anonymous")
+        return status in (HTTPStatus.OK, HTTPStatus.UNAUTHORIZED)
 
     def last_words(self) -> str:
         lines = [line.strip() for line in self.launcher.log(self.name).splitlines()]
