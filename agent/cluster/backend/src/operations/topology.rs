@@ -81,7 +81,7 @@ pub async fn node_coordinates(lan: &Gossip, backend: &Backend) -> (u64, Vec<Coor
     if !coordinates.non_members.is_empty()
         && let Some(known) = catalog_nodes(backend, ReadOptions::STALE).await
     {
-        all.extend(coordinates.non_members.into_iter().filter(|(name, _)| known.contains(&name.to_lowercase())));
+        all.extend(coordinates.non_members.into_iter().filter(|(name, _)| known.answer.contains(&name.to_lowercase())));
     }
     // A node may have joined the pool since its coordinate was set.
     all.extend(coordinates.members);
@@ -91,13 +91,25 @@ pub async fn node_coordinates(lan: &Gossip, backend: &Backend) -> (u64, Vec<Coor
 
 /// Consul: the coordinate of a node goes when the node is deregistered.
 pub async fn forget_deregistered_coordinates(lan: &Gossip, backend: &Backend) {
-    lan.forget_unregistered(catalog_nodes(backend, ReadOptions::default())).await;
+    lan.forget_unregistered(all_catalog_nodes(backend)).await;
+}
+
+/// None unless the list is current and whole. A client reads it with the agent's token, which may not see all nodes.
+async fn all_catalog_nodes(backend: &Backend) -> Option<HashSet<String>> {
+    // Consul: earlier releases do not say that they have filtered a reply.
+    if backend.has_access_control() && backend.asks_consul().await {
+        return None;
+    }
+    // A server reads its own state without a token.
+    let options = if backend.is_server() { ReadOptions::STALE } else { ReadOptions::default() };
+    let nodes = catalog_nodes(backend, options).await?;
+    (nodes.known_leader && !nodes.is_filtered).then_some(nodes.answer)
 }
 
 /// Names of registered nodes in lower case. Only these have a coordinate without being members.
-async fn catalog_nodes(backend: &Backend, options: ReadOptions) -> Option<HashSet<String>> {
+async fn catalog_nodes(backend: &Backend, options: ReadOptions) -> Option<Reply<HashSet<String>>> {
     let nodes = backend.call(ListNodes::default(), options).await.ok()?;
-    Some(nodes.answer.iter().map(|node| node.fields.name.to_lowercase()).collect())
+    Some(nodes.map(|nodes| nodes.iter().map(|node| node.fields.name.to_lowercase()).collect()))
 }
 
 /// The coordinates of the servers in a pool, by datacenter.

@@ -151,7 +151,7 @@ async fn refresh<C: Call<Reply: Sync>>(
             }
             Err(error) if !slot.survives(&error) => return slot.clear(),
             // Without a blocking query the entry could only poll. Its readers ask the servers instead.
-            Err(error) if is_limit_on_waiting(&error) => {
+            Err(error) if was_current && is_limit_on_waiting(&error) => {
                 count_fetch_error();
                 return slot.clear();
             }
@@ -165,7 +165,7 @@ async fn refresh<C: Call<Reply: Sync>>(
     }
 }
 
-/// The rate limit of this client is none: it passes, and the entry relieves it.
+/// Whether a limit on blocking queries has refused one. This client's own `limits.rpc_rate` is no such limit.
 fn is_limit_on_waiting(error: &Error) -> bool {
     error.is_too_many_requests() && !matches!(error, Error::RateExceeded)
 }
