@@ -25,8 +25,9 @@ pub(super) struct Document {
     pub text: String,
 }
 
-/// Parses a document and merges its settings over the earlier ones.
-pub(super) fn merge(document: &Document, settings: &mut Settings) -> Result<(), BadFile> {
+/// Parses a document and merges its settings over the earlier ones. Returns its errors, if it has any.
+#[must_use]
+pub(super) fn merge(document: &Document, settings: &mut Settings) -> Option<BadFile> {
     let mut bad = BadFile::new(&document.name);
     match parse(document) {
         Ok(object) => {
@@ -38,7 +39,7 @@ pub(super) fn merge(document: &Document, settings: &mut Settings) -> Result<(), 
         }
         Err(syntax) => bad.syntax = Some(syntax.to_string()),
     }
-    if bad.is_good() { Ok(()) } else { Err(bad) }
+    if bad.is_good() { None } else { Some(bad) }
 }
 
 struct Reader<'a> {
@@ -198,9 +199,10 @@ mod tests {
 
     use super::*;
 
-    fn read(format: Format, text: &str) -> Result<Settings, BadFile> {
+    fn read(format: Format, text: &str) -> Result<Settings, Box<BadFile>> {
         let mut settings = Settings::default();
-        merge(&Document { name: "f".to_owned(), format, text: text.to_owned() }, &mut settings).map(|()| settings)
+        let errors = merge(&Document { name: "f".to_owned(), format, text: text.to_owned() }, &mut settings);
+        errors.map_or(Ok(settings), |bad| Err(Box::new(bad)))
     }
 
     #[track_caller]
@@ -322,7 +324,7 @@ mod tests {
             r#"{"retry_join":["b"],"node_meta":{"b":"2"},"node_name":"y","ports":{"http":2}}"#,
         ] {
             let document = Document { name: "f".to_owned(), format: Format::Json, text: text.to_owned() };
-            merge(&document, &mut settings).expect("a good document");
+            assert_eq!(merge(&document, &mut settings), None);
         }
         let value = |path| settings.get(path).map(|setting| setting.value.clone());
         assert_eq!(value("retry_join"), Some(json!(["a", "b"])));

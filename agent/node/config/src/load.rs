@@ -87,7 +87,7 @@ pub fn load_settings(paths: &[String]) -> Result<(Settings, Vec<String>), Errors
     files.errors.iter().for_each(|error| refusal.add(error));
     let mut settings = Settings::default();
     for document in &files.documents {
-        refusal.files.extend(document::merge(document, &mut settings).err());
+        refusal.files.extend(document::merge(document, &mut settings));
     }
     if refusal.is_empty() {
         Ok((settings, [files.skipped, files.repaired].concat()))
@@ -131,7 +131,7 @@ fn load_flags(flags: Flags, host: &Host) -> Result<Loaded, Errors> {
     });
     let mut settings = Settings::default();
     for document in files.documents.into_iter().chain(hcl_flags) {
-        refusal.files.extend(document::merge(&document, &mut settings).err());
+        refusal.files.extend(document::merge(&document, &mut settings));
     }
     // Stop here: what looks missing may be in a file that could not be read.
     if !refusal.is_empty() {

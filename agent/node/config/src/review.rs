@@ -40,7 +40,7 @@ fn review(documents: &[Document]) -> Review {
         settings.merge(key, true.into(), "-enable-local-script-checks");
     }
     for document in documents {
-        review.refused.extend(document::merge(document, &mut settings).err().iter().flat_map(file_errors));
+        review.refused.extend(document::merge(document, &mut settings).iter().flat_map(file_errors));
     }
     let host = Host { hostname: "server".to_owned(), interfaces: Vec::new() };
     let (config, problems, notices) = builder::build(&settings, false, &host);

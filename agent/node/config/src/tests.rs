@@ -417,7 +417,7 @@ proptest::proptest! {
     fn no_text_makes_the_parsers_panic(text in "[a-z{}\\[\\]=\",:<\\-\\\\ $#/*0-9é\n]{0,60}", is_json: bool) {
         let format = if is_json { convert::Format::Json } else { convert::Format::Hcl };
         let document = document::Document { name: "f".to_owned(), format, text };
-        if let Err(bad) = document::merge(&document, &mut Settings::default()) {
+        if let Some(bad) = document::merge(&document, &mut Settings::default()) {
             proptest::prop_assert!(!bad.is_good());
         }
     }
