@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use agent_gossip::Gossip;
 use agent_rpc::msgpack::{StructWriter, decode};
 use futures_util::future::BoxFuture;
+use shared_acl::Resource;
 use shared_api::coordinate::{Coordinate, CoordinateEntry, DatacenterCoordinates};
 use shared_events::MemberStatus;
 use shared_events::consul_server::ConsulServer;
@@ -96,12 +97,14 @@ pub async fn forget_deregistered_coordinates(lan: &Gossip, backend: &Backend) {
 
 /// None unless the list is current and whole. A client reads it with the agent's token, which may not see all nodes.
 async fn all_catalog_nodes(backend: &Backend) -> Option<HashSet<String>> {
-    // Consul: earlier releases do not say that they have filtered a reply.
-    if backend.has_access_control() && backend.asks_consul().await {
-        return None;
-    }
-    // A server reads its own state without a token.
-    let options = if backend.is_server() { ReadOptions::STALE } else { ReadOptions::default() };
+    let options = if backend.is_server() {
+        // A server reads its own state without a token.
+        (!backend.defers_to_leader()).then_some(ReadOptions::STALE)?
+    } else {
+        // The reply to the anonymous token does not say that it was filtered.
+        let token = backend.with_agent_token().authorizer().await.ok()?;
+        token.reads_all(Resource::Node).then(ReadOptions::default)?
+    };
     let nodes = catalog_nodes(backend, options).await?;
     (nodes.known_leader && !nodes.is_filtered).then_some(nodes.answer)
 }
