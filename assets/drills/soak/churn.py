@@ -50,7 +50,6 @@ class Round:
         return [name(self.number, f"{kind}{index}") for index in range(count * self.factor)]
 
     def nodes(self) -> list[str]:
-        """A year has 4,380 of them: more than the 4,096 external nodes whose coordinates a server keeps."""
         return self.names("node", 60)
 
     def transact(self, operations: Iterable[Settings]) -> None:

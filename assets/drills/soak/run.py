@@ -33,9 +33,8 @@ SERVER_EVERY = 2
 SCREENS = "1234567890"
 # With the defaults, a year of this load would compact the log once or never.
 SETTINGS: Settings = {"raft_snapshot_threshold": 256, "raft_trailing_logs": 256}
-# The growth that is no drift. The Raft log grows and shrinks by whole segments. The buffers of events hold about
-# 8 MiB, and take the whole year to fill.
-ALLOWANCES = {"memory, MiB": 8, "descriptors": 8, "threads": 4, "files, MiB": 1, "Raft log, MiB": 64}
+# The growth that is no drift. The Raft log grows and shrinks by whole segments.
+ALLOWANCES = {"memory, MiB": 6, "descriptors": 8, "threads": 4, "files, MiB": 1, "Raft log, MiB": 64}
 
 
 class Site(Cluster):
