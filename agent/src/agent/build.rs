@@ -212,7 +212,8 @@ async fn bind(start: &StartContext) -> Result<(Option<TcpListener>, edges::Socke
 fn if_https_needs_it<T, E: std::fmt::Display>(config: &Config, bound: Result<T, E>) -> Result<Option<T>, E> {
     match bound {
         Err(error) if !config.tls.has_https_certificate() => {
-            tracing::warn!(target: "agent", %error, "ports.https stays closed until a restart, also if a reload brings a certificate");
+            let message = "ports.https stays closed until a restart, also if a reload brings a certificate";
+            tracing::warn!(target: "agent", %error, "{message}");
             Ok(None)
         }
         bound => bound.map(Some),

@@ -235,7 +235,8 @@ fn response_headers(config: &Config) -> Vec<(HeaderName, HeaderValue)> {
         if let (Ok(name), Ok(value)) = (HeaderName::try_from(name.as_str()), value) {
             headers.push((name, value));
         } else {
-            tracing::warn!(target: "agent", header = name, "an invalid header of http_config.response_headers is left out");
+            let message = "an invalid header of http_config.response_headers is left out";
+            tracing::warn!(target: "agent", header = name, "{message}");
         }
     }
     headers

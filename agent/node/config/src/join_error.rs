@@ -1,4 +1,4 @@
-//! PURE: why an entry of `retry_join`, or one of its arguments, is left out. No error has the value of a secret argument.
+//! PURE: why an entry of `retry_join`, or one of its arguments, is left out. No error shows a secret argument.
 
 use super::join_provider;
 

@@ -135,7 +135,10 @@ impl JoinTarget {
             ignored.push(JoinTargetError::EcsAddressType);
         }
         // A misspelled filter would select more than was meant.
-        let hides_argument = |error: &JoinTargetError| matches!(error, JoinTargetError::MisspelledArgument { similar, .. } if entry.value(similar).is_none());
+        let hides_argument = |error: &JoinTargetError| match error {
+            JoinTargetError::MisspelledArgument { similar, .. } => entry.value(similar).is_none(),
+            _ => false,
+        };
         if let Some(at) = ignored.iter().position(hides_argument) {
             return Err(ignored.swap_remove(at));
         }

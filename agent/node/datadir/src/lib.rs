@@ -1,6 +1,6 @@
 //! Opens the data directory: takes its lock, checks its format and its datacenter, and reads or creates the node ID.
 //! The root does this first; Raft and gossip keep their files in subdirectories. If opening fails, no file is changed.
-//! The guards of Raft data apply only to servers: a client neither reads that data, nor changes what is recorded about it.
+//! The guards of Raft data apply only to servers: a client neither reads that data nor changes its records.
 //!
 //! `takeover` starts a server from a snapshot, also on the directory of a HashiCorp server, and `unpack` hands it back.
 
