@@ -326,7 +326,13 @@ class RandomHosts(unittest.TestCase):
             (["conf/base.json crlf", "start"], [refusal], False),
             (["conf/base.json bom", "start"], [refusal, "ports: only Consul has it: 8500"], False),
         ):
-            self.assertEqual(bool(host_lockstep.explain(story, lines)), is_explained, (story, lines))
+            self.assertEqual(bool(host_lockstep.explain(["base"], story, lines)), is_explained, (story, lines))
+
+    def test_refusal_of_a_server_does_not_explain_that_of_a_client(self) -> None:
+        story = ["start", "flags/id-flag.json .node-id misspelt", "restart"]
+        lines = ["only Quorate refuses to start: data directory data belongs to node 1"]
+        self.assertTrue(host_lockstep.explain(["base", "server"], story, lines))
+        self.assertFalse(host_lockstep.explain(["base"], story, lines))
 
     def test_slow_agent_is_no_difference_but_a_crash_is(self) -> None:
         def run(line: str, case: hosts.Case, patience_s: float) -> host_lockstep.Outcome:

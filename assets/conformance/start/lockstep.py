@@ -33,6 +33,7 @@ class Known:
     manual: str
     cause: str
     shows: str
+    feature: str = "base"
 
 
 KNOWN = [Known(**it) for it in tomllib.loads((HERE / "known.toml").read_text())["difference"]]
@@ -57,9 +58,9 @@ class Outcome:
     is_refused: bool = False
 
 
-def explain(story: Sequence[str], lines: Sequence[str]) -> list[Known]:
+def explain(features: Sequence[str], story: Sequence[str], lines: Sequence[str]) -> list[Known]:
     """Returns the entries that explain the lines, or none if a line is left over."""
-    caused = [it for it in KNOWN if re.search(it.cause, "\n".join(story), re.M)]
+    caused = [it for it in KNOWN if it.feature in features and re.search(it.cause, "\n".join(story), re.M)]
     found = [next((it for it in caused if re.search(it.shows, line)), None) for line in lines]
     return [] if None in found else [it for it in caused if it in found]
 
@@ -121,7 +122,7 @@ def run(case: Case, bench: Bench, patience_s: float) -> Outcome:
                 lines = take(step, pair, bench, outcome, patience_s)
             except (OSError, http.client.HTTPException, subprocess.TimeoutExpired) as error:
                 lines = [f"no answer: {type(error).__name__}: {error}"]
-            outcome.known = explain(outcome.story, lines)
+            outcome.known = explain(case.features, outcome.story, lines)
             outcome.lines = [] if outcome.known else lines
             if lines or outcome.is_refused:
                 break
