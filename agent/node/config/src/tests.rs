@@ -303,6 +303,14 @@ ACL Default Policy: allow
 }
 
 #[test]
+fn a_network_may_have_white_space_around_it() {
+    let config = good(r#"-dev -hcl http_config{allow_write_http_from=["~10.0.0.0/8~"]}"#).config;
+    assert_eq!(config.http.allow_write_http_from[0].to_string(), "10.0.0.0/8");
+    let config = good(r#"-dev -hcl serf_lan_allowed_cidrs=["~127.0.0.0/8~"]"#).config;
+    assert_eq!(config.join_lan.allowed[0].to_string(), "127.0.0.0/8");
+}
+
+#[test]
 fn unsupported_features_are_refused_unless_they_are_off() {
     refused(
         "-dev -hcl checks=[{name=\"web\"}]",

@@ -303,7 +303,7 @@ impl<'a> Values<'a> {
     /// Networks whose nodes may be members. The error has Consul's form.
     pub(super) fn member_networks(&mut self, key: &str) -> Vec<Network> {
         let (networks, invalid): (Vec<_>, Vec<_>) =
-            self.texts(key).into_iter().map(|text| Network::parse(&text).ok_or(text)).partition(Result::is_ok);
+            self.texts(key).into_iter().map(|text| Network::parse(text.trim()).ok_or(text)).partition(Result::is_ok);
         let invalid: Vec<_> = invalid.into_iter().filter_map(Result::err).collect();
         if !invalid.is_empty() {
             let count = if invalid.len() == 1 { "1 error".to_owned() } else { format!("{} errors", invalid.len()) };
@@ -316,7 +316,7 @@ impl<'a> Values<'a> {
     pub(super) fn networks(&mut self, key: &str) -> Vec<Network> {
         let mut networks = Vec::new();
         for text in self.texts(key) {
-            match Network::parse(&text) {
+            match Network::parse(text.trim()) {
                 Some(network) => networks.push(network),
                 None => {
                     let name = key.rsplit('.').next().unwrap_or(key);
