@@ -178,7 +178,11 @@ class Host:
         try:
             status, body = self.ask("PUT", "agent/reload")
         except ConnectionError:
-            self.launcher.processes[self.name].wait(LIMIT_S)
+            try:
+                self.launcher.processes[self.name].wait(LIMIT_S)
+            except subprocess.TimeoutExpired:
+                # Consul: a panic in a handler ends only its connection.
+                return "the connection was closed"
             return f"CRASH {self.last_words()}"
         return None if status == 200 else " ".join(str(body).split())
 
