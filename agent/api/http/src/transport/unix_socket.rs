@@ -1,6 +1,6 @@
 //! Unix sockets for the HTTP API, with a configured owner and mode.
 //!
-//! Whatever has the path is replaced, unless it is a socket in use or has contents.
+//! An existing file at the path is replaced, unless it is a socket in use or has contents.
 //! Consul: replaces those too.
 
 use std::io;
