@@ -10,18 +10,16 @@ from .churn import Round, round_of
 
 # A killed member takes a jump to fail, one to be reaped, and one more if an election has delayed either.
 GRACE_ROUNDS = 3
-# A leader deregisters reaped members only after a minute in office, and most jumps bring a new leader.
-CATALOG_GRACE_ROUNDS = 12
 
 Question = Callable[[Round], object]
 
 
-def lasting(names: Iterable[str], current: Round, grace_rounds: int = GRACE_ROUNDS) -> list[str]:
+def lasting(names: Iterable[str], current: Round) -> list[str]:
     """Leaves out the names that may still be waiting for their expiry."""
 
     def is_recent(name: str) -> bool:
         made = round_of(name)
-        return made is not None and made >= current.number - grace_rounds
+        return made is not None and made >= current.number - GRACE_ROUNDS
 
     return sorted(name for name in names if not is_recent(name))
 
@@ -31,12 +29,8 @@ def of_agents(application: Application) -> dict[str, Question]:
         """Without a field, the names are the items of a list or the keys of a map."""
         return lambda current: lasting((it[field] if field else it for it in application.get(path)), current)
 
-    def nodes(current: Round) -> list[str]:
-        return lasting((it["Node"] for it in application.get("catalog/nodes")), current, CATALOG_GRACE_ROUNDS)
-
     def checks(current: Round) -> list[str]:
-        listed = (f"{it['Node']}/{it['CheckID']}" for it in application.get("health/state/any"))
-        return lasting(listed, current, CATALOG_GRACE_ROUNDS)
+        return lasting((f"{it['Node']}/{it['CheckID']}" for it in application.get("health/state/any")), current)
 
     def servers(current: Round) -> list[str]:
         return lasting((it["Node"] for it in application.get("operator/raft/configuration")["Servers"]), current)
@@ -53,7 +47,7 @@ def of_agents(application: Application) -> dict[str, Question]:
 
     return {
         "members": names("agent/members", "Name"),
-        "nodes": nodes,
+        "nodes": names("catalog/nodes", "Node"),
         "services": names("catalog/services"),
         "checks": checks,
         "the client's services": names("agent/services"),
