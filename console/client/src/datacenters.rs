@@ -8,6 +8,7 @@ use serde_json::Value;
 use shared_api::acl::Replication;
 use shared_api::address::at_host;
 use shared_api::agent::AgentMember;
+use shared_api::wan_address::wan_tag;
 use shared_client::{Client, Error, Settings};
 use shared_cluster::datacenter::{Acls, Datacenter};
 use shared_cluster::mark::Mark;
@@ -59,7 +60,7 @@ pub fn read<'a>(
             let ((leader, round_trip_us), health, acls, instances) = tokio::join!(leader, health, acls, instances);
             let servers: Vec<_> = members.iter().filter(|it| it["Tags"]["dc"] == name).collect();
             Datacenter {
-                round_trip_us: round_trip_us.filter(|_| leader.is_ok()),
+                round_trip_us: if leader.is_ok() { round_trip_us } else { None },
                 error: leader.as_ref().err().map(reason).unwrap_or_default(),
                 leader: leader.unwrap_or_default(),
                 // An unhealthy cluster answers with an error status.
@@ -158,11 +159,35 @@ pub fn servers<'a>(
         }
         let rows: Vec<Value> =
             client.get("/v1/catalog/service/consul").query("dc", name).query("stale", "").within(limit).json().await?;
-        Ok(rows
-            .iter()
-            .filter_map(|row| row["TaggedAddresses"]["wan"].as_str().or(row["Address"].as_str()))
-            .map(at)
-            .collect())
+        Ok(rows.iter().filter_map(wan_address).map(at).collect())
     }
     .boxed_local()
+}
+
+/// The address at which other datacenters reach the node of a row of the catalog.
+fn wan_address(row: &Value) -> Option<&str> {
+    let own = row["Address"].as_str()?;
+    let tagged = |tag: &str| row["TaggedAddresses"][tag].as_str();
+    Some(wan_tag(own, tagged).and_then(tagged).unwrap_or(own))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_server_of_another_datacenter_is_reached_at_its_wan_address() {
+        for (tagged, expected) in [
+            (json!(null), "10.0.0.1"),
+            (json!({"wan": ""}), "10.0.0.1"),
+            (json!({"wan": "192.0.2.1"}), "192.0.2.1"),
+            (json!({"wan": "10.0.0.1", "wan_ipv4": "192.0.2.1"}), "192.0.2.1"),
+            (json!({"wan": "10.0.0.1", "wan_ipv6": "2001:db8::1"}), "2001:db8::1"),
+        ] {
+            let row = json!({"Address": "10.0.0.1", "TaggedAddresses": tagged});
+            assert_eq!(wan_address(&row), Some(expected));
+        }
+    }
 }

@@ -31,3 +31,4 @@ pub mod session;
 pub mod settings;
 pub mod top;
 pub mod txn;
+pub mod wan_address;
