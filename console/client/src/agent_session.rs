@@ -19,9 +19,9 @@ use shared_client::{Answer, Client, Error, Request};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
 
 use crate::Periods;
+use crate::access_path::AccessPath;
 use crate::agent_self::parse_identity;
 use crate::request_error::{RequestError, poll_error};
-use crate::vantage::Vantage;
 
 /// Timeout of every request that is neither a blocking query nor a stream.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -70,7 +70,7 @@ fn is_filtered(answer: &Answer) -> bool {
 #[derive(Debug)]
 pub(crate) struct AgentSession {
     agent: AgentId,
-    vantage: Vantage,
+    access_path: AccessPath,
     /// The nodes that have answered on this connection. A second one ends it.
     nodes: watch::Sender<BTreeSet<String>>,
     messages: mpsc::Sender<Msg>,
@@ -98,7 +98,7 @@ impl AgentSession {
     ) -> Self {
         Self {
             agent,
-            vantage: Vantage::of_one_agent(http),
+            access_path: AccessPath::of_one_agent(http),
             nodes: watch::Sender::default(),
             messages,
             refresh,
@@ -112,22 +112,22 @@ impl AgentSession {
     }
 
     /// Begins a new connection.
-    pub(crate) fn set_vantage(&mut self, vantage: Vantage) {
-        self.vantage = vantage;
+    pub(crate) fn set_access_path(&mut self, access_path: AccessPath) {
+        self.access_path = access_path;
         self.nodes.send_replace(BTreeSet::new());
     }
 
     pub(crate) fn http(&self) -> &Client {
-        &self.vantage.client
+        &self.access_path.client
     }
 
     pub(crate) fn route(&self) -> &Route {
-        &self.vantage.route
+        &self.access_path.route
     }
 
-    /// See [`Vantage::intermediary`].
+    /// See [`AccessPath::intermediary`].
     pub(crate) fn intermediary(&self) -> Option<&Identity> {
-        self.vantage.intermediary.as_ref()
+        self.access_path.intermediary.as_ref()
     }
 
     /// The nodes behind the address, if it is a balancer.

@@ -15,10 +15,10 @@ use shared_api::operator::RaftConfiguration;
 use shared_client::{Client, Error, Request, Settings};
 use tokio::sync::mpsc;
 
+use crate::access_path::AccessPath;
 use crate::agent_self::{parse_identity, parse_raft_stats};
 use crate::agent_session::REQUEST_TIMEOUT;
 use crate::request_error::classify;
-use crate::vantage::Vantage;
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// Larger member lists are polled less often.
@@ -27,11 +27,11 @@ const LARGE_POOL: usize = 2_000;
 /// Reports the view of one agent until the task is aborted.
 pub(crate) async fn follow(settings: Settings, agent: AgentId, messages: mpsc::Sender<Msg>) {
     let Ok(client) = Client::new(&settings) else { return };
-    let client = match Vantage::find(&client, &BTreeSet::new()).await {
-        Ok(Vantage { intermediary: Some(_), .. }) => {
+    let client = match AccessPath::find(&client, &BTreeSet::new()).await {
+        Ok(AccessPath { intermediary: Some(_), .. }) => {
             Err(ConnectionError::Other("is not the address of one agent".into()))
         }
-        Ok(vantage) => Ok(vantage.client),
+        Ok(access_path) => Ok(access_path.client),
         Err(_) => Ok(client),
     };
     loop {

@@ -12,13 +12,13 @@ use shared_api::address;
 use shared_events::Level;
 use tokio::sync::watch;
 
+use crate::access_path::AccessPath;
 use crate::active_agent::ActiveAgent;
 use crate::agent_session::AgentSession;
 use crate::backoff::{self, Backoff};
 use crate::detect::{self, DetectedAgent};
 use crate::event_stream::{self, StreamPosition};
 use crate::request_error::explain_denial;
-use crate::vantage::Vantage;
 use crate::{observer, past_events, poll};
 
 /// A connection that lasted this long resets the backoff.
@@ -102,7 +102,7 @@ impl Connector {
         loop {
             let begun = clock::now();
             let client = self.begin_connection();
-            let found = Vantage::find(&client, &self.balanced_nodes).await;
+            let found = AccessPath::find(&client, &self.balanced_nodes).await;
             let error = match self.adopt(found).await {
                 Ok(()) => observer::follow(&self.session, &mut self.elections_position).await,
                 Err(error) => error,
@@ -125,20 +125,20 @@ impl Connector {
         self.balanced_nodes.extend(self.session.balanced_nodes());
         let client = self.http.borrow().clone();
         let route = self.session.route().clone();
-        self.session.set_vantage(Vantage { route, ..Vantage::of_one_agent(client.clone()) });
+        self.session.set_access_path(AccessPath { route, ..AccessPath::of_one_agent(client.clone()) });
         client
     }
 
-    async fn adopt(&mut self, found: Result<Vantage, ConnectionError>) -> Result<(), ConnectionError> {
-        let vantage = match found {
-            Ok(vantage) => vantage,
+    async fn adopt(&mut self, found: Result<AccessPath, ConnectionError>) -> Result<(), ConnectionError> {
+        let access_path = match found {
+            Ok(access_path) => access_path,
             Err(error) if !self.balanced_nodes.is_empty() => return Err(error),
             // Other requests name the cause better, and some work with a token that may not read the agent.
             Err(_) => return Ok(()),
         };
         self.balanced_nodes.clear();
-        let route = vantage.route.clone();
-        self.session.set_vantage(vantage);
+        let route = access_path.route.clone();
+        self.session.set_access_path(access_path);
         self.session.report(Msg::Route { agent: self.session.agent(), at: clock::now(), route }).await
     }
 
@@ -147,7 +147,7 @@ impl Connector {
         let level = *self.log_level.borrow_and_update();
         let client = self.begin_connection();
         let (found, agent) = tokio::join!(
-            Vantage::find(&client, &self.balanced_nodes),
+            AccessPath::find(&client, &self.balanced_nodes),
             detect::detect(&self.session, &self.position, level)
         );
         self.adopt(found).await?;

@@ -45,7 +45,7 @@ pub(crate) struct StreamPosition {
 impl StreamPosition {
     /// The ID of the last event, or none when a new snapshot is needed.
     fn resume_after(&self) -> Option<&str> {
-        self.last_event_id.as_deref().filter(|_| self.has_snapshot)
+        if self.has_snapshot { self.last_event_id.as_deref() } else { None }
     }
 }
 

@@ -218,7 +218,7 @@ impl Observer {
             let has_failed =
                 matches!(agent.connection, ConnectionState::Lost { .. } | ConnectionState::Unobserved { .. });
             let is_client = agent.identity.as_ref().is_some_and(|identity| !identity.server);
-            has_failed || is_client || agent.witness.is_some()
+            has_failed || is_client || agent.leader_view.is_some()
         };
         agents.iter().all(is_settled) && !discovery.is_probing && discovery.attempts.values().all(|it| !it.is_running)
     }

@@ -7,6 +7,7 @@
 //!
 //! Futures with several callers are boxed, because an `async fn` is compiled again wherever it is awaited.
 
+pub mod access_path;
 mod active_agent;
 pub mod agent_self;
 mod agent_session;
@@ -44,17 +45,16 @@ mod poll;
 mod poll_timer;
 mod process;
 mod public_status;
+pub mod quorum_check;
 pub mod request_error;
 mod requests;
 mod resources;
 pub mod restore;
-pub mod roll_call;
 pub mod route;
 pub mod secret;
 mod selection;
 mod server_proof;
 mod services;
-pub mod vantage;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

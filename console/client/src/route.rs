@@ -48,7 +48,7 @@ pub fn sample(client: &Client, limit: Duration) -> BoxFuture<'_, Result<Sample, 
         let answer = answer.map_err(|error| explain_denial(client, classify(&error)))?;
         // With `HTTP_PROXY`, the connection ends at a proxy that goes where the URL says.
         let literal = address::host(client.address()).parse().ok().map(|ip| SocketAddr::new(ip, client.port()));
-        let peer = literal.or(answer.peer_address()).filter(|_| !address::is_ssh(client.address()));
+        let peer = if address::is_ssh(client.address()) { None } else { literal.or(answer.peer_address()) };
         let response: Value = answer.json().await.map_err(|error| classify(&error))?;
         let identity = parse_identity(&response)
             .ok_or_else(|| ConnectionError::NotAnAgent("/v1/agent/self has no datacenter".to_owned()))?;

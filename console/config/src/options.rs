@@ -462,7 +462,9 @@ impl Options {
                 let flag =
                     FLAGS.iter().find(|flag| flag.name == known).expect("the parser's table is made from this one");
                 (flag.set)(&mut options, value).map_err(|why| eyre!("--{name} {why}"))?;
-                options.restricted.extend(Some((flag.name, flag.verbs)).filter(|_| !flag.verbs.is_empty()));
+                if !flag.verbs.is_empty() {
+                    options.restricted.push((flag.name, flag.verbs));
+                }
             }
             options.arguments.extend(parsed.rest().first().cloned());
             rest = parsed.rest().iter().skip(1).cloned().collect();

@@ -71,9 +71,9 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
             model.cluster.network = past.cluster.network;
         }
         None if has_buffer => {
-            surveyed.gaps.add_unread_events(what, model.cluster.agent_node());
+            surveyed.omissions.add_unread_events(what, model.cluster.agent_node());
         }
-        None => surveyed.gaps.add(
+        None => surveyed.omissions.add(
             what,
             t!("this agent keeps no history"),
             "",

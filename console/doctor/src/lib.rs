@@ -24,12 +24,12 @@ use shared_events::consul_server::keeps_conditions;
 use shared_i18n::t;
 use shared_time::WallTime;
 
-use crate::survey::{CONDITIONS, Depth, Gaps, Surveyed};
+use crate::survey::{CONDITIONS, Depth, Omissions, Surveyed};
 
 /// The first look uses what has arrived after this time.
-const FIRST_LOOK: Duration = Duration::from_millis(2_500);
+const FIRST_PASS_LIMIT: Duration = Duration::from_millis(2_500);
 /// The second look begins this long after the start: autopilot renews its figures every two seconds.
-const SECOND_LOOK: Duration = Duration::from_millis(2_200);
+const SECOND_PASS_DELAY: Duration = Duration::from_millis(2_200);
 
 pub struct Examination {
     /// Worst first, with what could not be checked.
@@ -44,7 +44,7 @@ pub struct Examination {
 }
 
 pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
-    let second_look = clock::after(SECOND_LOOK);
+    let second_pass_at = clock::after(SECOND_PASS_DELAY);
     let (observer, first) = thread::scope(|scope| {
         let survey = scope.spawn(|| survey::take(target, Depth::Whole));
         let mut observer = observe(target);
@@ -63,47 +63,47 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
             // An agent that is cut off calls every token unknown.
             let of_token = t!("the agent cannot check the token without the servers");
             let why = if is_at_limit { t!("the agent takes no further connection") } else { of_token };
-            first.gaps.add("members and servers", why, "", t!("fix the findings first"));
+            first.omissions.add("members and servers", why, "", t!("fix the findings first"));
             None
         }
         Err(error) if first.survey.agents.iter().any(|agent| agent.named_leader().is_some()) => return Err(error),
         // Without a leader, no token may be known yet.
         Err(error) => {
-            first.gaps.add_serious("members and servers", format!("{error:#}"), t!("fix the findings first"));
+            first.omissions.add_serious("members and servers", format!("{error:#}"), t!("fix the findings first"));
             None
         }
     };
     let model = observer.as_mut().map_or(&mut unobserved, |observer| &mut observer.model);
     history::add(model, &mut first, recordings);
     first.group_lines();
-    add_gaps(model, &mut first.gaps);
+    add_omissions(model, &mut first.omissions);
     let mut findings = findings_of(model, &mut first);
     if findings.iter().any(|finding| finding.id.is_transient()) {
-        let mut second = look_again(target, observer.as_mut(), second_look)?;
+        let mut second = second_pass(target, observer.as_mut(), second_pass_at)?;
         second.survey.services.clone_from(&first.survey.services);
         second.survey.conditions = second.survey.conditions.take().or_else(|| first.survey.conditions.clone());
         let model = observer.as_ref().map_or(&unobserved, |observer| &observer.model);
         findings = confirmed(findings, findings_of(model, &mut second));
-        first.gaps.merge(second.gaps);
+        first.omissions.merge(second.omissions);
     }
     if findings.chunk_by(|a, b| a.id == b.id).any(|of_rule| of_rule.len() >= FINDINGS_MAX) {
         let why = t!("a rule lists at most {count} findings", count = FINDINGS_MAX);
-        first.gaps.add("further findings", why, "", t!("run it again when these are fixed"));
+        first.omissions.add("further findings", why, "", t!("run it again when these are fixed"));
     }
     let model = observer.map_or(unobserved, |observer| observer.model);
     weigh_conditions(&model, &mut first);
     let facts = attention::facts(&model, &first.survey);
     let mut findings = merge_effects(&facts, findings);
     let well = passed_checks(&facts, &findings);
-    let is_token_weak = first.gaps.is_token_weak;
-    findings.extend(first.gaps.into_findings());
+    let is_token_weak = first.omissions.is_token_weak;
+    findings.extend(first.omissions.into_findings());
     findings.sort_by_key(|finding| finding.severity);
     Ok(Examination { findings, well, agents: first.survey.agents.len(), is_token_weak, model })
 }
 
 fn observe(target: &Target) -> Result<Observer> {
-    let deadline = clock::after(FIRST_LOOK);
-    let mut observer = Observer::within(target, FIRST_LOOK)?;
+    let deadline = clock::after(FIRST_PASS_LIMIT);
+    let mut observer = Observer::within(target, FIRST_PASS_LIMIT)?;
     observer.follow_until(deadline, |observer| {
         let is_unknown = observer.model.cluster.servers.iter().any(|row| row.role == ServerRole::Unknown);
         observer.has_seen(Source::Checks) && observer.has_seen(Source::Registrations) && !is_unknown
@@ -111,7 +111,7 @@ fn observe(target: &Target) -> Result<Observer> {
     Ok(observer)
 }
 
-fn look_again(target: &Target, observer: Option<&mut Observer>, earliest: WallTime) -> Result<Surveyed> {
+fn second_pass(target: &Target, observer: Option<&mut Observer>, earliest: WallTime) -> Result<Surveyed> {
     let pause = Duration::from_micros(earliest.micros_since(clock::now()));
     thread::scope(|scope| {
         let survey = scope.spawn(|| {
@@ -127,7 +127,9 @@ fn finish(
     survey: thread::ScopedJoinHandle<'_, Result<Surveyed>>,
     mut observer: Option<&mut Observer>,
 ) -> Result<Surveyed> {
-    while let Some(observer) = observer.as_mut().filter(|_| !survey.is_finished()) {
+    while let Some(observer) = observer.as_mut()
+        && !survey.is_finished()
+    {
         observer.follow_until(clock::after(Duration::from_millis(20)), |_| false);
     }
     survey.join().map_err(|_| eyre!("an internal task failed"))?
@@ -135,7 +137,9 @@ fn finish(
 
 fn findings_of(model: &Model, Surveyed { survey, .. }: &mut Surveyed) -> Vec<Finding> {
     // The catalog is compared with members and checks.
-    survey.catalog = survey.catalog.take().filter(|_| model.cluster.checks.known && model.cluster.members.known);
+    if !model.cluster.checks.known || !model.cluster.members.known {
+        survey.catalog = None;
+    }
     for node in survey.catalog.iter_mut().flatten() {
         node.serf_health = model.cluster.checks.find(&node.name, SERF_HEALTH).map(|check| check.health);
     }
@@ -156,12 +160,12 @@ fn confirmed(first: Vec<Finding>, second: Vec<Finding>) -> Vec<Finding> {
 }
 
 /// Collected conditions stand in for the agents out of reach. Missing ones leave no evidence that the agents are well.
-fn weigh_conditions(model: &Model, Surveyed { survey, gaps, .. }: &mut Surveyed) {
+fn weigh_conditions(model: &Model, Surveyed { survey, omissions, .. }: &mut Surveyed) {
     let reporting = || model.cluster.members.lan().map(|it| &it.state).filter(|state| keeps_conditions(&state.tags));
     let is_missing = match &survey.conditions {
         Some(all) if all.collector.is_empty() => reporting().any(|state| is_server(state) && is_up(state.status)),
         Some(_) => {
-            gaps.remove_agents(&reporting().map(|state| state.name.as_str()).collect());
+            omissions.remove_agents(&reporting().map(|state| state.name.as_str()).collect());
             false
         }
         None => survey
@@ -170,40 +174,40 @@ fn weigh_conditions(model: &Model, Surveyed { survey, gaps, .. }: &mut Surveyed)
             .is_some_and(|here| here.log.has_conditions || reporting().any(|state| state.name == here.node)),
     };
     if is_missing {
-        gaps.add_serious(CONDITIONS, t!("without them, most troubles of agents stay unseen"), t!("run it again"));
+        omissions.add_serious(CONDITIONS, t!("without them, most troubles of agents stay unseen"), t!("run it again"));
     }
 }
 
 /// Adds what the observer could not see.
-fn add_gaps(model: &Model, gaps: &mut Gaps) {
+fn add_omissions(model: &Model, omissions: &mut Omissions) {
     let other_token = t!("give a token with read permissions for agents, nodes, services and operators");
     if !model.cluster.has_data() {
         return;
     }
     let is_filtered = model.is_filtered_by_acls(&MEMBERS) || model.is_filtered_by_acls(&CHECKS);
-    gaps.is_token_weak |= is_filtered;
+    omissions.is_token_weak |= is_filtered;
     if model.cluster.sees_no_members() {
-        gaps.add_serious("members and catalog", t!("the token lacks node:read"), other_token);
+        omissions.add_serious("members and catalog", t!("the token lacks node:read"), other_token);
     } else if is_filtered {
-        gaps.add("some members or checks", t!("ACLs hide them"), "", other_token);
+        omissions.add("some members or checks", t!("ACLs hide them"), "", other_token);
     } else if !model.cluster.checks.known {
-        gaps.add("checks and catalog", t!("no answer"), "", t!("run it again with a leader"));
+        omissions.add("checks and catalog", t!("no answer"), "", t!("run it again with a leader"));
     }
     let unseen = model.cluster.servers.iter().filter(|row| row.in_raft && row.up.is_none());
     if !model.cluster.are_votes_known() {
-        gaps.add_serious(
+        omissions.add_serious(
             "quorum and replication",
             t!("the votes are unknown; reading them needs operator:read"),
             other_token,
         );
     } else {
         for row in unseen {
-            gaps.add("quorum and replication", t!("nothing is known of"), row.name(), t!("add `--addr` for each"));
+            omissions.add("quorum and replication", t!("nothing is known of"), row.name(), t!("add `--addr` for each"));
         }
     }
     if model.cluster.raft.is_view_partial() {
         let fix = t!("ask an agent that has contact with the leader");
-        gaps.add("members and catalog", t!("no contact with the leader at"), model.cluster.agent_node(), fix);
+        omissions.add("members and catalog", t!("no contact with the leader at"), model.cluster.agent_node(), fix);
     }
 }
 
@@ -221,12 +225,12 @@ mod tests {
             surveyed.survey.agents.push(AgentFacts::default());
             surveyed.survey.agents[0].log.has_conditions = has_conditions;
             weigh_conditions(&Model::new(Setup::default()), &mut surveyed);
-            assert_eq!(surveyed.gaps.into_findings().next().map(|gap| gap.severity), expected);
+            assert_eq!(surveyed.omissions.into_findings().next().map(|omission| omission.severity), expected);
         }
     }
 
     #[test]
-    fn a_transient_finding_counts_only_if_both_looks_have_it() {
+    fn a_transient_finding_counts_only_if_both_passes_have_it() {
         let finding =
             |id, subject, evidence: &str| Finding { id, ..Finding::new(Severity::Warning, subject, evidence, "") };
         let first = vec![

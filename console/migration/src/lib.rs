@@ -206,7 +206,7 @@ impl Migration {
                 self.journal.remove_snapshot()?;
             }
         }
-        self.journal.save_placeholder(trial.as_ref().filter(|_| self.options.has_trial()))?;
+        self.journal.save_placeholder(if self.options.has_trial() { trial.as_ref() } else { None })?;
         let closed_lists = inventory::closed_lists(hosts.client(leader), operator).await;
         self.record.agents = clients::alive(hosts.client(leader)).await?;
         self.record.closed_lists = closed_lists;

@@ -52,12 +52,13 @@ pub(crate) async fn servers(
 /// Finds an address of the server's own: only there does a refused connection show that it has stopped.
 async fn locate(target: &Target, given: &Settings, peer: &RaftServer) -> Result<Server, Error> {
     let node = peer.node.clone();
-    let Some(raft_address) = peer.address.parse::<SocketAddr>().ok().filter(|_| is_plain(&node)) else {
-        return Err(PlanError::UnsafeName(node).into());
+    let raft_address = match peer.address.parse::<SocketAddr>() {
+        Ok(address) if is_plain(&node) => address,
+        _ => return Err(PlanError::UnsafeName(node).into()),
     };
     let ip = raft_address.ip().to_string();
     let may_discover = target.discover == Discover::WithToken;
-    let discovered = discovery::settings_at_host(given, &ip, true).ok().filter(|_| may_discover);
+    let discovered = if may_discover { discovery::settings_at_host(given, &ip, true).ok() } else { None };
     let mut first_cause = None;
     for settings in discovered.iter().chain(&target.agents) {
         match own_agent::check_direct(settings, &node).await {

@@ -30,7 +30,7 @@ enum Process {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Trouble {
+enum InjectedFault {
     Fails(Command, usize),
     DoesNothing(Command),
     Leaves,
@@ -45,7 +45,7 @@ enum Trouble {
 #[derive(Debug)]
 struct World {
     to: Program,
-    troubles: Vec<Trouble>,
+    faults: Vec<InjectedFault>,
     processes: Vec<Process>,
     restarts: Vec<(Instant, usize)>,
     has_left: Vec<bool>,
@@ -88,9 +88,9 @@ impl World {
     fn apply(&mut self, command: Command, server: usize) {
         match (command, self.processes[server]) {
             (Command::Stop, Process::Old) => {
-                self.has_left[server] = self.troubles.contains(&Trouble::Leaves) && self.has_old_leader();
+                self.has_left[server] = self.faults.contains(&InjectedFault::Leaves) && self.has_old_leader();
                 self.processes[server] = Process::Stopped;
-                if let Some(Trouble::RestartsAfter(delay)) = self.troubles.first() {
+                if let Some(InjectedFault::RestartsAfter(delay)) = self.faults.first() {
                     self.restarts.push((Instant::now() + *delay, server));
                 }
             }
@@ -115,10 +115,10 @@ struct Simulation {
 }
 
 impl Simulation {
-    fn new(to: Program, count: usize, troubles: &[Trouble]) -> Self {
+    fn new(to: Program, count: usize, faults: &[InjectedFault]) -> Self {
         let world = World {
             to,
-            troubles: troubles.to_vec(),
+            faults: faults.to_vec(),
             processes: vec![Process::Old; count],
             restarts: Vec::new(),
             has_left: vec![false; count],
@@ -187,7 +187,7 @@ impl Operator for Simulation {
 impl Hosts for Simulation {
     async fn status(&self, server: usize) -> Status {
         let world = self.world();
-        if world.troubles.contains(&Trouble::HidesNewLeader) && world.has_new_leader() {
+        if world.faults.contains(&InjectedFault::HidesNewLeader) && world.has_new_leader() {
             return Status::Unknown(ConnectionError::TimedOut);
         }
         Status::Running(match world.processes[server] {
@@ -201,7 +201,7 @@ impl Hosts for Simulation {
             Process::New(snapshot_index) => {
                 let is_unpacked = world.to == Program::Consul && snapshot_index.is_some();
                 let knows_peers = world.new_index.is_some() || is_unpacked;
-                let has_leader = world.has_new_leader() && !world.troubles.contains(&Trouble::NoElection);
+                let has_leader = world.has_new_leader() && !world.faults.contains(&InjectedFault::NoElection);
                 let peers = if knows_peers { world.processes.len() } else { 0 };
                 Running { program: world.to, has_leader, peers, snapshot_index }
             }
@@ -214,10 +214,10 @@ impl Hosts for Simulation {
             sleep(COMMAND_TIME + Duration::from_millis(30 * server as u64)).await;
             let mut world = world.lock().unwrap();
             world.advance();
-            if world.troubles.contains(&Trouble::Fails(command, server)) {
+            if world.faults.contains(&InjectedFault::Fails(command, server)) {
                 return Err(JobError::Refused("exit status: 1".to_owned()));
             }
-            if !world.troubles.contains(&Trouble::DoesNothing(command)) {
+            if !world.faults.contains(&InjectedFault::DoesNothing(command)) {
                 world.apply(command, server);
             }
             world.advance();
@@ -238,7 +238,7 @@ impl Hosts for Simulation {
 
     async fn save_snapshot(&self, _: usize) -> Result<Metadata, JobError> {
         let mut world = self.world();
-        let index = world.old_index - u64::from(world.troubles.contains(&Trouble::SnapshotLags));
+        let index = world.old_index - u64::from(world.faults.contains(&InjectedFault::SnapshotLags));
         world.snapshot = Some(index);
         Ok(Metadata { index, ..Metadata::default() })
     }
@@ -264,21 +264,21 @@ async fn any_number_of_servers_migrates_with_every_acknowledged_write() {
 
 #[tokio::test(start_paused = true)]
 async fn a_defeated_fence_or_a_wrong_start_is_named_and_undone() {
-    for (trouble, part) in [
-        (Trouble::Leaves, "must not make it leave"),
-        (Trouble::RestartsAfter(Duration::from_millis(300)), "n0 runs again after its stop"),
-        (Trouble::RestartsAfter(Duration::ZERO), "no supervisor restarts them"),
-        (Trouble::SnapshotLags, "the snapshot ends at index"),
-        (Trouble::DoesNothing(Command::Stop), "the servers stop"),
-        (Trouble::DoesNothing(Command::Copy), "n0 has not started from this snapshot"),
-        (Trouble::DoesNothing(Command::Start), "the first new server answers; n0 is stopped"),
+    for (fault, part) in [
+        (InjectedFault::Leaves, "must not make it leave"),
+        (InjectedFault::RestartsAfter(Duration::from_millis(300)), "n0 runs again after its stop"),
+        (InjectedFault::RestartsAfter(Duration::ZERO), "no supervisor restarts them"),
+        (InjectedFault::SnapshotLags, "the snapshot ends at index"),
+        (InjectedFault::DoesNothing(Command::Stop), "the servers stop"),
+        (InjectedFault::DoesNothing(Command::Copy), "n0 has not started from this snapshot"),
+        (InjectedFault::DoesNothing(Command::Start), "the first new server answers; n0 is stopped"),
     ] {
         for (to, count) in clusters() {
-            let simulation = Simulation::new(to, count, &[trouble]);
-            assert_eq!(simulation.migrate().await, Ending::Undone, "{trouble:?}");
+            let simulation = Simulation::new(to, count, &[fault]);
+            assert_eq!(simulation.migrate().await, Ending::Undone, "{fault:?}");
             simulation.check(Ending::Undone);
             let lines = simulation.lines.borrow().join("\n");
-            assert!(lines.contains(part), "{trouble:?}: {lines}");
+            assert!(lines.contains(part), "{fault:?}: {lines}");
         }
     }
 }
@@ -288,7 +288,7 @@ async fn a_failed_command_is_undone_unless_the_new_servers_have_a_leader() {
     for (to, count) in clusters() {
         for command in [Command::Trial, Command::Stop, Command::Copy, Command::Start] {
             for server in 0..count {
-                let simulation = Simulation::new(to, count, &[Trouble::Fails(command, server)]);
+                let simulation = Simulation::new(to, count, &[InjectedFault::Fails(command, server)]);
                 let forms_without_it = to == Program::Consul && command == Command::Start && server > 0;
                 if !forms_without_it {
                     assert_eq!(simulation.migrate().await, Ending::Undone);
@@ -296,7 +296,7 @@ async fn a_failed_command_is_undone_unless_the_new_servers_have_a_leader() {
                     continue;
                 }
                 assert_eq!(simulation.migrate().await, Ending::Unfinished);
-                simulation.world().troubles.clear();
+                simulation.world().faults.clear();
                 assert_eq!(simulation.resume(true).await, Ending::Unfinished, "an undo would lose writes");
                 assert_eq!(simulation.resume(false).await, Ending::Migrated);
                 simulation.check(Ending::Migrated);
@@ -308,11 +308,11 @@ async fn a_failed_command_is_undone_unless_the_new_servers_have_a_leader() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_undo_restores_a_quorum_and_the_next_run_finishes_it() {
     for command in [Command::UndoStart, Command::UndoStop] {
-        let troubles = [Trouble::Fails(Command::Start, 2), Trouble::Fails(command, 0)];
-        let simulation = Simulation::new(Program::Quorate, 3, &troubles);
+        let faults = [InjectedFault::Fails(Command::Start, 2), InjectedFault::Fails(command, 0)];
+        let simulation = Simulation::new(Program::Quorate, 3, &faults);
         assert_eq!(simulation.migrate().await, Ending::Unfinished);
         assert!(simulation.world().has_old_leader());
-        simulation.world().troubles.clear();
+        simulation.world().faults.clear();
         assert_eq!(simulation.resume(false).await, Ending::Undone);
         simulation.check(Ending::Undone);
     }
@@ -353,7 +353,7 @@ async fn an_interruption_at_any_moment_leaves_a_whole_cluster() {
 async fn a_supervisor_with_any_delay_costs_no_write() {
     for count in [3, 5] {
         for delay in moments() {
-            let simulation = Simulation::new(Program::Quorate, count, &[Trouble::RestartsAfter(delay)]);
+            let simulation = Simulation::new(Program::Quorate, count, &[InjectedFault::RestartsAfter(delay)]);
             let ending = simulation.migrate().await;
             simulation.check(ending);
         }
@@ -362,7 +362,7 @@ async fn a_supervisor_with_any_delay_costs_no_write() {
 
 #[tokio::test(start_paused = true)]
 async fn servers_that_nobody_watched_are_undone_only_on_the_operators_word() {
-    let simulation = Simulation::new(Program::Quorate, 3, &[Trouble::Fails(Command::Start, 2)]);
+    let simulation = Simulation::new(Program::Quorate, 3, &[InjectedFault::Fails(Command::Start, 2)]);
     assert!(timeout(Duration::from_secs(3), simulation.migrate()).await.is_err());
     assert_eq!(simulation.resume(false).await, Ending::Unfinished);
     assert!(!simulation.world().has_old_leader());
@@ -373,9 +373,9 @@ async fn servers_that_nobody_watched_are_undone_only_on_the_operators_word() {
 #[tokio::test(start_paused = true)]
 async fn new_servers_out_of_sight_are_not_undone() {
     for (to, count) in clusters() {
-        let simulation = Simulation::new(to, count, &[Trouble::HidesNewLeader]);
+        let simulation = Simulation::new(to, count, &[InjectedFault::HidesNewLeader]);
         assert_eq!(simulation.migrate().await, Ending::Unfinished);
-        simulation.world().troubles.clear();
+        simulation.world().faults.clear();
         assert_eq!(simulation.resume(false).await, Ending::Migrated);
         simulation.check(Ending::Migrated);
     }
@@ -383,17 +383,17 @@ async fn new_servers_out_of_sight_are_not_undone() {
 
 #[tokio::test(start_paused = true)]
 async fn servers_that_have_set_consuls_data_aside_are_not_undone() {
-    let simulation = Simulation::new(Program::Quorate, 3, &[Trouble::NoElection]);
+    let simulation = Simulation::new(Program::Quorate, 3, &[InjectedFault::NoElection]);
     assert_eq!(simulation.migrate().await, Ending::Unfinished);
     assert_eq!(simulation.resume(true).await, Ending::Unfinished);
-    simulation.world().troubles.clear();
+    simulation.world().faults.clear();
     assert_eq!(simulation.resume(false).await, Ending::Migrated);
     simulation.check(Ending::Migrated);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_trial_stops_no_server() {
-    let simulation = Simulation::new(Program::Quorate, 3, &[Trouble::Fails(Command::Trial, 2)]);
+    let simulation = Simulation::new(Program::Quorate, 3, &[InjectedFault::Fails(Command::Trial, 2)]);
     assert_eq!(simulation.migrate().await, Ending::Undone);
     assert!(!simulation.lines.borrow().iter().any(|line| line.starts_with("--stop")));
 }

@@ -7,7 +7,7 @@
 //! `assets/docs/console-reference.md`.
 
 mod check_changes;
-mod picture;
+mod keyframe;
 mod reader;
 mod recorder;
 mod redact;
@@ -20,7 +20,7 @@ use std::{fs, io};
 use console_platform::clock;
 use console_ui::kind::detail::{FIELDS_MAX, Field};
 use console_ui::model::Model;
-use console_ui::model::history::{Chapter, Step};
+use console_ui::model::history::{LoadedSegment, Step};
 use console_ui::msg::Seek;
 use serde::{Deserialize, Serialize};
 use shared_client::Settings;
@@ -61,8 +61,8 @@ pub struct Header {
     #[serde(default)]
     pub continues: bool,
     /// Number of lines of the picture.
-    #[serde(default)]
-    pub picture: usize,
+    #[serde(default, rename = "picture")]
+    pub keyframe: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,11 +88,11 @@ pub fn own_directory() -> Option<PathBuf> {
 }
 
 /// Reads the part around a moment from the first path that holds a recording.
-pub fn read(paths: &[PathBuf], seek: Seek) -> Result<Chapter, ReadError> {
+pub fn read(paths: &[PathBuf], seek: Seek) -> Result<LoadedSegment, ReadError> {
     let mut error = ReadError::NoRecorder;
     for path in paths {
         match Recording::open(path) {
-            Ok(recording) => return recording.chapter(seek),
+            Ok(recording) => return recording.load(seek),
             Err(cause) => error = ReadError::Open { path: path.clone(), cause },
         }
     }

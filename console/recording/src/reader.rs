@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use console_client::json;
 use console_ui::connection::{AgentId, ConnectionState};
-use console_ui::model::history::{Chapter, History, Retention, Step, StepFilter};
+use console_ui::model::history::{History, LoadedSegment, Retention, Step, StepFilter};
 use console_ui::model::{Model, Setup};
 use console_ui::msg::{Msg, Seek, SeekTo};
 use console_ui::polled::Polled;
@@ -135,7 +135,7 @@ impl Recording {
     }
 
     /// Reads the part of the recording that contains the moment.
-    pub fn chapter(&self, seek: Seek) -> Result<Chapter, ReadError> {
+    pub fn load(&self, seek: Seek) -> Result<LoadedSegment, ReadError> {
         let last = self.segments.len() - 1;
         let up_to = |at: WallTime| self.segments.partition_point(|(_, header)| header.start <= at).saturating_sub(1);
         let (candidates, at): (Vec<usize>, _) = match seek.to {
@@ -152,9 +152,9 @@ impl Recording {
             if index.is_some_and(|index| !index.steps.iter().any(is_match)) {
                 continue;
             }
-            let chapter = self.read(segment)?;
-            if chapter.history.steps.iter().any(is_match) {
-                return Ok(chapter);
+            let loaded = self.read(segment)?;
+            if loaded.history.steps.iter().any(is_match) {
+                return Ok(loaded);
             }
         }
         let side = if is_before { "earlier" } else { "later" };
@@ -187,11 +187,14 @@ impl Recording {
                 // Most lines are of other kinds, and days of them take long to decode.
                 let is_wanted =
                     line.starts_with(br#"{"Polled""#) && line.windows(7).take(200).any(|it| it == br#"{"Check"#);
-                let Some(Msg::Polled {
+                if !is_wanted {
+                    continue;
+                }
+                let Ok(Msg::Polled {
                     at,
                     polled: Polled::Checks(rows) | Polled::CheckChanges { changed: rows, .. },
                     ..
-                }) = is_wanted.then(|| json::message(line).ok()).flatten()
+                }) = json::message(line)
                 else {
                     continue;
                 };
@@ -205,9 +208,9 @@ impl Recording {
         changes
     }
 
-    fn read(&self, segment: usize) -> Result<Chapter, ReadError> {
+    fn read(&self, segment: usize) -> Result<LoadedSegment, ReadError> {
         let (mut model, omitted) = self.read_model(segment)?;
-        Ok(Chapter {
+        Ok(LoadedSegment {
             history: std::mem::take(&mut model.history),
             peers: std::mem::take(&mut model.cluster.raft.peers),
             has_earlier: self.first_of(segment) > 0,
@@ -309,7 +312,9 @@ fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) 
             update(model, Msg::Connection { agent, at, state: ConnectionState::Idle });
         }
     }
-    if let Some(start) = start.filter(|_| header.picture == 0) {
+    if header.keyframe == 0
+        && let Some(start) = start
+    {
         start_history(model, header, start);
     }
     while let Some(line) = lines.next()? {
@@ -317,14 +322,14 @@ fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) 
             continue;
         }
         number += 1;
-        let is_picture = number <= header.picture;
-        if is_picture && !is_first && header.continues {
+        let is_keyframe = number <= header.keyframe;
+        if is_keyframe && !is_first && header.continues {
             continue;
         }
         match json::message(line) {
             Ok(msg) => {
                 let at = msg.at().unwrap_or(model.now);
-                if !is_picture && at.micros_since(sampled) >= SECOND_US {
+                if !is_keyframe && at.micros_since(sampled) >= SECOND_US {
                     sampled = at;
                     update(model, Msg::Tick { now: at });
                     refresh_derived(model);
@@ -334,7 +339,9 @@ fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) 
             Err(_) if lines.is_last_incomplete => {}
             Err(_) => omitted.unknown += 1,
         }
-        if let Some(start) = start.filter(|_| number == header.picture) {
+        if number == header.keyframe
+            && let Some(start) = start
+        {
             start_history(model, header, start);
         }
     }

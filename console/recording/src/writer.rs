@@ -23,7 +23,7 @@ use shared_text::format::clean_document;
 use shared_time::WallTime;
 
 use crate::check_changes::CheckChanges;
-use crate::picture::{Picture, Subject, subject};
+use crate::keyframe::{Keyframe, Subject, subject};
 use crate::{
     EXTENSION, FORMAT, Header, HeaderLine, Index, IndexLine, PACKED_EXTENSION, Redactor, TEMPORARY_EXTENSION,
     public_address, segment_files,
@@ -33,7 +33,7 @@ const SECOND_US: u64 = 1_000_000;
 /// A segment is finished after this time, or when it is this large and several times its picture.
 const SEGMENT_US: u64 = 1_800 * SECOND_US;
 const SEGMENT_BYTES: u64 = 8 << 20;
-const PICTURES_PER_SEGMENT: u64 = 4;
+const KEYFRAMES_PER_SEGMENT: u64 = 4;
 /// Pause after a failed write.
 const RETRY_US: u64 = 10 * SECOND_US;
 /// Average limit for the responses of one endpoint.
@@ -64,7 +64,7 @@ pub struct Writer {
     limits: Limits,
     agents: Vec<String>,
     redactor: Redactor,
-    picture: Picture,
+    keyframe: Keyframe,
     /// The last written response of each endpoint.
     written: HashMap<Subject, Written>,
     /// Changed responses that are not due yet.
@@ -101,7 +101,7 @@ struct Segment {
     path: PathBuf,
     start: WallTime,
     bytes: u64,
-    picture_bytes: u64,
+    keyframe_bytes: u64,
 }
 
 impl Writer {
@@ -117,7 +117,7 @@ impl Writer {
             limits,
             agents: addresses,
             redactor,
-            picture: Picture::default(),
+            keyframe: Keyframe::default(),
             written: HashMap::new(),
             held: HashMap::new(),
             check_changes: CheckChanges::default(),
@@ -212,7 +212,7 @@ impl Writer {
 
     fn write(&mut self, msg: &Msg) {
         let Some(encoded) = self.redactor.encode(msg) else { return };
-        self.picture.add(msg, &encoded);
+        self.keyframe.add(msg, &encoded);
         if let Msg::Polled { polled: Polled::Checks(rows), .. } = msg {
             self.check_changes.set_written(rows);
         }
@@ -266,10 +266,10 @@ impl Writer {
 
     fn rotate(&mut self, now: WallTime, steps: &VecDeque<Step>) -> io::Result<()> {
         let Some(segment) = &self.segment else { return Ok(()) };
-        let bytes_max = SEGMENT_BYTES.max(PICTURES_PER_SEGMENT * segment.picture_bytes).min(self.limits.bytes / 4);
+        let bytes_max = SEGMENT_BYTES.max(KEYFRAMES_PER_SEGMENT * segment.keyframe_bytes).min(self.limits.bytes / 4);
         let is_full = segment.bytes >= bytes_max;
         let is_due = is_full || now.micros_since(segment.start) >= SEGMENT_US;
-        if !is_due || self.picture.is_changing() {
+        if !is_due || self.keyframe.is_changing() {
             return Ok(());
         }
         let path = segment.path.clone();
@@ -287,14 +287,14 @@ impl Writer {
         // The clock may have been set back.
         let start = now.max(after(self.last_start, 1));
         let path = self.directory.join(format!("{}{EXTENSION}", start.to_string().replace(':', "-")));
-        let lines = self.picture.lines();
+        let lines = self.keyframe.lines();
         let header = Header {
             format: FORMAT,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             start,
             agents: self.agents.clone(),
             continues,
-            picture: lines.len(),
+            keyframe: lines.len(),
         };
         let mut text = serde_json::to_vec(&HeaderLine { recording: header }).map_err(io::Error::other)?;
         text.push(b'\n');
@@ -304,13 +304,13 @@ impl Writer {
         }
         // Not in append mode, in which Windows cannot truncate.
         let file = shared_files::create(&path, Access::Group, IfExists::Fail)?;
-        let mut segment = Segment { file, path, start, bytes: 0, picture_bytes: 0 };
+        let mut segment = Segment { file, path, start, bytes: 0, keyframe_bytes: 0 };
         if let Err(error) = segment.append(&text) {
             // Without its picture a segment is useless.
             let _ = fs::remove_file(&segment.path);
             return Err(error);
         }
-        segment.picture_bytes = segment.bytes;
+        segment.keyframe_bytes = segment.bytes;
         self.last_start = start;
         self.segment = Some(segment);
         Ok(())

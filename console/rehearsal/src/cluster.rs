@@ -122,12 +122,16 @@ impl Cluster {
         let servers = || self.members.iter().filter(|member| findings::is_server(member));
         for member in servers().filter(|member| self.servers.iter().all(|server| server.node() != member.name)) {
             let reason = "the settings that these servers run with: their HTTP API is out of reach, or got no token";
-            found.push(Finding::gap(&member.name, reason, "add their --addr, or use --send-token or --ssh-servers"));
+            found.push(Finding::not_checked(
+                &member.name,
+                reason,
+                "add their --addr, or use --send-token or --ssh-servers",
+            ));
         }
         let datacenters = self.get("catalog/datacenters", None).await?.body;
         for name in items(&datacenters).iter().map(text).filter(|name| *name != self.agent.datacenter()) {
             let reason = "requests and replication between datacenters";
-            found.push(Finding::gap(name, reason, "run the check in each datacenter, and move one at a time"));
+            found.push(Finding::not_checked(name, reason, "run the check in each datacenter, and move one at a time"));
         }
         if let Some(server) = servers().find(|member| findings::version(member).contains("ent")) {
             let evidence = "the snapshot agent, redundancy zones, network areas and Sentinel would end";
@@ -146,9 +150,9 @@ impl Cluster {
     pub(crate) async fn succession(&self) -> Result<Vec<Finding>, Error> {
         const SUBJECT: &str = "the servers";
         let raft = self.get("operator/raft/configuration", None).await?;
-        let raft = serde_json::from_value::<RaftConfiguration>(raft.body).ok().filter(|_| raft.status == 200);
+        let raft = if raft.status == 200 { serde_json::from_value::<RaftConfiguration>(raft.body).ok() } else { None };
         let Some(RaftConfiguration { servers: peers, .. }) = raft else {
-            return Ok(vec![Finding::gap(SUBJECT, "whether all are voters", "use a management token")]);
+            return Ok(vec![Finding::not_checked(SUBJECT, "whether all are voters", "use a management token")]);
         };
         if peers.len() == 1 {
             let evidence = "console migrate cannot fence the writes of a single server";
@@ -159,8 +163,11 @@ impl Cluster {
         let leaving = leaving.map(|server| Unfit::LeavesOnTerminate(server.node().to_owned()));
         let unfit = succession::plan(&peers, &self.members).err().into_iter().chain(leaving);
         let blockers = unfit.map(|unfit| Finding::new(Level::Blocker, "server-unfit", SUBJECT, &unfit.to_string(), ""));
-        let start =
-            Finding::gap("the new servers", "their start on their hosts", "the migration tries it with --trial");
+        let start = Finding::not_checked(
+            "the new servers",
+            "their start on their hosts",
+            "the migration tries it with --trial",
+        );
         Ok(blockers.chain([start]).collect())
     }
 

@@ -62,8 +62,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    pub(crate) fn gap(&self, subject: &str, reason: &str, fix: &'static str) {
-        self.outcome.borrow_mut().add([Finding::gap(subject, reason, fix)]);
+    pub(crate) fn omit(&self, subject: &str, reason: &str, fix: &'static str) {
+        self.outcome.borrow_mut().add([Finding::not_checked(subject, reason, fix)]);
     }
 
     /// Compares one query, and returns the body of the sandbox.
@@ -119,13 +119,13 @@ impl<'a> Comparison<'a> {
         let has_unknown_token = query.shape == Shape::Dns && query.token.is_none() && self.cluster.agent.has_acls();
         if has_unknown_token && !diff.differences.is_empty() && dns::is_filtered(&live, &ours) {
             let reason = "the agent's DNS returns fewer records than your token reads, and its own token is hidden";
-            self.gap(&query.to_string(), reason, "");
+            self.omit(&query.to_string(), reason, "");
             return Ok(None);
         }
         // The reads with this token show whether the servers take it.
         let is_decided_by_client = matches!(query.method, Method::Post(_)) && !self.cluster.agent.is_server();
         if is_decided_by_client && live.status == 403 && !diff.differences.is_empty() {
-            self.gap(&query.to_string(), "this client cannot resolve the token", "give the address of a server first");
+            self.omit(&query.to_string(), "this client cannot resolve the token", "give the address of a server first");
             return Ok(None);
         }
         Ok(Some((diff, ours.body)))
@@ -142,7 +142,7 @@ impl<'a> Comparison<'a> {
 
     async fn read(&self, query: &Query) -> Result<Option<[Response; 2]>, Error> {
         let skip = |reason: &str, fix| {
-            self.gap(&query.target(), reason, fix);
+            self.omit(&query.target(), reason, fix);
             Ok(None)
         };
         if !sampling::is_addressable(&query.name) {
@@ -176,13 +176,14 @@ impl<'a> Comparison<'a> {
     }
 
     async fn resolve(&self, query: &Query, kind: RecordType) -> Result<Option<[Response; 2]>, Error> {
-        let Some(endpoint) = self.dns.as_ref().filter(|_| self.dns_failures.get() < DNS_FAILURES_MAX) else {
-            self.gap("the remaining DNS names", "too many queries have failed", "");
+        let endpoint = if self.dns_failures.get() < DNS_FAILURES_MAX { self.dns.as_ref() } else { None };
+        let Some(endpoint) = endpoint else {
+            self.omit("the remaining DNS names", "too many queries have failed", "");
             return Ok(None);
         };
         let skip = |error: io::Error| {
             self.dns_failures.update(|count| count + 1);
-            self.gap(&query.to_string(), &format!("the DNS query failed: {error}"), "");
+            self.omit(&query.to_string(), &format!("the DNS query failed: {error}"), "");
         };
         let Ok(packet) = encode(&query.name, kind).map_err(skip) else { return Ok(None) };
         let Ok(live) = endpoint.exchange(&packet).await.map_err(skip) else { return Ok(None) };

@@ -36,7 +36,8 @@ pub(crate) fn decode(packets: [&[u8]; 2], record_limit: u64) -> io::Result<[Resp
     let is_random = messages.iter().any(is_choice) || packets.iter().any(|packet| packet.len() > WHOLE_BYTES_MAX);
     Ok(messages.map(|message| {
         let mut rows = Map::new();
-        for record in message.answers.iter().filter(|_| !is_random) {
+        let compared = if is_random { &[] } else { &message.answers[..] };
+        for record in compared {
             let data = match &record.data {
                 RData::A(address) => address.to_string(),
                 RData::AAAA(address) => address.to_string(),

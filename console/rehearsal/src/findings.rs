@@ -44,7 +44,11 @@ pub(crate) fn of_review(source: &str, review: Review) -> Vec<Finding> {
     let refused = review.refused.iter().map(|text| Finding::new(Blocker, "config-refused", source, text, fix));
     let ignored = review.without_effect.iter().map(|text| Finding::new(Warning, "config-ignored", source, text, ""));
     let unchecked = review.host_keys.iter().map(|key| {
-        Finding::gap(&format!("{key} in {source}"), "it depends on the server's host", "run agent validate there")
+        Finding::not_checked(
+            &format!("{key} in {source}"),
+            "it depends on the server's host",
+            "run agent validate there",
+        )
     });
     refused.chain(ignored).chain(unchecked).collect()
 }

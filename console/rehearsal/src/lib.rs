@@ -73,7 +73,7 @@ pub fn rehearse(target: &Target, server_configs: &[String], dns: Option<SocketAd
 async fn review_files(sandbox: &Sandbox, paths: &[String], outcome: &mut Outcome) -> Result<(), Error> {
     if paths.is_empty() {
         let fix = "copy each server's directory here, and name it with --server-config";
-        outcome.add([Finding::gap("the servers' configuration files", "none was given", fix)]);
+        outcome.add([Finding::not_checked("the servers' configuration files", "none was given", fix)]);
     }
     let (directories, files): (Vec<_>, Vec<_>) = paths.iter().cloned().partition(|path| Path::new(path).is_dir());
     for paths in directories.chunks(1).chain([files.as_slice()]).filter(|paths| !paths.is_empty()) {

@@ -108,7 +108,7 @@ impl Finding {
         Self { level, id, subjects: vec![redact(subject)], evidence: redact(evidence), fix }
     }
 
-    pub(crate) fn gap(subject: &str, reason: &str, fix: &'static str) -> Self {
+    pub(crate) fn not_checked(subject: &str, reason: &str, fix: &'static str) -> Self {
         Self::new(Level::NotChecked, "not-checked", subject, reason, fix)
     }
 }
@@ -217,8 +217,13 @@ impl fmt::Display for Outcome {
         self.write_findings(f)?;
         let blockers = counted(self.count(Level::Blocker), "blocker");
         let warnings = counted(self.count(Level::Warning), "warning");
-        let gaps = self.count(Level::NotChecked);
-        writeln!(f, "{}: {blockers}, {warnings}, {gaps} not checked; took {}", self.verdict(), seconds(self.duration))
+        let not_checked = self.count(Level::NotChecked);
+        writeln!(
+            f,
+            "{}: {blockers}, {warnings}, {not_checked} not checked; took {}",
+            self.verdict(),
+            seconds(self.duration)
+        )
     }
 }
 
@@ -243,7 +248,7 @@ mod tests {
     fn only_a_blocker_is_a_no_go_and_it_comes_first() {
         let mut outcome = Outcome::default();
         let warning = |subject| Finding::new(Level::Warning, "w", subject, "why", "how");
-        outcome.add([Finding::gap("DNS", "closed", ""), warning("a"), warning("b"), warning("b")]);
+        outcome.add([Finding::not_checked("DNS", "closed", ""), warning("a"), warning("b"), warning("b")]);
         assert!(outcome.to_string().ends_with("\ngo: 0 blockers, 1 warning, 1 not checked; took 0.0 s\n"));
         outcome.add([Finding::new(Level::Blocker, "x", "ü/6f1d2a9e-0000-4000-8000-00000000c0de/z", "\x1b[2J", "")]);
         let json = outcome.to_json();

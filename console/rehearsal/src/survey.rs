@@ -33,7 +33,9 @@ pub(crate) async fn run<'a>(
 ) -> Result<(), Error> {
     match find_endpoint(both.cluster, dns).await {
         Ok(endpoint) => both.dns = Some(endpoint),
-        Err(reason) => both.gap("DNS", &reason.to_string(), "run this on an agent's host, or use ssh:// or --dns-addr"),
+        Err(reason) => {
+            both.omit("DNS", &reason.to_string(), "run this on an agent's host, or use ssh:// or --dns-addr")
+        }
     }
     let mut survey = Survey { both, inventory, dns_queries: Vec::new() };
     survey.catalog().await?;
@@ -45,7 +47,7 @@ pub(crate) async fn run<'a>(
     if survey.both.cluster.agent.has_acls() {
         survey.acls().await?;
     } else if inventory.has_acls {
-        survey.both.gap("tokens and policies", "the snapshot has some, and this agent has ACLs off", "");
+        survey.both.omit("tokens and policies", "the snapshot has some, and this agent has ACLs off", "");
     }
     survey.both.finish().await
 }
@@ -128,7 +130,7 @@ impl Survey<'_> {
         let mut kinds = vec![RecordType::A, RecordType::AAAA];
         if items(instances).iter().any(has_other_target) {
             let reason = "SRV records differ on purpose with lan_ipv6, and for nodes whose names are no DNS labels";
-            self.both.gap(name, reason, "see DNS in compat.md");
+            self.both.omit(name, reason, "see DNS in compat.md");
         } else {
             kinds.push(RecordType::SRV);
         }
@@ -158,8 +160,10 @@ impl Survey<'_> {
             let path = format!("query/{name}/execute");
             let service = health(text(&self.both.restored(path.clone()).await?["Service"])).name;
             let has_token = !text(&stored["Token"]).is_empty();
-            let acls = ["acl/policies", "acl/roles", "acl/tokens"].into_iter().filter(|_| has_token);
-            let lists: Vec<&str> = ["query", &service].into_iter().chain(acls).collect();
+            let mut lists: Vec<&str> = vec!["query", &service];
+            if has_token {
+                lists.extend(["acl/policies", "acl/roles", "acl/tokens"]);
+            }
             let dependent = |query| lists.iter().copied().fold(query, Query::depending_on);
             let result = self.both.one(dependent(Query::get(Topic::Queries, path, Shape::Execution))).await?;
             if is_label(&name) && !items(&result["Nodes"]).is_empty() {
@@ -206,13 +210,13 @@ impl Survey<'_> {
         self.both.one(list("acl/roles", BY_ID).depending_on("acl/policies")).await?;
         if !self.inventory.has_token {
             let reason = "the snapshot lacks your token, as in a secondary datacenter without token replication";
-            self.both.gap("tokens and auth methods", reason, "run the check in the primary datacenter too");
+            self.both.omit("tokens and auth methods", reason, "run the check in the primary datacenter too");
             return Ok(());
         }
         let methods = self.both.one(list("acl/auth-methods", Shape::List(&["Name"]))).await?;
         self.both.all(records(&methods, "auth-method", "Name")).await?;
         for method in items(&methods) {
-            self.both.gap(text(&method["Name"]), "a login by this auth method, which would be a write", "");
+            self.both.omit(text(&method["Name"]), "a login by this auth method, which would be a write", "");
         }
         self.both.one(list("acl/binding-rules", BY_ID)).await?;
         let tokens =
@@ -226,7 +230,7 @@ impl Survey<'_> {
         let decides_like_servers = cluster.agent.denies_by_default() == cluster.denies_by_default;
         if !decides_like_servers {
             let reason = "this client has another acl.default_policy than the servers";
-            self.both.gap("write permissions of tokens", reason, "give the address of a server first");
+            self.both.omit("write permissions of tokens", reason, "give the address of a server first");
         }
         let distinct: BTreeMap<_, _> = items(tokens).iter().map(|token| (permissions::grants(token), token)).collect();
         let reads = self.reads_of_tokens();
@@ -271,14 +275,14 @@ impl Survey<'_> {
 
     fn sample<'a, T>(&self, what: &str, all: &'a [T]) -> Vec<&'a T> {
         if all.len() > SAMPLE_MAX {
-            self.both.gap(what, &format!("all but a sample of {SAMPLE_MAX} among {}", all.len()), "");
+            self.both.omit(what, &format!("all but a sample of {SAMPLE_MAX} among {}", all.len()), "");
         }
         spread(all, SAMPLE_MAX).collect()
     }
 
     fn report_hidden(&self, what: &str, seen: usize, stored: usize) {
         if seen < stored {
-            self.both.gap(what, &format!("only {seen} of {stored} could be read"), "use a management token");
+            self.both.omit(what, &format!("only {seen} of {stored} could be read"), "use a management token");
         }
     }
 }

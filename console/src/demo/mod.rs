@@ -60,7 +60,7 @@ pub(crate) fn run_agent(arguments: Vec<OsString>) -> ExitCode {
     if parent.is_some() && (attach_to_demo().is_err() || parent != getppid()) {
         return ExitCode::FAILURE;
     }
-    let directory = parent.and_then(|_| std::env::var_os(DIRECTORY)).map(PathBuf::from);
+    let directory = if parent.is_some() { std::env::var_os(DIRECTORY).map(PathBuf::from) } else { None };
     let lock = directory.as_deref().and_then(lock_shared);
     let code = agent::cli::main("console agent", arguments.into_iter().skip(1).collect());
     if let (Some(directory), Some(lock)) = (directory, lock)

@@ -21,7 +21,7 @@ use console_ui::connection::{AgentId, ConnectionState};
 use console_ui::lookup::Lookup;
 use console_ui::model::cluster::Cluster;
 use console_ui::model::discovery::Discover;
-use console_ui::model::history::Chapter;
+use console_ui::model::history::LoadedSegment;
 use console_ui::model::{Model, Preferences, Recording, Setup, TerminalCapabilities};
 use console_ui::msg::{Action, DemoAction, DemoFault, Effect, Motion, Msg, Seek};
 use console_ui::subjects::doctor::state::Diagnosis;
@@ -59,7 +59,7 @@ const INPUTS_MAX: usize = 4_096;
 pub struct Launch {
     /// The configured agents. A replay has none, and a backup needs none.
     pub agents: Vec<Settings>,
-    pub look: TerminalCapabilities,
+    pub capabilities: TerminalCapabilities,
     pub read_only: bool,
     pub discover: Discover,
     pub preferences: Preferences,
@@ -74,19 +74,19 @@ pub struct Launch {
 
 impl Launch {
     pub fn new(agents: Vec<Settings>, options: &Options, configuration: &Configuration) -> Self {
-        let mut look = terminal::look(options.colors, options.ascii);
+        let mut capabilities = terminal::capabilities(options.colors, options.ascii);
         shared_i18n::set_language(match options.language {
-            _ if look.ascii => Language::English,
+            _ if capabilities.ascii => Language::English,
             Some(language) => language,
             None => terminal::language(),
         });
-        look.mark_colors = configuration.colors;
+        capabilities.mark_colors = configuration.colors;
         let mut preferences = configuration.preferences.clone();
         preferences.mouse |= options.mouse;
         preferences.restart = options.restart();
         Self {
             agents,
-            look,
+            capabilities,
             read_only: options.read_only || configuration.read_only,
             discover: options.discover(),
             preferences,
@@ -117,7 +117,7 @@ pub enum RecordingSource {
     /// Directories of recorders on this machine. The first one that holds a recording is used.
     Beside(Vec<PathBuf>),
     /// A recording that is shown instead of agents, and its first part.
-    Replay { path: PathBuf, seek: Seek, chapter: Box<Chapter> },
+    Replay { path: PathBuf, seek: Seek, loaded: Box<LoadedSegment> },
 }
 
 impl RecordingSource {
@@ -195,7 +195,7 @@ struct Console<'s> {
     alerts: Alerts,
     /// Where to look for recordings.
     recordings: Vec<PathBuf>,
-    seeks: JoinSet<(Seek, std::result::Result<Box<Chapter>, console_recording::ReadError>)>,
+    seeks: JoinSet<(Seek, std::result::Result<Box<LoadedSegment>, console_recording::ReadError>)>,
     /// The doctor, and lookups in the recording.
     blocking_tasks: JoinSet<Msg>,
     migration: console_migration::Options,
@@ -228,15 +228,15 @@ async fn run_screen(
     let client = Client::start_with_periods(&launch.agents, launch.periods, &sender)?.with_contexts(launch.contexts);
     let signals = Signals::new().wrap_err("listen for signals")?;
     let guard = Guard::take(launch.preferences.mouse)?;
-    let look = launch.look;
+    let capabilities = launch.capabilities;
     // ASCII needs no star.
-    let star = if look.ascii { None } else { StarReport::request() };
+    let star = if capabilities.ascii { None } else { StarReport::request() };
     let addresses = launch.agents.iter().map(|agent| agent.address.clone()).collect();
     let mut model = Model::new(Setup {
         is_headless: false,
         addresses,
         utc_offset_s: clock::utc_offset_s(),
-        look,
+        capabilities,
         read_only: launch.read_only,
         demo: demo.is_some(),
         discover: launch.discover,
@@ -255,9 +255,9 @@ async fn run_screen(
         update::open_backup(&mut model, backup);
     }
     let recordings = launch.recording.directories();
-    if let RecordingSource::Replay { seek, chapter, .. } = launch.recording {
+    if let RecordingSource::Replay { seek, loaded, .. } = launch.recording {
         model.seeking = Some(seek);
-        update::sought(&mut model, seek, Ok::<_, console_recording::ReadError>(chapter));
+        update::sought(&mut model, seek, Ok::<_, console_recording::ReadError>(loaded));
     }
     let now = Instant::now();
     let mut console = Console {
@@ -285,6 +285,11 @@ async fn run_screen(
         next: None,
     };
     console.perform(resumed)?;
+    run_to_end(console).await
+}
+
+/// Runs the main loop, gives the terminal back, and waits for a migration that is still under way.
+async fn run_to_end(mut console: Console<'_>) -> Result<(Closed, Cluster)> {
     let result = console.run().await;
     drop(console.keys);
     drop(console.guard);
@@ -348,8 +353,8 @@ impl Console<'_> {
         self.star = None;
         self.keys = Some(EventStream::new());
         if has_wide_star {
-            self.model.setup.look.ascii = true;
-            self.model.shown_mut().setup.look.ascii = true;
+            self.model.setup.capabilities.ascii = true;
+            self.model.shown_mut().setup.capabilities.ascii = true;
             self.resize()?;
         }
         let is_burst = keys.len() >= BURST_MIN;
@@ -372,7 +377,7 @@ impl Console<'_> {
     /// Whether the screen needs more than one frame per second: it shows the time until the next connection attempt,
     /// or plays a recording.
     fn has_countdown(&self) -> bool {
-        !self.model.cluster.is_live() || self.model.shown().moment.is_some_and(|moment| moment.speed > 0)
+        !self.model.cluster.is_live() || self.model.shown().playhead.is_some_and(|playhead| playhead.speed > 0)
     }
 
     fn draw(&mut self) -> Result<()> {

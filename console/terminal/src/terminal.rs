@@ -58,7 +58,7 @@ pub fn check() -> Result<()> {
 }
 
 /// Chooses colours and glyphs from the flags, or else from the environment.
-pub fn look(colors: Option<Colors>, ascii: bool) -> TerminalCapabilities {
+pub fn capabilities(colors: Option<Colors>, ascii: bool) -> TerminalCapabilities {
     let term = terminal_type().unwrap_or_default();
     let auto = if env_var("NO_COLOR").is_some() || term.starts_with("vt") {
         Colors::None

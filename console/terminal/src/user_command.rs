@@ -39,7 +39,7 @@ fn shell(invocation: &Invocation, agent: Option<&Settings>) -> Command {
 /// Consul's variables for this agent. The inherited ones may belong to another cluster.
 fn connection(agent: Settings, gets_token: bool) -> [(&'static str, Option<OsString>); 11] {
     let server_name = agent.server_name().map(OsString::from);
-    let secret = |value: Option<OsString>| value.filter(|_| gets_token);
+    let secret = |value: Option<OsString>| if gets_token { value } else { None };
     [
         ("CONSUL_HTTP_ADDR", Some(agent.address.into())),
         ("CONSUL_HTTP_SSL", Some(agent.is_tls.to_string().into())),

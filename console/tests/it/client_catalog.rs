@@ -111,11 +111,11 @@ async fn check_policies_are_read_from_the_nodes_own_agent() {
         _ => status(404, ""),
     });
     let mut client = TestClient::new(&[&active.address]);
-    let look = |node: &str| {
+    let watch_of = |node: &str| {
         let destination = Destination { agent: AgentId(0), address: Some(own_agent.address.clone()) };
         CatalogWatch { agent: Some(NodeAgent { node: node.to_owned(), destination }), ..CatalogWatch::default() }
     };
-    client.client.perform(Effect::Watch(look("one")));
+    client.client.perform(Effect::Watch(watch_of("one")));
     let policies = |msg: &Msg| match msg {
         Msg::Polled { polled: Polled::AgentChecks { node, checks }, .. } => {
             Some((node.clone(), checks.iter().map(|it| (it.check_id.clone(), it.interval_ms)).collect::<Vec<_>>()))

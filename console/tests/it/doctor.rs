@@ -71,7 +71,7 @@ fn a_lost_lock_and_a_deregistered_service_are_named_afterwards() {
 }
 
 #[test]
-fn troubles_without_a_rule_of_their_own_are_named() {
+fn conditions_without_a_rule_of_their_own_are_named() {
     let agent = DevAgent::start(&format!(r#"acl {{ tokens {{ agent = "{TOKEN}", dns = "{TOKEN}" }} }}"#));
     agent.put("agent/service/register", r#"{"Name": "go.micro.auth"}"#);
     agent.put("agent/service/register", r#"{"Name": "slow", "Check": {"TTL": "1h", "Status": "warning"}}"#);

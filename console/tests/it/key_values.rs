@@ -264,7 +264,7 @@ fn new_key_is_created_and_a_key_deleted_after_confirmation() {
 }
 
 #[test]
-fn frozen_picture_keeps_the_value() {
+fn frozen_screen_keeps_the_value() {
     let mut scenario = store();
     scenario.press("space");
     send_value(&mut scenario, "config/web.json", PORT_81, 118);

@@ -106,7 +106,7 @@ fn a_key_is_selected_when_its_folder_arrives() {
 }
 
 #[test]
-fn a_key_that_is_newer_than_the_last_look_at_its_folder_is_selected() {
+fn a_key_that_is_newer_than_the_last_listing_of_its_folder_is_selected() {
     let mut scenario = fixture::three();
     scenario.press("8");
     scenario.polled(61_000, Polled::Keys { folder: String::new(), names: vec!["a".into()] });

@@ -57,7 +57,7 @@ fn names_of_services_are_whole() {
 fn the_selected_row_has_one_background() {
     for colors in [Colors::Indexed, Colors::Sixteen, Colors::None] {
         let mut scenario = fixture::healthy();
-        scenario.model.setup.look.colors = colors;
+        scenario.model.setup.capabilities.colors = colors;
         let buffer = scenario.buffer(120, 36);
         let backgrounds = |y: u16| -> HashSet<_> {
             let cells = (1..119).map(|x| &buffer[(x, y)]);

@@ -194,7 +194,7 @@ fn one_column_always_stays() {
 }
 
 #[test]
-fn a_frozen_picture_stands_still_until_space_is_pressed_again() {
+fn a_frozen_screen_stands_still_until_space_is_pressed_again() {
     let mut scenario = fixture::three();
     scenario.press("2 space");
     assert_shows(&mut scenario, &["frozen", "10:01:00", "\\ live"]);

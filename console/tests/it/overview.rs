@@ -17,7 +17,7 @@ use crate::scenarios::{assert_hides, assert_shows};
 const REFUSED: &str = r#"Get "http://172.20.20.31/up": dial tcp 172.20.20.31:80: connect: connection refused"#;
 
 /// Thirty services fail on db-1. Of cart, one instance of two fails; postgres only warns.
-fn troubled() -> Scenario {
+fn unhealthy() -> Scenario {
     let mut scenario = fixture::healthy();
     let mut checks: Vec<_> =
         (10..40).map(|at| check("db-1", &format!("c{at}"), &format!("job{at}"), "critical", REFUSED)).collect();
@@ -39,7 +39,7 @@ fn reports(conditions: Vec<Condition>) -> Polled {
 
 #[test]
 fn the_failures_of_one_node_are_one_row_that_opens_to_its_parts() {
-    let mut scenario = troubled();
+    let mut scenario = unhealthy();
     let screen = scenario.screen(80, 24);
     let lines: Vec<&str> = screen.lines().collect();
     assert!(lines[3].contains("Needs attention") && lines[4].contains("db-1"), "{screen}");
@@ -51,7 +51,7 @@ fn the_failures_of_one_node_are_one_row_that_opens_to_its_parts() {
 
 #[test]
 fn a_service_has_one_mark_and_warnings_are_not_counted_as_failures() {
-    let mut scenario = troubled();
+    let mut scenario = unhealthy();
     let screen = scenario.screen(200, 50);
     for text in ["▲ cart 1/2 up", "▲ postgres 1/1 up, 1 warning", "✖ job10 0/1 up", "✖ 31 checks  ▲ 1 check"]
     {
@@ -64,7 +64,7 @@ fn a_service_has_one_mark_and_warnings_are_not_counted_as_failures() {
 
 #[test]
 fn calm_servers_open_with_the_focus_and_take_their_keys() {
-    let mut scenario = troubled();
+    let mut scenario = unhealthy();
     assert_eq!(scenario.model.focused(), &ATTENTION);
     assert_hides(&mut scenario, &["ADDRESS"]);
     scenario.press("backtab j");
@@ -78,7 +78,7 @@ fn calm_servers_open_with_the_focus_and_take_their_keys() {
 #[test]
 fn a_lost_server_takes_the_focus_only_before_the_first_key() {
     for (key, focused) in [("1", &SERVERS), ("j", &ATTENTION)] {
-        let mut scenario = troubled();
+        let mut scenario = unhealthy();
         scenario.press(key);
         let failed = member("srv-3", "172.20.20.12", IDS[2], MemberStatus::Failed);
         scenario.event(62_000, "srv-1", Body::Member(MemberEvent::Failed(failed.into())));

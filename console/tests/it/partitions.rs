@@ -235,7 +235,7 @@ fn progress_of_a_deposed_leader_does_not_bring_it_back() {
 }
 
 #[test]
-fn picture_from_before_a_reconnection_is_no_verdict() {
+fn state_from_before_a_reconnection_is_no_verdict() {
     let mut scenario = cluster(1, 0);
     scenario.lost(10_000, ConnectionError::Refused, 1, 11_000);
     scenario.link(30_000, ConnectionState::Live { kind: AgentKind::Quorate });

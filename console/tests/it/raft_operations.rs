@@ -228,7 +228,7 @@ fn read_only_mode_and_history_disable_keys_that_change_the_cluster() {
         past.model.setup.demo = true;
         past.press(screen);
         past.press("[");
-        assert!(past.model.shown().moment.is_some(), "the past is on {screen}");
+        assert!(past.model.shown().playhead.is_some(), "the past is on {screen}");
         for scenario in [&mut read_only, &mut past] {
             for key in change_keys() {
                 let action = keymap::action(&scenario.model, key);

@@ -17,7 +17,7 @@ struct Restart {
     scenario: Scenario,
     ms: i64,
     /// The outcome of each roll call.
-    roll_call: Outcome,
+    quorum_check: Outcome,
 }
 
 impl Restart {
@@ -46,7 +46,7 @@ impl Restart {
     fn of(mut scenario: Scenario, trusts_command: bool) -> Self {
         let command = Some("restart {node}".into());
         scenario.model.setup.preferences.restart = RestartOptions { command, limit_us: 60_000_000, trusts_command };
-        let mut restart = Self { scenario, ms: 61_000, roll_call: Vec::new() };
+        let mut restart = Self { scenario, ms: 61_000, quorum_check: Vec::new() };
         restart.confirm();
         restart
     }
@@ -77,7 +77,7 @@ impl Restart {
             self.scenario.tick(self.ms);
             let outcome = match self.job() {
                 Some(Job::AuthorizeTransfer) => Vec::new(),
-                Some(Job::RollCall) => self.roll_call.clone(),
+                Some(Job::QuorumCheck) => self.quorum_check.clone(),
                 _ => continue,
             };
             self.scenario.send(Msg::JobDone { at: t(self.ms), outcome });
@@ -207,7 +207,7 @@ fn a_restart_that_follows_its_command_late_is_awaited() {
 #[test]
 fn healthy_reports_without_new_evidence_restart_nothing() {
     let mut restart = Restart::begin();
-    restart.roll_call = vec![(Mark::Quiet, "no new sign of life from srv-3".into())];
+    restart.quorum_check = vec![(Mark::Quiet, "no new sign of life from srv-3".into())];
     assert_eq!(restart.after(70), None);
     assert_shows(&mut restart.scenario, &["no new sign of life from srv-3, after", "not restarted: srv-2 srv-3 srv-1"]);
 }

@@ -20,11 +20,11 @@ use crate::fixture::{self, Scenario, text};
 /// Compares the screens that these keys open at one size.
 #[track_caller]
 pub(crate) fn check(name: &str, scenario_fn: fn() -> Scenario, keys: &[&str], (width, height): (u16, u16)) {
-    check_look(&format!("{name}_{width}x{height}"), scenario_fn, keys, (width, height));
+    check_screens(&format!("{name}_{width}x{height}"), scenario_fn, keys, (width, height));
 }
 
 #[track_caller]
-fn check_look(name: &str, scenario_fn: impl Fn() -> Scenario, keys: &[&str], (width, height): (u16, u16)) {
+fn check_screens(name: &str, scenario_fn: impl Fn() -> Scenario, keys: &[&str], (width, height): (u16, u16)) {
     let mut settings = insta::Settings::clone_current();
     settings.set_prepend_module_to_snapshot(false);
     settings.set_omit_expression(true);
@@ -146,7 +146,7 @@ fn confirmation_dialogs() {
     for size in [(120, 36), (80, 24), (60, 15)] {
         check("handover_three", fixture::three, &["3 j T", "3 T tab space space", "3 G R", "3 j R l o s e"], size);
     }
-    check_look("asking_ascii_80x24", || fixture::three().ascii(), &["2 X", "2 j j L"], (80, 24));
+    check_screens("asking_ascii_80x24", || fixture::three().ascii(), &["2 X", "2 j j L"], (80, 24));
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn recovery_without_a_quorum() {
     for size in [(120, 36), (80, 24), (60, 15)] {
         check("recovery", fixture::no_quorum, &["3 o", "3 o G"], size);
     }
-    check_look("recovery_ascii_80x24", || fixture::no_quorum().ascii(), &["1 o"], (80, 24));
+    check_screens("recovery_ascii_80x24", || fixture::no_quorum().ascii(), &["1 o"], (80, 24));
 }
 
 #[test]
@@ -189,8 +189,8 @@ fn services_and_instances() {
     for size in [(120, 36), (80, 24), (60, 15)] {
         check("services", fixture::catalog, &SERVICES, size);
     }
-    check_look("services_ascii_120x36", || fixture::catalog().ascii(), &["4 j", "4 j tab enter"], (120, 36));
-    check_look("services_ascii_80x24", || fixture::catalog().ascii(), &["4 j", "4 j tab M"], (80, 24));
+    check_screens("services_ascii_120x36", || fixture::catalog().ascii(), &["4 j", "4 j tab enter"], (120, 36));
+    check_screens("services_ascii_80x24", || fixture::catalog().ascii(), &["4 j", "4 j tab M"], (80, 24));
 }
 
 #[test]
@@ -204,9 +204,9 @@ fn maintenance_dialog() {
 fn ascii_mode_draws_ascii_only() {
     let scenario_fn = || fixture::three().ascii();
     for size in [(120, 36), (80, 24), (60, 15)] {
-        check_look(&format!("ascii_three_{}x{}", size.0, size.1), scenario_fn, &SCREENS, size);
+        check_screens(&format!("ascii_three_{}x{}", size.0, size.1), scenario_fn, &SCREENS, size);
     }
-    check_look("ascii_over_three_80x24", scenario_fn, &["?", "2 / x"], (80, 24));
+    check_screens("ascii_over_three_80x24", scenario_fn, &["?", "2 / x"], (80, 24));
     for key in ["1", "2", "3", "4", "5", "6", "7", "8", "9", "0", "?", ":", "5 space"] {
         for scenario_fn in [fixture::three, fixture::disconnected, fixture::no_leader, fixture::connecting] {
             let mut scenario = scenario_fn().ascii();

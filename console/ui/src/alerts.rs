@@ -55,7 +55,7 @@ fn is_on(model: &Model, topic: Topic) -> bool {
 /// Asks on every screen for the instances without checks, which decide whether a service is down.
 pub(crate) fn watch(model: &Model, watch: &mut CatalogWatch) {
     if is_on(model, Topic::Services) && watch.counted.is_empty() && catalog::offers_instances(model) {
-        watch.counted = model.cluster.services.troubled_to_count(&model.cluster.checks);
+        watch.counted = model.cluster.services.unhealthy_to_count(&model.cluster.checks);
     }
 }
 

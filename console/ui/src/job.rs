@@ -15,7 +15,8 @@ pub enum Job {
     /// Fails unless the token may transfer the leadership.
     AuthorizeTransfer,
     /// Looks for new evidence that all servers follow the leader. Without it, the outcome has [`Mark::Quiet`].
-    RollCall,
+    #[serde(rename = "RollCall")]
+    QuorumCheck,
     /// Transfers the leadership to the voter with this Raft ID.
     Transfer {
         to: String,

@@ -27,7 +27,7 @@ pub enum Part {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Theme {
-    look: TerminalCapabilities,
+    capabilities: TerminalCapabilities,
 }
 
 /// Drawing characters of boxes, bars and lines.
@@ -50,7 +50,7 @@ pub struct Lines {
     pub leader: &'static str,
     pub follower: &'static str,
     pub no_leader: &'static str,
-    pub gap: [&'static str; 3],
+    pub outage: [&'static str; 3],
     pub levels: [&'static str; 8],
     /// Blocks of one to eight eighths of a column, from the left.
     pub eighths: [&'static str; 8],
@@ -73,7 +73,7 @@ const UNICODE: Lines = Lines {
     leader: "═",
     follower: "─",
     no_leader: "·",
-    gap: ["└", "─", "┘"],
+    outage: ["└", "─", "┘"],
     levels: ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"],
     eighths: ["▏", "▎", "▍", "▌", "▋", "▊", "▉", "█"],
 };
@@ -95,26 +95,26 @@ const ASCII: Lines = Lines {
     leader: "=",
     follower: "-",
     no_leader: ".",
-    gap: ["[", "-", "]"],
+    outage: ["[", "-", "]"],
     levels: [".", ".", ":", ":", "=", "=", "#", "#"],
     eighths: ["|", "|", "|", "|", "#", "#", "#", "#"],
 };
 
 impl Theme {
-    pub fn new(look: TerminalCapabilities) -> Self {
-        Self { look }
+    pub fn new(capabilities: TerminalCapabilities) -> Self {
+        Self { capabilities }
     }
 
     pub fn lines(&self) -> &'static Lines {
-        if self.look.ascii { &ASCII } else { &UNICODE }
+        if self.capabilities.ascii { &ASCII } else { &UNICODE }
     }
 
     pub fn is_ascii(&self) -> bool {
-        self.look.ascii
+        self.capabilities.ascii
     }
 
     pub fn glyph(&self, mark: Mark) -> &'static str {
-        if !self.look.ascii {
+        if !self.capabilities.ascii {
             return mark.glyph();
         }
         match mark {
@@ -130,7 +130,7 @@ impl Theme {
 
     pub fn mark(&self, mark: Mark) -> Style {
         let plain = Style::default();
-        match self.look.colors {
+        match self.capabilities.colors {
             Colors::None => match mark {
                 Mark::Good => plain,
                 Mark::Leader | Mark::Candidate => plain.add_modifier(Modifier::BOLD),
@@ -146,8 +146,8 @@ impl Theme {
                 Mark::Failed => plain.fg(Color::Red).add_modifier(Modifier::BOLD),
                 Mark::Quiet | Mark::Unknown => plain.fg(Color::DarkGray),
             },
-            Colors::Indexed if self.look.mark_colors.get(mark).is_some() => {
-                plain.fg(Color::Indexed(self.look.mark_colors.get(mark).unwrap_or_default()))
+            Colors::Indexed if self.capabilities.mark_colors.get(mark).is_some() => {
+                plain.fg(Color::Indexed(self.capabilities.mark_colors.get(mark).unwrap_or_default()))
             }
             Colors::Indexed => {
                 // The light variant has the same hue, dark enough for a white background.
@@ -159,7 +159,7 @@ impl Theme {
                     Mark::Failed => (166, 160),
                     Mark::Quiet | Mark::Unknown => (245, 242),
                 };
-                plain.fg(Color::Indexed(if self.look.light { light } else { dark }))
+                plain.fg(Color::Indexed(if self.capabilities.light { light } else { dark }))
             }
         }
     }
@@ -168,13 +168,12 @@ impl Theme {
     pub fn chart(&self, hue: usize, row: usize, rows: usize) -> Style {
         const GRADIENTS: [[u8; 5]; 3] = [[23, 30, 37, 44, 51], [24, 25, 32, 39, 117], [60, 61, 98, 141, 183]];
         let shade = row * 5 / rows.max(1);
-        match self.look.colors {
+        match self.capabilities.colors {
             Colors::None => Style::default(),
             Colors::Sixteen => Style::default().fg([Color::Cyan, Color::Blue, Color::Magenta][hue % 3]),
             // The bright end is not visible on white.
-            Colors::Indexed => {
-                Style::default().fg(Color::Indexed(GRADIENTS[hue % 3][if self.look.light { shade / 2 } else { shade }]))
-            }
+            Colors::Indexed => Style::default()
+                .fg(Color::Indexed(GRADIENTS[hue % 3][if self.capabilities.light { shade / 2 } else { shade }])),
         }
     }
 
@@ -183,13 +182,13 @@ impl Theme {
         match part {
             Part::Text => plain,
             Part::Strong | Part::Key => plain.add_modifier(Modifier::BOLD),
-            Part::Faint => match self.look.colors {
+            Part::Faint => match self.capabilities.colors {
                 Colors::None => plain.add_modifier(Modifier::DIM),
                 Colors::Sixteen => plain.fg(Color::DarkGray),
-                Colors::Indexed => plain.fg(Color::Indexed(if self.look.light { 242 } else { 245 })),
+                Colors::Indexed => plain.fg(Color::Indexed(if self.capabilities.light { 242 } else { 245 })),
             },
             Part::Selected | Part::Tab => plain.add_modifier(Modifier::REVERSED),
-            Part::Alarm => match self.look.colors {
+            Part::Alarm => match self.capabilities.colors {
                 Colors::None => plain.add_modifier(Modifier::REVERSED),
                 _ => self.mark(Mark::Failed).add_modifier(Modifier::BOLD),
             },
@@ -198,17 +197,17 @@ impl Theme {
 
     /// Style over a cell of the selected row that is drawn in `color`. Reverse video would turn each colour into a patch.
     pub fn selected_row(&self, color: Color) -> Style {
-        if self.look.colors != Colors::Indexed {
+        if self.capabilities.colors != Colors::Indexed {
             return self.part(Part::Selected).fg(Color::Reset).remove_modifier(Modifier::DIM);
         }
         // The text gets a colour too, since a light background is not always detected.
-        let (text, bar) = if self.look.light { (232, 254) } else { (255, 236) };
+        let (text, bar) = if self.capabilities.light { (232, 254) } else { (255, 236) };
         Style::default().fg(if color == Color::Reset { Color::Indexed(text) } else { color }).bg(Color::Indexed(bar))
     }
 
     /// Style for outdated data, applied over a finished drawing.
     pub fn stale(&self) -> Style {
-        match self.look.colors {
+        match self.capabilities.colors {
             Colors::None => Style::default().add_modifier(Modifier::DIM),
             _ => self.part(Part::Faint).add_modifier(Modifier::DIM),
         }

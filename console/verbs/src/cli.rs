@@ -314,7 +314,9 @@ fn run(arguments: Vec<String>, demo: Option<Demo>) -> Result<ExitCode> {
     let Some(verb) = verbs().find(|verb| verb.name == name) else {
         bail!("unknown verb {name:?}; see console --help");
     };
-    if let Some(argument) = options.arguments.first().filter(|_| matches!(verb.arguments, "" | "[flags]")) {
+    if matches!(verb.arguments, "" | "[flags]")
+        && let Some(argument) = options.arguments.first()
+    {
         bail!("unexpected argument {argument:?}; see console --help");
     }
     options.check_verb(verb.name)?;
@@ -360,7 +362,7 @@ fn target_with_mode(options: &Options) -> Result<(Target, bool)> {
 
 /// The context to open: the one of the flag, or the configured one if nothing else names an agent.
 fn context_name<'a>(options: &'a Options, configuration: &'a Configuration) -> Option<&'a str> {
-    let configured = configuration.preferences.context.as_deref().filter(|_| !has_address(options));
+    let configured = if has_address(options) { None } else { configuration.preferences.context.as_deref() };
     options.context.as_deref().or(configured)
 }
 

@@ -59,7 +59,8 @@ fn with_progress<T>(work: impl FnOnce() -> T) -> T {
 
 /// `agents` have answered. The gaps come first if the findings say little without them.
 fn to_text(findings: &[Finding], well: &[String], agents: usize, is_token_weak: bool) -> String {
-    let (mut gaps, found): (Vec<&Finding>, Vec<&Finding>) = findings.iter().partition(|it| it.id == Rule::NotChecked);
+    let (mut omissions, found): (Vec<&Finding>, Vec<&Finding>) =
+        findings.iter().partition(|it| it.id == Rule::NotChecked);
     let mut text = String::new();
     for of_rule in found.chunk_by(|a, b| (a.severity, a.id) == (b.severity, b.id)) {
         for finding in of_rule.iter().take(PRINTED_MAX) {
@@ -73,8 +74,8 @@ fn to_text(findings: &[Finding], well: &[String], agents: usize, is_token_weak: 
             let _ = writeln!(text, "          {count} more of this kind: --json lists them\n");
         }
     }
-    let gaps_lead = is_token_weak || gaps.iter().any(|gap| gap.severity != Severity::Advice);
-    text.insert_str(if gaps_lead { 0 } else { text.len() }, &gaps_text(&mut gaps));
+    let omissions_lead = is_token_weak || omissions.iter().any(|omission| omission.severity != Severity::Advice);
+    text.insert_str(if omissions_lead { 0 } else { text.len() }, &omissions_text(&mut omissions));
     if !well.is_empty() {
         let _ = writeln!(text, "checked and well");
         for line in well {
@@ -83,28 +84,28 @@ fn to_text(findings: &[Finding], well: &[String], agents: usize, is_token_weak: 
         text.push('\n');
     }
     // A serious gap decides the exit code, so it counts.
-    let counted = || found.iter().chain(gaps.iter().filter(|gap| gap.severity != Severity::Advice));
+    let counted = || found.iter().chain(omissions.iter().filter(|omission| omission.severity != Severity::Advice));
     let count = |severity| counted().filter(|finding| finding.severity == severity).count();
     let critical = count(Severity::Critical);
     let warning = count(Severity::Warning);
     let advice = count(Severity::Advice);
     let summary = format!(
         "critical {critical}, warning {warning}, advice {advice}, not checked {}; agents that answered: {agents}",
-        gaps.len()
+        omissions.len()
     );
     text + &summary + "\n"
 }
 
-fn gaps_text(gaps: &mut [&Finding]) -> String {
-    if gaps.is_empty() {
+fn omissions_text(omissions: &mut [&Finding]) -> String {
+    if omissions.is_empty() {
         return String::new();
     }
     let mut text = "not checked\n".to_owned();
     // Gaps with one reason share their lines.
-    gaps.sort_by_key(|gap| (gap.severity, &gap.evidence, &gap.fix));
-    for alike in gaps.chunk_by(|a, b| (&a.evidence, &a.fix) == (&b.evidence, &b.fix)) {
+    omissions.sort_by_key(|omission| (omission.severity, &omission.evidence, &omission.fix));
+    for alike in omissions.chunk_by(|a, b| (&a.evidence, &a.fix) == (&b.evidence, &b.fix)) {
         let Finding { severity, evidence, fix, .. } = alike[0];
-        let subject = alike.iter().map(|gap| gap.subject.as_str()).collect::<Vec<_>>().join("; ");
+        let subject = alike.iter().map(|omission| omission.subject.as_str()).collect::<Vec<_>>().join("; ");
         let note = if *severity == Severity::Advice { String::new() } else { format!(" ({})", severity.word()) };
         let _ = writeln!(text, "  {subject}{note}: {}\n    {fix}", clean(evidence));
     }

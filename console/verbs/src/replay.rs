@@ -44,20 +44,20 @@ pub fn replay(options: &Options) -> Result<ExitCode> {
     let failed = |error: console_recording::ReadError| eyre!("{}: {error}", path.display());
     let recording = Recording::open(&path).map_err(|error| eyre!("{}: {error}", path.display()))?;
     let end = Seek { to: SeekTo::End, screen: Screen::Overview, leaders: false };
-    let last = recording.chapter(end).map_err(failed)?;
+    let last = recording.load(end).map_err(failed)?;
     let ended_at = last.history.ended_at().unwrap_or_else(|| recording.start());
-    let (seek, chapter) = match &options.at {
+    let (seek, loaded) = match &options.at {
         None => (end, last),
         Some(text) => {
             let at = start_time(text, recording.start(), ended_at)?;
             let seek = Seek { to: SeekTo::At(at), ..end };
-            (seek, recording.chapter(seek).map_err(failed)?)
+            (seek, recording.load(seek).map_err(failed)?)
         }
     };
     let configuration = Configuration::load_or_default(options.config.as_deref())?;
     let mut launch = Launch::new(Vec::new(), options, &configuration).without_contexts();
     launch.read_only = true;
-    launch.recording = RecordingSource::Replay { path, seek, chapter: Box::new(chapter) };
+    launch.recording = RecordingSource::Replay { path, seek, loaded: Box::new(loaded) };
     main_loop::run(launch, None)?;
     Ok(ExitCode::SUCCESS)
 }

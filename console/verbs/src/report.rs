@@ -22,7 +22,7 @@ use shared_cluster::timeline::Timeline;
 use shared_cluster::wording::{self, election_text};
 use shared_events::Level;
 use shared_files::{Access, IfExists};
-use shared_markup::{code_spans, timeline_picture};
+use shared_markup::{code_spans, timeline_svg};
 use shared_text::format::clean;
 use shared_time::WallTime;
 
@@ -98,7 +98,7 @@ fn page(model: &Model, findings: &[Finding], start: WallTime, source: &str, reda
                 p .faint { (time(start)) " to " (time(model.now)) " UTC, through " (clean(model.cluster.agent_node())) ". " (code_spans::html(source)) }
                 pre { (status::summary(model)) }
                 h2 { "Timeline" }
-                (timeline_picture::svg(&model.cluster.raft.timeline, axis_start(&model.cluster.raft.timeline, start, model.now), model.now))
+                (timeline_svg::svg(&model.cluster.raft.timeline, axis_start(&model.cluster.raft.timeline, start, model.now), model.now))
                 h2 { "Findings" }
                 (table(&["Severity", "Rule", "Subject", "Evidence and fix"], findings.iter().map(|it| finding(it, &text))))
                 h2 { "Elections" }
@@ -155,7 +155,7 @@ fn election(election: &Election) -> Markup {
     html! {
         td { (election.term) } td .tight { (time(election.at)) } td .tight { (clean(&election.candidate)) } td { (clean(&election.cause)) }
         td .tight { (election_text::tally(election.granted_votes(), election.need)) }
-        td .tight { (wording::outcome_word(election.outcome).0) } td { (wording::gap(election.outage)) }
+        td .tight { (wording::outcome_word(election.outcome).0) } td { (wording::outage(election.outage)) }
     }
 }
 

@@ -54,7 +54,7 @@ fn verdict_word(verdict: Verdict) -> &'static str {
 
 /// The leader that a quorum acknowledges.
 fn leader_name(model: &Model) -> Option<&str> {
-    model.cluster.raft.leader_name().filter(|_| model.cluster.raft.has_leader())
+    if model.cluster.raft.has_leader() { model.cluster.raft.leader_name() } else { None }
 }
 
 /// Lines about partitions, and about what the console cannot know.
@@ -69,7 +69,7 @@ pub(crate) fn notes(model: &Model) -> String {
         is_outside
             .then(|| format!("{here} is not in the Raft configuration: it was removed or is not added yet{advice}")),
         is_unseen.then(|| format!("{view}; the other servers are out of reach and may have a leader")),
-        (!is_unseen && model.cluster.has_one_witness()).then(|| format!("{view}; no other server is connected")),
+        (!is_unseen && model.cluster.has_one_leader_view()).then(|| format!("{view}; no other server is connected")),
         discovery::needing_token(model).map(|names| format!("{names}: needs a token, add --send-token")),
     ];
     notes.into_iter().flatten().map(|note| format!("note    {note}\n")).collect()
@@ -152,7 +152,7 @@ fn to_json(model: &Model, verdict: Verdict) -> Value {
         "VotersUnseen": known(quorum.unseen),
         "VotersUnhealthy": known(quorum.unhealthy),
         "Need": known(quorum.need()),
-        "CanLose": known(quorum.spare()).filter(|_| !matches!(verdict, Verdict::Unseen { .. })),
+        "CanLose": if matches!(verdict, Verdict::Unseen { .. }) { None } else { known(quorum.spare()) },
         "Members": (!model.cluster.sees_no_members()).then(|| members.collect::<Vec<_>>()),
     })
 }

@@ -95,7 +95,7 @@ pub fn report(
     set_filter(&mut model, kind, filter)?;
     arrange(&mut model, kind);
     let mut text = export::of_kind(&model, kind, format(is_json)).unwrap_or_default();
-    let refused = kind.request.filter(|_| model.cluster.is_forbidden(Source::List(kind)));
+    let refused = if model.cluster.is_forbidden(Source::List(kind)) { kind.request } else { None };
     match refused.map(|request| request.permission).or_else(|| (verb.missing_permission)(&model)) {
         None => {}
         Some(permission) => {

@@ -17,19 +17,19 @@ const PRINTED_MAX: usize = 10;
 
 /// Exit codes: 0, or 2 if nothing could be measured.
 pub(crate) fn report(target: &Target, is_json: bool) -> Result<Report> {
-    let Load { top, gaps } = survey::load(target)?;
-    let gaps: Vec<Finding> = gaps.into_findings().collect();
+    let Load { top, omissions } = survey::load(target)?;
+    let omissions: Vec<Finding> = omissions.into_findings().collect();
     let text = if is_json {
         let mut fields = json!(top);
-        fields["NotChecked"] = json!(gaps);
+        fields["NotChecked"] = json!(omissions);
         format!("{fields:#}\n")
     } else {
-        to_text(&top, &gaps)
+        to_text(&top, &omissions)
     };
     Ok(Report { text, code: if top.agents.is_empty() && top.rows.is_empty() { 2 } else { 0 } })
 }
 
-fn to_text(top: &Top, gaps: &[Finding]) -> String {
+fn to_text(top: &Top, omissions: &[Finding]) -> String {
     let mut text = String::new();
     if top.agents.is_empty() {
         text.push_str("requests by the log and the metrics of this agent; changes by indexes, as lower bounds\n");
@@ -44,7 +44,7 @@ fn to_text(top: &Top, gaps: &[Finding]) -> String {
         text.push('\n');
         text.push_str(&aligned(&rows));
     }
-    for Finding { subject, evidence, fix, .. } in gaps {
+    for Finding { subject, evidence, fix, .. } in omissions {
         let _ = writeln!(text, "\nnot checked: {subject}: {}\n  {fix}", clean(evidence));
     }
     text

@@ -5,7 +5,7 @@ use std::time::Duration;
 use color_eyre::eyre::{Result, bail};
 use console_client::REQUEST_TIMEOUT;
 use console_client::headless::{Observer, Target};
-use console_client::roll_call::{self, Wanted};
+use console_client::quorum_check::{self, Wanted};
 use console_config::options::Options;
 use console_platform::clock;
 use console_ui::connection::{ConnectionError, ConnectionState};
@@ -76,7 +76,7 @@ fn confirmed_servers(observer: &mut Observer, can_lose: Option<usize>) -> Result
     }
     let client = observer.http()?;
     let holds = |observer: &Observer| servers(&observer.model, can_lose).is_ok_and(|(holds, _)| holds);
-    match observer.follow_during(roll_call::take(&client, Wanted::Spare(can_lose.unwrap_or(0))), holds) {
+    match observer.follow_during(quorum_check::run(&client, Wanted::Spare(can_lose.unwrap_or(0))), holds) {
         Some(Err(unconfirmed)) => Ok((false, unconfirmed.to_string())),
         Some(Ok(())) | None => servers(&observer.model, can_lose),
     }
@@ -93,8 +93,8 @@ fn servers(model: &Model, can_lose: Option<usize>) -> Result<State> {
         };
     }
     let verdict = model.cluster.verdict();
-    let leader =
-        model.cluster.raft.leader_name().filter(|_| model.cluster.raft.has_leader() && verdict != Verdict::Waiting);
+    let is_led = model.cluster.raft.has_leader() && verdict != Verdict::Waiting;
+    let leader = if is_led { model.cluster.raft.leader_name() } else { None };
     let Some(leader) = leader else { return Ok((false, "no leader".to_owned())) };
     let Some(wanted) = can_lose else { return Ok((true, format!("{leader} leads"))) };
     if model.cluster.is_forbidden(Source::RaftConfiguration) && !model.cluster.are_votes_known() {

@@ -163,7 +163,9 @@ impl List {
     }
 
     async fn fetch(&mut self, session: &AgentSession) -> Result<Option<Inventory>, Error> {
-        if let Some(probe) = self.probe.filter(|_| self.index > 0) {
+        if self.index > 0
+            && let Some(probe) = self.probe
+        {
             let answer = self.send(session, probe).await?;
             let index = answer.index();
             // The connection is kept only if the body is read.

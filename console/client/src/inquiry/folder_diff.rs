@@ -89,16 +89,16 @@ pub(super) async fn ask(client: &Client, argument: &str, contexts: &Contexts) ->
         // The screen runs on the same thread.
         tokio::task::consume_budget().await;
     }
-    let gap = |(name, folder): (&str, &Folder)| {
+    let omission = |(name, folder): (&str, &Folder)| {
         hidden_rows(&folder.visibility).map(|(mark, text)| (mark, format!("{name}: {text}")))
     };
-    let gaps: Vec<_> = [(t!("here"), &here), (other, &there)].into_iter().filter_map(gap).collect();
+    let omissions: Vec<_> = [(t!("here"), &here), (other, &there)].into_iter().filter_map(omission).collect();
     let all = keys.len();
     let mut summary = Vec::new();
     if all == 0 {
         summary.push((Mark::Quiet, t!("no keys below /{prefix}, here or in {other}", prefix, other)));
     } else if rows.is_empty() {
-        let mark = if gaps.is_empty() { Mark::Good } else { Mark::Unknown };
+        let mark = if omissions.is_empty() { Mark::Good } else { Mark::Unknown };
         summary.push((mark, t!("all {all} keys below /{prefix} are the same in {other}", all, prefix, other)));
     } else {
         let count = rows.len();
@@ -114,7 +114,7 @@ pub(super) async fn ask(client: &Client, argument: &str, contexts: &Contexts) ->
             t!("{changed} changed, {only_here} only here, {only_there} only there", changed, only_here, only_there),
         ));
     }
-    summary.extend(gaps);
+    summary.extend(omissions);
     Ok(Answer { summary, titles: ["KEY", "HERE", "THERE"].map(str::to_owned), rows })
 }
 

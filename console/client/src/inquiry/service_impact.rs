@@ -79,7 +79,10 @@ async fn ending_sessions(reader: &Reader<'_>, disruption: &Disruption) -> Result
     if let Disruption::SessionEnd(id) = disruption {
         return reader.get(&format!("/v1/session/info/{id}")).await.map_err(without_session_id);
     }
-    let Some(node) = disruption.node().filter(|_| disruption.can_end_sessions()) else { return Ok(Vec::new()) };
+    if !disruption.can_end_sessions() {
+        return Ok(Vec::new());
+    }
+    let Some(node) = disruption.node() else { return Ok(Vec::new()) };
     let mut sessions: Vec<Session> = reader.get(&format!("/v1/session/node/{node}")).await?;
     let needs_checks = disruption.instance().is_some() && !sessions.is_empty();
     let checks: Vec<HealthCheck> =

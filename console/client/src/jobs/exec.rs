@@ -89,7 +89,7 @@ async fn execute(
         Input::Scheduled => command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()),
     };
     let mut child = command.spawn().map_err(JobError::Start)?;
-    let mut group = GroupGuard(child.id().filter(|_| is_scheduled));
+    let mut group = GroupGuard(if is_scheduled { child.id() } else { None });
     let mut tail = Vec::new();
     let output = child.stderr.take();
     let status = {
@@ -149,7 +149,8 @@ fn script(template: &str, variables: &[Variable<'_>], is_cmd: bool) -> String {
             rest = &rest[placeholder.len()..];
             continue;
         }
-        let escaped = rest.chars().nth(1).filter(|_| c == '\\' && quote != Some('\'') && !is_cmd);
+        let is_escape = c == '\\' && quote != Some('\'') && !is_cmd;
+        let escaped = if is_escape { rest.chars().nth(1) } else { None };
         let (taken, after) = rest.split_at(c.len_utf8() + escaped.map_or(0, char::len_utf8));
         quote = match (quote, c) {
             (None, '"' | '\'') => Some(c),

@@ -30,7 +30,7 @@ use self::exec::Input;
 use super::request_error::{classify, summary};
 use super::{datacenters, own_agent, permissions};
 use crate::inquiry::{InquiryError, explain_token};
-use crate::roll_call::{self, Wanted};
+use crate::quorum_check::{self, Wanted};
 
 pub const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The limit of one request. Servers hold it during an election.
@@ -93,7 +93,7 @@ async fn try_run(
             }
             Vec::new()
         }
-        Job::RollCall => match roll_call::take(&client, Wanted::All).await {
+        Job::QuorumCheck => match quorum_check::run(&client, Wanted::All).await {
             Ok(()) => Vec::new(),
             Err(unconfirmed) => vec![(Mark::Quiet, unconfirmed.to_string())],
         },

@@ -22,15 +22,16 @@ pub(super) async fn find_bad(here: &Contact<'_>) -> Vec<BadAddress> {
 
 /// Connects to the passing instances at the address of this very host.
 async fn closed_ports(here: &Contact<'_>, nodes: &[Node]) -> Vec<BadAddress> {
-    let own = nodes.iter().find(|node| node.name == here.api.node);
-    let Some((ip, node)) = here.local_address().filter(|_| here.api.run.may_discover).zip(own) else {
+    if !here.api.run.may_discover {
         return Vec::new();
-    };
+    }
+    let own = nodes.iter().find(|node| node.name == here.api.node);
+    let Some((ip, node)) = here.local_address().zip(own) else { return Vec::new() };
     let passing = node.health().filter(|(it, health)| *health == Health::Passing && it.service != SERVER_SERVICE);
     let local = passing.map(|(instance, _)| instance).filter(|it| it.port > 0 && node.address_of(it).parse() == Ok(ip));
     let local: Vec<_> = local.collect();
     for instance in local.iter().skip(INSTANCES_MAX) {
-        here.api.run.gap("ports of instances", t!("the sample leaves out"), &instance.id, t!("give them checks"));
+        here.api.run.omit("ports of instances", t!("the sample leaves out"), &instance.id, t!("give them checks"));
     }
     let attempts = local.iter().take(INSTANCES_MAX).map(async |instance| {
         let target = SocketAddr::new(ip, instance.port.try_into().ok()?);

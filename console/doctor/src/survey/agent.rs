@@ -20,7 +20,7 @@ use shared_i18n::t;
 use shared_time::WallTime;
 use tokio::sync::OnceCell;
 
-use super::gaps::OTHER_AGENTS;
+use super::omissions::OTHER_AGENTS;
 use super::{ALIVE, AgentApi, REQUEST_LIMIT, Run, connection_limit, paths};
 
 /// A response that took longer dates the agent's clock too vaguely.
@@ -142,9 +142,9 @@ pub(super) async fn contact_member<'a>(
         // The HTTP API listens on loopback by default.
         ConnectionError::Refused => {
             let why = t!("the HTTP API is not open to this host at");
-            run.gap(OTHER_AGENTS, why, &member.name, t!("the doctor sees more on their hosts"));
+            run.omit(OTHER_AGENTS, why, &member.name, t!("the doctor sees more on their hosts"));
         }
-        error => run.gaps.borrow_mut().add_unreachable(&member.name, &error),
+        error => run.omissions.borrow_mut().add_unreachable(&member.name, &error),
     }
     None
 }
@@ -170,7 +170,8 @@ async fn first_contact(mut api: AgentApi<'_>) -> Result<Contact<'_>, Error> {
     let mut facts = AgentFacts { node: api.node.clone(), ..AgentFacts::default() };
     let response = async {
         let answer = answer?;
-        facts.process.clock_offset_ms = clock_offset_ms(&answer, sent).filter(|_| took_us < CLOCK_ROUND_TRIP_US);
+        facts.process.clock_offset_ms =
+            if took_us < CLOCK_ROUND_TRIP_US { clock_offset_ms(&answer, sent) } else { None };
         let until = answer.peer_certificate().and_then(shared_x509::valid_until);
         let file = t!("HTTPS certificate of {node}", node = api.node);
         facts.certificates.extend(until.map(|until| CertificateExpiry { file, until }));
@@ -182,7 +183,7 @@ async fn first_contact(mut api: AgentApi<'_>) -> Result<Contact<'_>, Error> {
     };
     facts.config.acls.is_enabled = response.as_ref().is_err_and(|error| error.status() == Some(403)).then_some(true);
     let agent_self =
-        api.or_gap("settings, services and resources of agents", "agent:read", response).unwrap_or_default();
+        api.or_omit("settings, services and resources of agents", "agent:read", response).unwrap_or_default();
     read_self(&agent_self, &mut facts);
     api.node.clone_from(&facts.node);
     let is_prompt = Duration::from_micros(took_us) < PROMPT;

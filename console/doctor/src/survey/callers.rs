@@ -17,13 +17,13 @@ pub(super) async fn listed(here: &Contact<'_>) -> Option<Top> {
     let top: Top = match api.wait_for(top::PATH).json().await {
         Err(error) if error.status() == Some(404) => {
             let fix = t!("the requests at other agents show on their hosts");
-            api.run.gap(WHAT, t!("no list of them is kept by"), &api.node, fix);
+            api.run.omit(WHAT, t!("no list of them is kept by"), &api.node, fix);
             return None;
         }
-        response => api.or_gap(WHAT, "operator:read", response)?,
+        response => api.or_omit(WHAT, "operator:read", response)?,
     };
     for server in &top.missing {
-        api.run.gap(WHAT, t!("no list of them came from"), server, t!("only Quorate since 0.4.0 keeps one"));
+        api.run.omit(WHAT, t!("no list of them came from"), server, t!("only Quorate since 0.4.0 keeps one"));
     }
     Some(top)
 }
@@ -48,7 +48,8 @@ fn operation(series: &Value) -> Option<(String, bool)> {
     // Consul: `http.GET.v1.kv._` up to 1.8, and since then labels such as `v1_kv_`.
     let endpoint = match name.strip_prefix("http.") {
         Some(rest) => rest.split_once('.').filter(|(_, path)| path.starts_with("v1")),
-        None => label("method").zip(label("path")).filter(|_| name == "api.http"),
+        None if name == "api.http" => label("method").zip(label("path")),
+        None => None,
     };
     if let Some((method, path)) = endpoint {
         let path = path.replace(['.', '_'], "/");

@@ -36,7 +36,7 @@ pub(super) fn read(contact: &Contact<'_>, prometheus: &str, facts: &mut AgentFac
     }
     if tls.certificate_file.is_some() && facts.certificates.is_empty() {
         let fix = t!("give the address of the HTTPS API, with `https://`");
-        api.run.gap("certificates", t!("no expiry is reported by"), &api.node, fix);
+        api.run.omit("certificates", t!("no expiry is reported by"), &api.node, fix);
     }
     // A bundle may keep an expired CA beside its successor.
     facts.certificates.extend(in_file(contact, tls.ca_file.as_deref()).into_iter().max_by_key(|expiry| expiry.until));
@@ -55,7 +55,7 @@ pub(super) async fn ca_root(contact: &Contact<'_>) -> Option<CertificateExpiry> 
     let roots: Value = match contact.api.get("/v1/connect/ca/roots").query("stale", "").json().await {
         // Only the servers know whether they have a CA.
         Err(shared_client::Error::Status { body, .. }) if body.contains(CA_IS_OFF) => return None,
-        response => contact.api.or_gap("the built-in CA", "", response)?,
+        response => contact.api.or_omit("the built-in CA", "", response)?,
     };
     let active = roots["Roots"].as_array()?.iter().find(|root| root["Active"] == true)?;
     let until = in_pem(active["RootCert"].as_str()?.as_bytes()).next()?;
@@ -93,7 +93,7 @@ fn expiries(prometheus: &str, node: &str, is_automatic: bool) -> Vec<Certificate
     let is_overdue = is_automatic && seconds("_tls_auto_encrypt_renewal").or(first).is_some_and(|left| left < 0.0);
     let all = [
         (t!("certificate of {node}", node), if is_automatic { seconds("_tls_files_expiry") } else { first }),
-        (CertificateExpiry::AUTOMATIC.to_owned(), first.filter(|_| is_overdue)),
+        (CertificateExpiry::AUTOMATIC.to_owned(), if is_overdue { first } else { None }),
         (CertificateExpiry::CA_ROOT.to_owned(), seconds("_mesh_active_root_ca_expiry")),
     ];
     let after = |seconds: f64| WallTime::from_micros(clock::now().micros().saturating_add((seconds * 1e6) as i64));

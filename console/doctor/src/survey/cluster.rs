@@ -55,7 +55,7 @@ async fn read_records(here: &Contact<'_>, settings: &Settings, discover: Discove
 async fn changes(here @ Contact { api, .. }: &Contact<'_>) -> Option<RecentChanges> {
     let mut recent: RecentChanges = match async { api.get("/v1/changes").send().await?.large_json().await }.await {
         Err(error) if matches!(error.status(), Some(404 | 405 | 409 | 501)) => return None,
-        response => api.or_gap("recent changes", "read access", response)?,
+        response => api.or_omit("recent changes", "read access", response)?,
     };
     let of_changes = recent.changes.iter_mut().flat_map(|change| [&mut change.time, &mut change.first_time]);
     for time in of_changes.chain([&mut recent.since]).chain(&mut recent.dropped_until) {
@@ -70,7 +70,7 @@ async fn unmeasured(Contact { api, .. }: &Contact<'_>) -> BTreeSet<String> {
     let nodes = match api.get("/v1/coordinate/nodes").query("stale", "").json::<Vec<Value>>().await {
         // Consul: coordinates are disabled.
         Err(error) if error.status() == Some(401) => None,
-        response => api.or_gap("round trips of gossip", "node:read", response),
+        response => api.or_omit("round trips of gossip", "node:read", response),
     };
     let is_origin = |it: &&Value| it["Coord"]["Vec"].as_array().is_some_and(|all| all.iter().all(|part| *part == 0.0));
     nodes.iter().flatten().filter(is_origin).filter_map(|it| Some(it["Node"].as_str()?.to_owned())).collect()
@@ -85,10 +85,10 @@ async fn hidden_rows(here @ Contact { api, .. }: &Contact<'_>) {
     match json::token(api.get("/v1/acl/token/self")).await {
         Ok(token) if reads_all(&token) => {}
         Err(error) if error.status() == Some(401) => {}
-        Err(error) if error.status().is_none() => api.or_gap("tokens", "", Err(error)).unwrap_or_default(),
+        Err(error) if error.status().is_none() => api.or_omit("tokens", "", Err(error)).unwrap_or_default(),
         _ => {
             let fix = t!("only a token with `global-management` or `builtin/global-read-only` is known to see all");
-            api.run.gap("services, checks and keys that the token may not read", t!("ACLs hide them"), "", fix);
+            api.run.omit("services, checks and keys that the token may not read", t!("ACLs hide them"), "", fix);
         }
     }
 }
@@ -99,10 +99,10 @@ async fn keyring(Contact { api, agent_self, .. }: &Contact<'_>) -> Option<Keyrin
     }
     let pools = json::keyring(api.get("/v1/operator/keyring").query("local-only", true)).await;
     if matches!(&pools, Err(shared_client::Error::Status { body, .. }) if body.contains(ONLY_AT_SERVERS)) {
-        api.run.gap("gossip keys", t!("only servers list them"), "", t!("the doctor checks them at a server"));
+        api.run.omit("gossip keys", t!("only servers list them"), "", t!("the doctor checks them at a server"));
         return None;
     }
-    let lan = api.or_gap("gossip keys", "keyring:read", pools)?.into_iter().find(|pool| !pool.wan)?;
+    let lan = api.or_omit("gossip keys", "keyring:read", pools)?.into_iter().find(|pool| !pool.wan)?;
     let installed = lan.keys.into_values().collect();
     let primary = lan.primary_keys.into_values().collect();
     Some(Keyring { members: lan.num_nodes, installed, primary })
@@ -113,7 +113,7 @@ async fn tokens(here @ Contact { api, .. }: &Contact<'_>) -> Vec<ExpiringToken> 
         return Vec::new();
     }
     let tokens = json::tokens(api.get("/v1/acl/tokens").query("stale", "")).await;
-    let tokens = api.or_gap("tokens", "acl:read", tokens).unwrap_or_default();
+    let tokens = api.or_omit("tokens", "acl:read", tokens).unwrap_or_default();
     // Programs that log in renew their tokens themselves.
     let expiring = tokens.into_iter().filter(|token| token.auth_method.is_empty()).filter_map(|token| {
         let until = WallTime::from_micros(token.expiration_time?.micros()?);
@@ -141,7 +141,7 @@ async fn logins(here @ Contact { api, .. }: &Contact<'_>) -> Logins {
             policies: names("/v1/acl/policies").await?,
         })
     };
-    api.or_gap("binding rules", "acl:read", all.await).unwrap_or_default()
+    api.or_omit("binding rules", "acl:read", all.await).unwrap_or_default()
 }
 
 /// The own datacenter has rules of its own, so alone it is left out.
@@ -152,8 +152,9 @@ async fn federation(Contact { api, .. }: &Contact<'_>, settings: &Settings, disc
         return Vec::new();
     }
     let may_connect = discover != Discover::Off && !address::is_ssh(&settings.address);
-    let look = async || {
-        let reverse = others.iter().filter(|_| may_connect).map(async |name| {
+    let asked = if may_connect { others } else { &[] };
+    let read = async || {
+        let reverse = asked.iter().map(async |name| {
             let servers = datacenters::servers(settings, name, REQUEST_LIMIT).await.unwrap_or_default();
             (name, datacenters::reverse_error(&servers, name, local_datacenter, REQUEST_LIMIT).await)
         });
@@ -164,17 +165,17 @@ async fn federation(Contact { api, .. }: &Contact<'_>, settings: &Settings, disc
         }
         Ok::<_, shared_client::Error>(all)
     };
-    let all = match look().await {
+    let all = match read().await {
         // One server may hang. The next request goes to another.
-        Ok(all) if all.iter().any(Datacenter::is_one_way) => look().await,
+        Ok(all) if all.iter().any(Datacenter::is_one_way) => read().await,
         all => all,
     };
-    let all = api.or_gap("datacenters", "no permission", all).unwrap_or_default();
+    let all = api.or_omit("datacenters", "no permission", all).unwrap_or_default();
     for it in all.iter().filter(|it| it.name != *local_datacenter && it.reverse_error.is_none() && it.error.is_empty())
     {
         let what = "requests from other datacenters";
         let fix = t!("run the doctor there too");
-        api.run.gap(what, t!("no server's HTTP API was reached in"), &it.name, fix);
+        api.run.omit(what, t!("no server's HTTP API was reached in"), &it.name, fix);
     }
     all
 }

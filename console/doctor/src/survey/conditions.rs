@@ -17,7 +17,7 @@ pub(super) async fn read(api: &AgentApi<'_>) -> Option<Conditions> {
         Err(error) if matches!(error.status(), Some(404 | 405 | 501)) => None,
         // A client waits only briefly for a server.
         Ok(own) if own.collector.is_empty() && api.run.time_left() > BUFFER_LIMIT => Some(ask().await.unwrap_or(own)),
-        response => api.or_gap(WHAT, "node:read", response),
+        response => api.or_omit(WHAT, "node:read", response),
     }
 }
 
@@ -34,9 +34,9 @@ pub(super) fn merge(here: &Contact<'_>, mut reports: Vec<(String, Conditions)>) 
         let new: Vec<_> = own.filter(|it| !is_known(it.kind, &it.subject)).collect();
         all.conditions.extend(new);
     }
-    let mut gaps = here.api.run.gaps.borrow_mut();
+    let mut omissions = here.api.run.omissions.borrow_mut();
     if all.collector.is_empty() {
-        gaps.add(
+        omissions.add(
             WHAT,
             t!("no server has collected them: {error}", error = all.error),
             "",
@@ -44,7 +44,7 @@ pub(super) fn merge(here: &Contact<'_>, mut reports: Vec<(String, Conditions)>) 
         );
     }
     if all.pending > 0 {
-        gaps.add(
+        omissions.add(
             WHAT,
             t!("agents that have not reported yet: {count}", count = all.pending),
             "",
@@ -53,11 +53,11 @@ pub(super) fn merge(here: &Contact<'_>, mut reports: Vec<(String, Conditions)>) 
     }
     if all.omitted > 0 {
         let why = t!("conditions beyond the limits: {count}", count = all.omitted);
-        gaps.add(WHAT, why, "", t!("run it again when these are fixed"));
+        omissions.add(WHAT, why, "", t!("run it again when these are fixed"));
     }
     if all.filtered {
-        gaps.is_token_weak = true;
-        gaps.add(WHAT, t!("ACLs hide them"), "", t!("give a token with all read permissions"));
+        omissions.is_token_weak = true;
+        omissions.add(WHAT, t!("ACLs hide them"), "", t!("give a token with all read permissions"));
     }
     Some(all)
 }

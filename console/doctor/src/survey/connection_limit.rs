@@ -31,7 +31,10 @@ pub(super) async fn evidence(address: &str, error: &Error) -> Option<String> {
     if is_refusal(error) {
         return Some("429 Too Many Requests".to_owned());
     }
-    let agent = loopback_socket(address).filter(|_| may_be_refusal(error))?;
+    if !may_be_refusal(error) {
+        return None;
+    }
+    let agent = loopback_socket(address)?;
     let (own, other) = tokio::join!(is_closed(Ipv4Addr::LOCALHOST, agent), is_closed(OTHER_LOOPBACK, agent));
     (own? && !other?)
         .then(|| t!("it closes connections from 127.0.0.1, and keeps one from {other}", other = OTHER_LOOPBACK))

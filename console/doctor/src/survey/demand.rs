@@ -31,7 +31,7 @@ pub(super) async fn watch(Contact { api, .. }: &Contact<'_>, time: Duration) -> 
     // The lookups are repeated afterwards.
     let chunks = logs::follow(api, "debug", (api.run.end - REQUEST_LIMIT).min(began + time)).await;
     let seconds = began.elapsed().as_secs_f64();
-    let log: Vec<u8> = api.or_gap(WHAT, "agent:read", chunks).into_iter().flatten().flat_map(|(_, it)| it).collect();
+    let log: Vec<u8> = api.or_omit(WHAT, "agent:read", chunks).into_iter().flatten().flat_map(|(_, it)| it).collect();
     let mut counted: BTreeMap<_, Miss> = BTreeMap::new();
     for new in String::from_utf8_lossy(&log).lines().filter_map(parse) {
         let key = (new.method.clone(), new.target.clone(), new.query.clone(), new.address.clone(), new.outcome);
@@ -46,7 +46,7 @@ pub(super) async fn watch(Contact { api, .. }: &Contact<'_>, time: Duration) -> 
     requests.retain(|it| it.count > 1 || it.outcome == Outcome::Slow || is_of_program(it));
     requests.sort_by_key(|it| (it.outcome != Outcome::Slow, Reverse(it.count)));
     if requests.len() > REQUESTS_MAX {
-        api.run.gap(WHAT, t!("only the most frequent were kept at"), &api.node, t!("its log has all"));
+        api.run.omit(WHAT, t!("only the most frequent were kept at"), &api.node, t!("its log has all"));
         requests.truncate(REQUESTS_MAX);
     }
     let caller = |request: &Miss| Caller {
@@ -76,7 +76,10 @@ fn parse(line: &str) -> Option<Miss> {
             ..Miss::default()
         });
     }
-    let url = field("url=").filter(|_| message.starts_with("agent.http: Request finished"))?;
+    if !message.starts_with("agent.http: Request finished") {
+        return None;
+    }
+    let url = field("url=")?;
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let kept = query.split('&').filter_map(|pair| match pair.split('=').next()? {
         name @ "acquire" => Some(name),

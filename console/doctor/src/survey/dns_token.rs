@@ -30,7 +30,7 @@ pub(super) async fn examine(contact: &Contact<'_>, prometheus: &str) -> Option<D
     };
     let is_default_denied = match is_denied.await {
         Err(error) if error.status() == Some(403) => true,
-        response => contact.api.or_gap("DNS", "", response)?,
+        response => contact.api.or_omit("DNS", "", response)?,
     };
     let can_have_token = prometheus.contains("\nquorate_") || config.acls.knows_dns_token;
     let reported = gauge(prometheus, "_dns_has_token").map(|value| value > 0.0);

@@ -50,7 +50,10 @@ async fn compare(contact: &Contact<'_>, here: &Contact<'_>, has_self_test: bool)
     services.sort_by_key(|name| is_dns_label(name));
     services.truncate(if std::ptr::eq(contact, here) { SERVICES_MAX } else { DNS_SERVICES_MAX });
     let mut answers = Vec::new();
-    for batch in services.chunks(DNS_SERVICES_MAX).take_while(|_| Instant::now() + RESERVE < api.run.end) {
+    for batch in services.chunks(DNS_SERVICES_MAX) {
+        if Instant::now() + RESERVE >= api.run.end {
+            break;
+        }
         answers.extend(resolver.resolve(batch).await);
     }
     let is_right = |it: &&DnsAnswer| by_service.get(&it.service).is_none_or(|all| all.matches(it, contact.config()));
@@ -60,7 +63,7 @@ async fn compare(contact: &Contact<'_>, here: &Contact<'_>, has_self_test: bool)
     let compared = right.len() + wrong.len();
     if compared < by_service.len() {
         let why = t!("only {compared} of {count} services were compared at", compared, count = by_service.len());
-        api.run.gap(WHAT, why, &api.node, t!("`console dns NAME` asks for any other"));
+        api.run.omit(WHAT, why, &api.node, t!("`console dns NAME` asks for any other"));
     }
     let mismatches = join_all(wrong.iter().map(|answer| confirm(contact, here, &resolver, &answer.service))).await;
     let resolved = right.iter().filter(|answer| answer.addresses > 0).count();
@@ -76,7 +79,7 @@ async fn confirm(
 ) -> Option<DnsMismatch> {
     let read = async || {
         let entries = here.api.wait_for(&format!("/v1/health/service/{service}")).json::<Vec<ServiceEntry>>().await;
-        let entries = here.api.or_gap(WHAT, "service:read", entries)?;
+        let entries = here.api.or_omit(WHAT, "service:read", entries)?;
         healthy(&entries.into_iter().map(Node::from).collect::<Vec<_>>()).remove(service)
     };
     let before = read().await?;

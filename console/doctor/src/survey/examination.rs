@@ -120,7 +120,7 @@ async fn failed_in_wan(contact @ Contact { api, .. }: &Contact<'_>) -> Vec<Strin
         return Vec::new();
     }
     let members = json::members(api.get("/v1/agent/members").query("wan", 1)).await;
-    let members = api.or_gap("members of the WAN pool", "node:read", members).unwrap_or_default();
+    let members = api.or_omit("members of the WAN pool", "node:read", members).unwrap_or_default();
     let failed = members.into_iter().filter(|member| serf_status(member.status) == Some(MemberStatus::Failed));
     failed.map(|member| member.name).collect()
 }
@@ -146,7 +146,9 @@ async fn try_paths(contact: &Contact<'_>, here: &Contact<'_>, facts: &mut AgentF
     let (probes, of_wan, ()) = tokio::join!(probes, paths::wan_connections(contact), dns);
     facts.probes = [probes, of_wan].concat();
     // DNS has a token of its own if it resolves what the default token may not read.
-    facts.dns.token.take_if(|_| facts.dns.trial.resolved > 0);
+    if facts.dns.trial.resolved > 0 {
+        facts.dns.token = None;
+    }
     metrics
 }
 
@@ -172,7 +174,7 @@ async fn read_leader(Contact { api, is_prompt, .. }: &Contact<'_>) -> RaftView {
         Ok(address) => Some(Ok(address)),
         Err(error) if error.status() == Some(500) => Some(Err(summary(&error))),
         Err(error) if is_late(&error) => Some(Err(classify(&error).to_string())),
-        Err(error) => api.or_gap("contact with the leader", "", Err(error)),
+        Err(error) => api.or_omit("contact with the leader", "", Err(error)),
     };
     RaftView { leader, peers: peers.ok().map(|peers| peers.len()) }
 }
@@ -186,16 +188,16 @@ async fn registrations(contact: &Contact<'_>, here: &Contact<'_>) -> Option<Regi
     let lacks_token = api.is_anonymous && may_have_acls;
     if !is_readable || lacks_token {
         if !agent_self.is_null() && is_readable {
-            api.run.gap("registrations", t!("no token was sent to"), &api.node, t!("add `--send-token`"));
+            api.run.omit("registrations", t!("no token was sent to"), &api.node, t!("add `--send-token`"));
         }
         return None;
     }
     let services = api.get("/v1/agent/services").json::<BTreeMap<String, IgnoredAny>>().await;
-    let at_agent = api.or_gap("registrations", "service:read", services)?.into_keys().collect();
+    let at_agent = api.or_omit("registrations", "service:read", services)?.into_keys().collect();
     let checks = api.get("/v1/agent/checks").json::<BTreeMap<String, Check>>().await;
-    let checks = api.or_gap("registrations", "node:read", checks).unwrap_or_default();
+    let checks = api.or_omit("registrations", "node:read", checks).unwrap_or_default();
     let node = here.api.get(&format!("/v1/internal/ui/node/{}", api.node)).query("stale", "").json_if_found().await;
-    let node: Node = here.api.or_gap("registrations", "node:read", node)?.unwrap_or_default();
+    let node: Node = here.api.or_omit("registrations", "node:read", node)?.unwrap_or_default();
     let in_catalog: BTreeSet<String> = node.instances().map(|instance| instance.id.clone()).collect();
     let status: BTreeMap<&String, &String> = node.checks().map(|check| (&check.id, &check.status)).collect();
     // The checks of a service that is missing as a whole are left out.

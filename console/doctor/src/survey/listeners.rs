@@ -15,8 +15,8 @@ const GOSSIP_PORT: u16 = 8301;
 
 /// `None` if the host shows no sign of an agent.
 pub(super) fn hint(address: &str, error: &Error) -> Option<String> {
-    let is_refused = matches!(error.failure(), Some(Failure::Refused { .. }));
-    let refused = loopback_socket(address).filter(|_| is_refused)?;
+    let Some(Failure::Refused { .. }) = error.failure() else { return None };
+    let refused = loopback_socket(address)?;
     let tables = TABLES.map(|path| std::fs::read_to_string(path).unwrap_or_default()).concat();
     describe(refused.port(), &tables.lines().filter_map(listener).collect())
 }

@@ -6,13 +6,13 @@ use console_platform::executor::Executor;
 use shared_api::top::Top;
 use tokio::time::Instant;
 
-use super::{AgentApi, Depth, Gaps, Run, agent, callers, census, demand, no_answer, reach};
+use super::{AgentApi, Depth, Omissions, Run, agent, callers, census, demand, no_answer, reach};
 
 #[derive(Debug)]
 pub struct Load {
     /// Without the list of a Quorate agent it has only rows, from log, metrics and indexes.
     pub top: Top,
-    pub gaps: Gaps,
+    pub omissions: Omissions,
 }
 
 pub fn load(target: &Target) -> Result<Load> {
@@ -24,7 +24,7 @@ pub fn load(target: &Target) -> Result<Load> {
         let here = agent::contact(api).await.map_err(|error| eyre!(no_answer(&settings.address, &error)))?;
         let mut top = callers::listed(&here).await.unwrap_or_default();
         if top.agents.is_empty() {
-            let metrics = here.api.or_gap("requests", "agent:read", here.api.get("/v1/agent/metrics").json().await);
+            let metrics = here.api.or_omit("requests", "agent:read", here.api.get("/v1/agent/metrics").json().await);
             top.rows = callers::from_metrics(&here.api.node, &metrics.unwrap_or_default());
             top.rows.extend(demand::watch(&here, demand::WATCH_TIME).await.1);
         }
@@ -32,6 +32,6 @@ pub fn load(target: &Target) -> Result<Load> {
             top.rows.extend(census::churn(&here.api).await.into_iter().map(|(_, row)| row));
             top.rows.sort_by(|a, b| b.rate.requests_per_second.total_cmp(&a.rate.requests_per_second));
         }
-        Ok(Load { top, gaps: run.gaps.take() })
+        Ok(Load { top, omissions: run.omissions.take() })
     })
 }

@@ -28,7 +28,7 @@ impl Surveyed {
                 agent.log.read(&line, line.level >= Level::Info && !is_own);
             }
             if agent.log.dropped > 0 {
-                self.gaps.add(
+                self.omissions.add(
                     "logs",
                     t!("too many different errors to list them all at"),
                     &agent.node,
@@ -80,16 +80,16 @@ async fn read_all_levels(contact @ Contact { api, .. }: &Contact<'_>) -> Option<
         return Some(events.into_iter().filter_map(entry).collect());
     }
     if contact.keeps_conditions().await {
-        api.run.gaps.borrow_mut().add_unread_events("logs", &api.node);
+        api.run.omissions.borrow_mut().add_unread_events("logs", &api.node);
         return None;
     }
     if api.run.time_left() < LISTEN_MIN {
-        api.run.gap("logs", t!("no time was left for"), &api.node, t!("run it again"));
+        api.run.omit("logs", t!("no time was left for"), &api.node, t!("run it again"));
         return None;
     }
-    let chunks = api.or_gap("logs", "agent:read", follow(api, "info", api.run.end).await)?;
+    let chunks = api.or_omit("logs", "agent:read", follow(api, "info", api.run.end).await)?;
     if chunks.iter().map(|(_, chunk)| chunk.len()).sum::<usize>() >= BYTES_MAX {
-        api.run.gap("logs", t!("only 4 MiB were read at"), &api.node, t!("find out what fills the log"));
+        api.run.omit("logs", t!("only 4 MiB were read at"), &api.node, t!("find out what fills the log"));
     }
     Some(parse(&chunks))
 }
@@ -137,7 +137,10 @@ fn parse(chunks: &[(WallTime, Vec<u8>)]) -> Vec<LogEntry> {
 }
 
 fn first_line(line: &str) -> Option<(Level, &str)> {
-    let (head, message) = line.split_once("] ").filter(|_| line.starts_with(|c: char| c.is_ascii_digit()))?;
+    if !line.starts_with(|c: char| c.is_ascii_digit()) {
+        return None;
+    }
+    let (head, message) = line.split_once("] ")?;
     Some((head.rsplit_once('[')?.1.parse().ok()?, message.trim_start()))
 }
 

@@ -14,11 +14,11 @@ mod demand;
 mod dns_token;
 mod dns_trial;
 mod examination;
-mod gaps;
 mod listeners;
 mod load;
 mod logs;
 mod misses;
+mod omissions;
 mod paths;
 mod queries;
 mod reach;
@@ -34,22 +34,22 @@ use std::time::Duration;
 
 use color_eyre::eyre::{Result, bail};
 pub(crate) use conditions::WHAT as CONDITIONS;
+use console_client::access_path::AccessPath;
 use console_client::headless::Target;
 use console_client::json;
 use console_client::member_status::{ALIVE, LEFT};
 use console_client::request_error::{classify, summary};
-use console_client::vantage::Vantage;
 use console_platform::clock;
 use console_platform::executor::Executor;
 use console_ui::model::discovery::Discover;
 use futures_util::future::{join_all, try_join_all};
-pub use gaps::Gaps;
 pub use load::{Load, load};
 pub(crate) use logs::prepend;
+pub use omissions::Omissions;
 use shared_api::address;
 use shared_api::agent::AgentMember;
 use shared_api::catalog::Node;
-use shared_api::conditions::Kind;
+use shared_api::conditions::{Conditions, Kind};
 use shared_api::registration::AGENT_METADATA;
 use shared_client::{Client, Error, Request};
 use shared_cluster::diagnosis::{AgentFacts, CatalogNode, LogEntry, Survey};
@@ -59,6 +59,7 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use self::agent::Contact;
+use self::examination::Examined;
 
 const SERVERS_MAX: usize = 32;
 const CLIENTS_MAX: usize = 32;
@@ -67,7 +68,7 @@ const REQUEST_LIMIT: Duration = Duration::from_millis(1_500);
 /// For the reads of an agent's buffers.
 const BUFFER_LIMIT: Duration = Duration::from_secs(4);
 /// For finding the agent behind an address, and for all requests of a second look.
-const LOOK_LIMIT: Duration = Duration::from_millis(2_500);
+const SHORT_LIMIT: Duration = Duration::from_millis(2_500);
 /// For a whole survey, so that it and a second look take less than 15 seconds.
 const SURVEY_LIMIT: Duration = Duration::from_secs(10);
 const DENIED: &str = "Permission denied";
@@ -87,7 +88,7 @@ pub struct Surveyed {
     pub survey: Survey,
     /// The buffered events of the agents; `None` if the agent in use keeps none.
     pub events: Option<Vec<Event>>,
-    pub gaps: Gaps,
+    pub omissions: Omissions,
     /// The lines of each agent's log, oldest first.
     pub(crate) lines: BTreeMap<String, Vec<LogEntry>>,
     own: OwnRequests,
@@ -110,7 +111,7 @@ struct Run {
     may_discover: bool,
     catalog: OnceCell<Option<Vec<census::catalog::Node>>>,
     own: RefCell<OwnRequests>,
-    gaps: RefCell<Gaps>,
+    omissions: RefCell<Omissions>,
     /// The agent of each request that may have failed at a connection limit.
     refused_by: RefCell<Vec<String>>,
 }
@@ -120,11 +121,11 @@ impl Run {
         let errors = [certificates::CA_IS_OFF, cluster::ONLY_AT_SERVERS].map(String::from).into();
         Self {
             depth,
-            end: began + if depth == Depth::Whole { SURVEY_LIMIT } else { LOOK_LIMIT },
+            end: began + if depth == Depth::Whole { SURVEY_LIMIT } else { SHORT_LIMIT },
             may_discover: target.discover != Discover::Off,
             catalog: OnceCell::new(),
             own: RefCell::new(OwnRequests { errors, ..OwnRequests::default() }),
-            gaps: RefCell::default(),
+            omissions: RefCell::default(),
             refused_by: RefCell::default(),
         }
     }
@@ -136,12 +137,12 @@ impl Run {
             // Consul 1.8: a refusal names no token.
             self.own.borrow_mut().errors.insert(DENIED.to_owned());
             let why = t!("they cannot be told from the doctor's own");
-            self.gap("refused requests in logs", why, "", t!("give a token with all read permissions"));
+            self.omit("refused requests in logs", why, "", t!("give a token with all read permissions"));
         }
     }
 
-    fn gap(&self, what: &'static str, why: impl Into<String>, name: &str, fix: &'static str) {
-        self.gaps.borrow_mut().add(what, why, name, fix);
+    fn omit(&self, what: &'static str, why: impl Into<String>, name: &str, fix: &'static str) {
+        self.omissions.borrow_mut().add(what, why, name, fix);
     }
 
     fn time_left(&self) -> Duration {
@@ -181,7 +182,7 @@ impl AgentApi<'_> {
     }
 
     /// The response, or else a gap in `what`, which needs this permission.
-    fn or_gap<T>(&self, what: &'static str, permission: &str, response: Result<T, Error>) -> Option<T> {
+    fn or_omit<T>(&self, what: &'static str, permission: &str, response: Result<T, Error>) -> Option<T> {
         let error = match response {
             Ok(value) => return Some(value),
             Err(error) => error,
@@ -193,7 +194,7 @@ impl AgentApi<'_> {
             && !self.is_anonymous
         {
             self.run.note_own_refusal(body.trim());
-            self.run.gaps.borrow_mut().is_token_weak = true;
+            self.run.omissions.borrow_mut().is_token_weak = true;
         }
         // Consul 1.8: the keyring's refusal has status 500.
         let is_denied = matches!(&error, Error::Status { body, .. } if body.contains("denied by ACLs"));
@@ -216,7 +217,7 @@ impl AgentApi<'_> {
             }
             _ => (t!("no usable answer ({error}) from", error = classify(&error)), t!("run it again")),
         };
-        self.run.gap(what, why, &self.node, fix);
+        self.run.omit(what, why, &self.node, fix);
         None
     }
 }
@@ -226,22 +227,23 @@ pub fn take(target: &Target, depth: Depth) -> Result<Surveyed> {
     let executor = Executor::new()?;
     executor.block_on(async {
         let began = Instant::now();
-        let vantages = try_join_all(target.agents.iter().map(reach::given)).await?;
+        let access_paths = try_join_all(target.agents.iter().map(reach::given)).await?;
         // A second look keeps its whole time, even if the address was slow to answer.
         let run = Run::new(target, depth, if depth == Depth::Whole { began } else { Instant::now() });
-        let surveyed = survey(&run, target, &vantages).await?;
-        Ok(Surveyed { gaps: run.gaps.into_inner(), own: run.own.into_inner(), ..surveyed })
+        let surveyed = survey(&run, target, &access_paths).await?;
+        Ok(Surveyed { omissions: run.omissions.into_inner(), own: run.own.into_inner(), ..surveyed })
     })
 }
 
-async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<Surveyed> {
-    let given = target.agents.iter().zip(vantages).map(|(settings, vantage)| async move {
-        let api = AgentApi { run, client: vantage.client.clone(), node: settings.address.clone(), is_anonymous: false };
-        let contact = match &vantage.intermediary {
+async fn survey(run: &Run, target: &Target, access_paths: &[AccessPath]) -> Result<Surveyed> {
+    let given = target.agents.iter().zip(access_paths).map(|(settings, access_path)| async move {
+        let api =
+            AgentApi { run, client: access_path.client.clone(), node: settings.address.clone(), is_anonymous: false };
+        let contact = match &access_path.intermediary {
             Some(intermediary) => agent::contact_intermediary(api, &intermediary.node).await?,
             None => agent::contact(api).await?,
         };
-        Ok::<_, Error>(((settings, vantage), contact))
+        Ok::<_, Error>(((settings, access_path), contact))
     });
     let mut contacts = Vec::new();
     let mut errors = Vec::new();
@@ -259,16 +261,16 @@ async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<Surv
             },
         }
     }
-    let Some(((settings, vantage), here)) = contacts.first() else {
+    let Some(((settings, access_path), here)) = contacts.first() else {
         if !survey.agents.is_empty() {
             return Ok(Surveyed { survey, ..Surveyed::default() });
         }
         bail!("{}", errors.iter().map(|(address, error)| no_answer(address, error)).collect::<Vec<_>>().join("\n"));
     };
-    errors.iter().for_each(|(address, error)| run.gaps.borrow_mut().add_unreachable(address, &classify(error)));
+    errors.iter().for_each(|(address, error)| run.omissions.borrow_mut().add_unreachable(address, &classify(error)));
     let at_limit = std::mem::take(&mut survey.agents);
     let rest = async {
-        let nodes: Option<Vec<Node>> = here.api.or_gap(
+        let nodes: Option<Vec<Node>> = here.api.or_omit(
             "nodes of the catalog",
             "node:read",
             json::nodes(here.api.get("/v1/catalog/nodes").query("stale", "")).await,
@@ -277,7 +279,7 @@ async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<Surv
         let chosen = choose(run, target.discover, here, &known, nodes.as_deref().unwrap_or_default());
         let others = chosen.into_iter().map(|member| async move {
             let with_token = target.discover == Discover::WithToken;
-            let api = reach::member(run, settings, vantage, member, with_token).await;
+            let api = reach::member(run, settings, access_path, member, with_token).await;
             let contact = agent::contact_member(run, api, member).await?;
             Some(examination::examine(&contact, here).await)
         });
@@ -291,10 +293,28 @@ async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<Surv
         (given, others)
     };
     let (report, (given, others)) = tokio::join!(conditions::read(&here.api), rest);
-    let mut events = given.first().and_then(|first| first.events.as_ref()).map(|_| Vec::new());
+    let own_report = report.map(|report| (here.api.node.clone(), report));
+    let mut surveyed = combine(survey, here, own_report, given.into_iter().chain(others.into_iter().flatten()));
+    let evidence = connection_limit::partial_evidence(&here.api).await;
+    if let Some((evidence, facts)) = evidence.zip(surveyed.survey.agents.first_mut()) {
+        facts.log.add_symptom(Kind::ConnectionLimit, "", clock::now(), &evidence);
+    }
+    surveyed.survey.agents.extend(at_limit);
+    Ok(surveyed)
+}
+
+/// Adds the facts, events, logs and conditions of the examined agents to the survey. The agent in use comes first.
+fn combine(
+    mut survey: Survey,
+    here: &Contact<'_>,
+    own_report: Option<(String, Conditions)>,
+    agents: impl Iterator<Item = Examined>,
+) -> Surveyed {
+    let mut agents = agents.peekable();
+    let mut events = agents.peek().and_then(|first| first.events.as_ref()).map(|_| Vec::new());
     let mut lines = BTreeMap::new();
-    let mut reports: Vec<_> = report.map(|report| (here.api.node.clone(), report)).into_iter().collect();
-    for examined in given.into_iter().chain(others.into_iter().flatten()) {
+    let mut reports: Vec<_> = own_report.into_iter().collect();
+    for examined in agents {
         lines.insert(examined.facts.node.clone(), examined.lines);
         reports.extend(examined.conditions.map(|report| (examined.facts.node.clone(), report)));
         if survey.top.agents.is_empty() {
@@ -303,13 +323,8 @@ async fn survey(run: &Run, target: &Target, vantages: &[Vantage]) -> Result<Surv
         survey.agents.push(examined.facts);
         events.iter_mut().zip(examined.events).for_each(|(all, own)| all.extend(own));
     }
-    if let Some((evidence, facts)) = connection_limit::partial_evidence(&here.api).await.zip(survey.agents.first_mut())
-    {
-        facts.log.add_symptom(Kind::ConnectionLimit, "", clock::now(), &evidence);
-    }
-    survey.agents.extend(at_limit);
     survey.conditions = conditions::merge(here, reports);
-    Ok(Surveyed { survey, events, lines, ..Surveyed::default() })
+    Surveyed { survey, events, lines, ..Surveyed::default() }
 }
 
 /// The socket of an agent's address, if that is on loopback.
@@ -353,12 +368,17 @@ fn choose<'a>(
     let (sample, rest) = sample(clients, |client| !registered.contains(client.name.as_str()));
     if discover == Discover::Off {
         for member in servers.iter().chain(&sample).chain(&rest).filter(|member| member.status != LEFT) {
-            run.gap(gaps::OTHER_AGENTS, t!("`--no-discover` leaves out"), &member.name, t!("add `--addr` for each"));
+            run.omit(
+                omissions::OTHER_AGENTS,
+                t!("`--no-discover` leaves out"),
+                &member.name,
+                t!("add `--addr` for each"),
+            );
         }
         return Vec::new();
     }
     for client in rest {
-        run.gap(gaps::OTHER_AGENTS, t!("the sample leaves out"), &client.name, t!("add `--addr` for each"));
+        run.omit(omissions::OTHER_AGENTS, t!("the sample leaves out"), &client.name, t!("add `--addr` for each"));
     }
     servers.into_iter().take(SERVERS_MAX).chain(sample).collect()
 }

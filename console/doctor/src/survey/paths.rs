@@ -31,10 +31,10 @@ pub(super) async fn self_test(api: &AgentApi<'_>) -> Option<SelfTest> {
     let run = async || api.wait_for(self_test::PATH).json::<SelfTest>().await;
     let mut first = match run().await {
         Err(error) if matches!(error.status(), Some(404 | 421)) => return None,
-        response => api.or_gap(WHAT, "agent:read", response)?,
+        response => api.or_omit(WHAT, "agent:read", response)?,
     };
     if first.members_skipped > 0 {
-        api.run.gap(WHAT, t!("only a sample was tried by"), &api.node, t!("each run draws another"));
+        api.run.omit(WHAT, t!("only a sample was tried by"), &api.node, t!("each run draws another"));
     }
     if first.probes.iter().any(is_doubtful) {
         sleep(RETRY_PAUSE).await;
@@ -71,7 +71,7 @@ pub(super) async fn request(api: &AgentApi<'_>) -> Option<Probe> {
         Err(error) if is_unanswered(&error) => {
             // An agent that is slow to answer by itself has no particular path at fault.
             let own = api.client.get("/v1/").within(PROMPT).send_any().await;
-            api.or_gap("contact with the leader", "", own)?;
+            api.or_omit("contact with the leader", "", own)?;
             Some(t!("a read from the leader {error}", error = classify(&error)))
         }
         Err(_) => return None,
@@ -86,10 +86,11 @@ fn is_unanswered(error: &Error) -> bool {
 /// Connects to the gossip and RPC ports of live members, and sends nothing.
 pub(super) async fn connections(contact: &Contact<'_>) -> Vec<Probe> {
     let Contact { api, members, .. } = contact;
-    let gap = |what, why, fix| api.run.gap(what, why, &api.node, fix);
-    gap("probes over UDP", t!("no self-test came from"), t!("the doctor reads logs and coordinates instead"));
-    let Some(source) = contact.local_address().filter(|_| api.run.may_discover) else {
-        gap(WHAT, t!("they can be tried only on the host of"), t!("run the doctor there, without `--no-discover`"));
+    let omit = |what, why, fix| api.run.omit(what, why, &api.node, fix);
+    omit("probes over UDP", t!("no self-test came from"), t!("the doctor reads logs and coordinates instead"));
+    let source = if api.run.may_discover { contact.local_address() } else { None };
+    let Some(source) = source else {
+        omit(WHAT, t!("they can be tried only on the host of"), t!("run the doctor there, without `--no-discover`"));
         return Vec::new();
     };
     let others = members.iter().flatten().filter(|member| member.status == ALIVE && member.name != api.node);
@@ -108,9 +109,10 @@ pub(super) async fn wan_connections(contact: &Contact<'_>) -> Vec<Probe> {
     // The tags have only the port, so the pool must use the address of the LAN.
     let shares_address = contact.config().advertised_wan == contact.facts.address.parse().ok();
     let is_in_pool = contact.agent_self["Member"]["Tags"]["wan_join_port"].is_string() && shares_address;
-    let Some(source) = contact.local_address().filter(|_| api.run.may_discover && is_in_pool) else {
+    if !api.run.may_discover || !is_in_pool {
         return Vec::new();
-    };
+    }
+    let Some(source) = contact.local_address() else { return Vec::new() };
     let others = members.iter().flatten().filter(|member| member.status == ALIVE && member.name != api.node);
     let ports = others.filter_map(|member| Some((member, member.tags.get("wan_join_port")?.parse().ok()?)));
     let probes = ports.take(SERVERS_MAX).map(|(member, port)| probe(source, member, Path::GossipTcp, port));

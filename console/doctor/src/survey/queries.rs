@@ -15,13 +15,13 @@ const WHAT: &str = "prepared queries";
 
 pub(super) async fn find_empty(api: &AgentApi<'_>) -> Vec<EmptyQuery> {
     let all = api.get("/v1/query").query("stale", "").json::<Vec<Value>>().await;
-    let all = api.or_gap(WHAT, "query:read", all).unwrap_or_default();
+    let all = api.or_omit(WHAT, "query:read", all).unwrap_or_default();
     let is_template = |query: &Value| query["Template"]["Type"].as_str().is_some_and(|kind| !kind.is_empty());
     let plain = all.iter().filter(|query| !is_template(query));
     let named = plain.filter_map(|it| it["Name"].as_str().zip(it["Service"]["Service"].as_str()));
     let named: Vec<(&str, &str)> = named.filter(|(name, _)| !name.is_empty()).collect();
     for (name, _) in named.iter().skip(QUERIES_MAX) {
-        api.run.gap(WHAT, t!("the sample leaves out"), name, t!("`console dns NAME.query` tries one"));
+        api.run.omit(WHAT, t!("the sample leaves out"), name, t!("`console dns NAME.query` tries one"));
     }
     let results = stream::iter(named).take(QUERIES_MAX).map(|(name, service)| execute(api, name, service));
     results.buffered(AT_ONCE).filter_map(std::future::ready).collect().await
@@ -33,11 +33,11 @@ async fn execute(api: &AgentApi<'_>, name: &str, service: &str) -> Option<EmptyQ
         // The query runs with a token of its own, which may have been deleted.
         Err(Error::Status { code: 403 | 500, body }) => Some(format!("{:.200}", body.trim())),
         response => {
-            api.or_gap(WHAT, "", response).filter(|result| result["Nodes"][0].is_null())?;
+            api.or_omit(WHAT, "", response).filter(|result| result["Nodes"][0].is_null())?;
             None
         }
     };
     let passing = api.get(&format!("/v1/health/service/{service}")).query("stale", "").query("passing", "");
-    let misses_instances = !api.or_gap(WHAT, "service:read", passing.json::<Vec<IgnoredAny>>().await)?.is_empty();
+    let misses_instances = !api.or_omit(WHAT, "service:read", passing.json::<Vec<IgnoredAny>>().await)?.is_empty();
     Some(EmptyQuery { name: name.to_owned(), service: service.to_owned(), error, misses_instances })
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use console_client::access_path::AccessPath;
 use console_client::discovery::settings_at_host;
 use console_client::route;
-use console_client::vantage::Vantage;
 use console_ui::connection::Route;
 use futures_util::FutureExt;
 use futures_util::future::select_ok;
@@ -14,20 +14,20 @@ use shared_client::{Client, Error, Settings};
 use shared_events::consul_server::ServerTags;
 use tokio::time::timeout;
 
-use super::{AgentApi, LOOK_LIMIT, REQUEST_LIMIT, Run};
+use super::{AgentApi, REQUEST_LIMIT, Run, SHORT_LIMIT};
 
 /// The vantage of a given address. If that does not answer, the requests of the survey find the reason.
-pub(super) async fn given(settings: &Settings) -> Result<Vantage, Error> {
+pub(super) async fn given(settings: &Settings) -> Result<AccessPath, Error> {
     let client = Client::new(settings)?.paced();
-    let found = timeout(LOOK_LIMIT, Vantage::find(&client, &BTreeSet::new())).await;
-    Ok(found.ok().and_then(Result::ok).unwrap_or_else(|| Vantage::of_one_agent(client)))
+    let found = timeout(SHORT_LIMIT, AccessPath::find(&client, &BTreeSet::new())).await;
+    Ok(found.ok().and_then(Result::ok).unwrap_or_else(|| AccessPath::of_one_agent(client)))
 }
 
 /// The agent of a member: at its own address or, one of our servers, through the agent in use. `None` without a way.
 pub(super) async fn member<'a>(
     run: &'a Run,
     settings: &Settings,
-    vantage: &Vantage,
+    access_path: &AccessPath,
     member: &AgentMember,
     with_token: bool,
 ) -> Option<AgentApi<'a>> {
@@ -39,13 +39,13 @@ pub(super) async fn member<'a>(
     let is_server = ServerTags::parse(&member.tags).is_some();
     // `--ssh-servers` is no consent for the hosts of clients.
     let may_connect = is_server || !address::is_ssh(&settings.address);
-    let own = settings_at_host(settings, &member.addr, with_token).ok().filter(|_| may_connect);
+    let own = if may_connect { settings_at_host(settings, &member.addr, with_token).ok() } else { None };
     let is_anonymous = !own.as_ref().is_some_and(Settings::is_trusted);
     let direct = own.and_then(|own| Client::new(&own).ok());
     if is_server {
-        let relay = match vantage.route {
-            Route::Balancer(_) => vantage.client.for_balanced_node(node),
-            Route::Direct | Route::Proxy => vantage.client.for_node(node),
+        let relay = match access_path.route {
+            Route::Balancer(_) => access_path.client.for_balanced_node(node),
+            Route::Direct | Route::Proxy => access_path.client.for_node(node),
         };
         let ways = std::iter::once(api(relay, false)).chain(direct.clone().map(|client| api(client, is_anonymous)));
         let answers =

@@ -50,7 +50,7 @@ pub(super) async fn is_empty(api: &AgentApi<'_>, path: &str, original: &Miss) ->
     }
     let start = match request.send().await {
         Err(error) if error.status() == Some(404) => return Some(true),
-        response => api.or_gap(WHAT, "read access to their subjects", response)?.chunk().await.ok()??,
+        response => api.or_omit(WHAT, "read access to their subjects", response)?.chunk().await.ok()??,
     };
     let Ok(whole) = serde_json::from_slice::<Value>(&start) else { return Some(false) };
     let rows = whole.get("Nodes").unwrap_or(&whole);
@@ -61,7 +61,7 @@ pub(super) async fn is_empty(api: &AgentApi<'_>, path: &str, original: &Miss) ->
 pub(super) async fn write_obstacle(api: &AgentApi<'_>, write: &Miss) -> Option<String> {
     let parameter = |wanted: &str| parameters(write).find(|(name, _)| name == wanted).map(|(_, value)| value);
     let read = api.get(&write.target).query("stale", "").query_some("dc", parameter("dc")).json_if_found::<Value>();
-    let Some(pairs) = api.or_gap(WHAT, "key:read", read.await)? else {
+    let Some(pairs) = api.or_omit(WHAT, "key:read", read.await)? else {
         return Some(t!("the key does not exist").to_owned());
     };
     let index = pairs[0]["ModifyIndex"].as_u64()?;
@@ -78,7 +78,7 @@ pub(super) async fn write_obstacle(api: &AgentApi<'_>, write: &Miss) -> Option<S
 /// Names the session that holds a lock, if no TTL will ever release it.
 async fn holder(api: &AgentApi<'_>, session: &str) -> Option<String> {
     let path = format!("/v1/session/info/{session}");
-    let sessions: Value = api.or_gap(WHAT, "session:read", api.get(&path).query("stale", "").json().await)?;
+    let sessions: Value = api.or_omit(WHAT, "session:read", api.get(&path).query("stale", "").json().await)?;
     let session = sessions.get(0).filter(|session| matches!(session["TTL"].as_str(), None | Some("" | "0s")))?;
     Some(t!(
         "the session {name} of {node} holds the lock, and has no TTL",

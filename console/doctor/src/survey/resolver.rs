@@ -35,7 +35,7 @@ impl<'a> Resolver<'a> {
         if port.is_none() {
             let Contact { api, .. } = contact;
             let why = t!("the DNS port is out of reach at");
-            api.run.gap(WHAT, why, &api.node, t!("run the doctor on its host, or by `ssh://`"));
+            api.run.omit(WHAT, why, &api.node, t!("run the doctor on its host, or by `ssh://`"));
         }
         port.is_some().then_some(Self { contact, port })
     }
@@ -45,7 +45,7 @@ impl<'a> Resolver<'a> {
         let api = &self.contact.api;
         let Some(port) = &self.port else {
             let request = services.iter().fold(api.wait_for(DNS_PATH), |it, service| it.query("service", service));
-            return api.or_gap(WHAT, "agent:read", request.json().await).unwrap_or_default();
+            return api.or_omit(WHAT, "agent:read", request.json().await).unwrap_or_default();
         };
         let ask = async |service: &&str| timeout_at(api.run.end, self.ask(port, service)).await.ok()?.ok();
         stream::iter(services).map(ask).buffered(AT_ONCE).filter_map(std::future::ready).collect().await

@@ -15,15 +15,15 @@ pub(super) async fn read(contact: &Contact<'_>, is_here: bool, facts: &mut Agent
     let is_server = facts.is_server == Some(true);
     let prometheus = async { api.get("/v1/agent/metrics").query("format", "prometheus").send().await?.text().await };
     let (prometheus, metrics) = tokio::join!(prometheus, api.get("/v1/agent/metrics").json::<Value>());
-    let metrics = api.or_gap("counters and syncs of the Raft log", "agent:read", metrics).unwrap_or_default();
+    let metrics = api.or_omit("counters and syncs of the Raft log", "agent:read", metrics).unwrap_or_default();
     let prometheus = match prometheus {
         Err(error) if error.status() == Some(415) => {
             let why = t!("Prometheus metrics are off at");
             let fix = t!("set `telemetry.prometheus_retention_time`");
-            api.run.gap("file descriptors", why, &api.node, fix);
+            api.run.omit("file descriptors", why, &api.node, fix);
             None
         }
-        text => api.or_gap("file descriptors, backups and the audit log", "agent:read", text),
+        text => api.or_omit("file descriptors, backups and the audit log", "agent:read", text),
     };
     let gauge = |name| gauge(prometheus.as_deref()?, name);
     facts.process.descriptors =
@@ -54,7 +54,7 @@ pub(super) async fn read(contact: &Contact<'_>, is_here: bool, facts: &mut Agent
     }
     if is_server && !contact.keeps_conditions().await {
         let host = api.get("/v1/agent/host").json::<Value>().await;
-        facts.process.disk = api.or_gap("disks", "operator:read", host).and_then(|host| {
+        facts.process.disk = api.or_omit("disks", "operator:read", host).and_then(|host| {
             let disk = &host["Disk"];
             let path = disk["path"].as_str()?.to_owned();
             Some(Disk { path, used_percent: disk["usedPercent"].as_f64()?, free_bytes: disk["free"].as_u64()? })

@@ -44,9 +44,9 @@ pub(super) async fn examine(api: &AgentApi<'_>) -> Option<Tokenless> {
     let what = "permissions of callers without a token";
     // `allow_write_http_from` refuses every POST from other addresses.
     let permission = "access by `allow_write_http_from`";
-    let of_anonymous = api.or_gap(what, permission, of_anonymous)?;
+    let of_anonymous = api.or_omit(what, permission, of_anonymous)?;
     let is_default_unknown = matches!(&of_default, Err(Error::Status { body, .. }) if body.contains("ACL not found"));
-    let of_default = if is_default_unknown { BTreeSet::new() } else { api.or_gap(what, permission, of_default)? };
+    let of_default = if is_default_unknown { BTreeSet::new() } else { api.or_omit(what, permission, of_default)? };
     Some(Tokenless { of_anonymous, of_default, is_default_unknown })
 }
 

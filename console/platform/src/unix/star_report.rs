@@ -62,7 +62,9 @@ impl StarReport {
 /// Returns the columns before the cursor once the report is complete. Other sequences are dropped, such as arrow keys.
 fn take_byte(byte: u8, sequence: &mut Vec<u8>, keys: &mut Vec<KeyEvent>) -> Option<u16> {
     if sequence.is_empty() && byte != b'\x1b' {
-        keys.extend(key_of(byte).filter(|_| keys.len() < EARLY_KEYS_MAX));
+        if keys.len() < EARLY_KEYS_MAX {
+            keys.extend(key_of(byte));
+        }
         return None;
     }
     sequence.push(byte);

@@ -102,7 +102,7 @@ impl Model {
     pub(crate) fn forecast_of(&self, change: &Change) -> Option<&Forecast> {
         let reading = self.cluster.private.forecast.as_ref().filter(|reading| reading.change == *change)?;
         let is_current = reading.overdue_us(self.now).is_none_or(|us| us < GRACE_US);
-        reading.result.as_ref().filter(|_| is_current).map(|(forecast, _)| forecast)
+        if is_current { reading.result.as_ref().map(|(forecast, _)| forecast) } else { None }
     }
 }
 

@@ -39,7 +39,10 @@ impl Marks {
 /// A pane without a list, such as a value, belongs to the first one of its screen.
 fn list_in_focus(model: &Model) -> &'static ObjectKind {
     let focused = model.focused();
-    ObjectKind::on(model.place.screen).next().filter(|_| focused.list.is_none()).unwrap_or(focused)
+    if focused.list.is_some() {
+        return focused;
+    }
+    ObjectKind::on(model.place.screen).next().unwrap_or(focused)
 }
 
 /// The keys of the marked rows of a kind.

@@ -237,7 +237,9 @@ pub fn all(model: &Model) -> Vec<Command> {
         });
     }
     commands.extend(ObjectKind::all().filter(|kind| kind.request.is_some()).map(list));
-    commands.extend(Question::ALL.into_iter().filter(|_| model.moment.is_none()).map(ask));
+    if model.playhead.is_none() {
+        commands.extend(Question::ALL.into_iter().map(ask));
+    }
     commands.extend(without_keys(model));
     // The keys that move come last, so that they win only where nothing else matches as well.
     let (moving, other): (Vec<&Binding>, Vec<&Binding>) =

@@ -114,24 +114,24 @@ impl Binding {
             Valid::On(keys) => has(keys),
             Valid::Without(keys) => !has(keys),
             Valid::SeveralAgents => {
-                model.moment.is_none()
+                model.playhead.is_none()
                     && (model.cluster.has_other_agent() || !model.setup.preferences.contexts.is_empty())
             }
-            Valid::Present => model.moment.is_none(),
-            Valid::Past => model.moment.is_some(),
-            Valid::Moving => model.moment.is_none() && !has(KeySet::EventLog),
-            Valid::Following => model.moment.is_none() && has(KeySet::EventLog),
+            Valid::Present => model.playhead.is_none(),
+            Valid::Past => model.playhead.is_some(),
+            Valid::Moving => model.playhead.is_none() && !has(KeySet::EventLog),
+            Valid::Following => model.playhead.is_none() && has(KeySet::EventLog),
             Valid::Recovery => model.layout() != Layout::Tiny && (recovery::state::is_due(model) || is_open()),
-            Valid::Notice => model.moment.is_none() && model.cluster.raft.lost_voters.is_some(),
+            Valid::Notice => model.playhead.is_none() && model.cluster.raft.lost_voters.is_some(),
             Valid::Timeline => has(KeySet::Timeline) && !model.is_single(),
             Valid::Backup => model.cluster.private.keys.browser.backup.is_some(),
-            Valid::Saving => model.moment.is_none() && is_open(),
+            Valid::Saving => model.playhead.is_none() && is_open(),
             Valid::Demo => {
-                model.moment.is_none() && model.setup.demo && model.layout() != Layout::Tiny && has(KeySet::Nodes)
+                model.playhead.is_none() && model.setup.demo && model.layout() != Layout::Tiny && has(KeySet::Nodes)
             }
-            Valid::Reading(keys) => model.moment.is_none() && model.layout() != Layout::Tiny && has(keys),
+            Valid::Reading(keys) => model.playhead.is_none() && model.layout() != Layout::Tiny && has(keys),
             Valid::Change(_, keys) => {
-                model.moment.is_none() && !model.setup.read_only && model.layout() != Layout::Tiny && has(keys)
+                model.playhead.is_none() && !model.setup.read_only && model.layout() != Layout::Tiny && has(keys)
             }
         }
     }
@@ -171,8 +171,8 @@ pub fn action(model: &Model, key: KeyEvent) -> Option<Action> {
         return action.filter(|action| works(model, *action));
     }
     let action_of = |binding: &Binding| {
-        let press = binding.presses.iter().find(|(code, with, _)| *code == key.code && *with == modifiers);
-        press.filter(|_| binding.is_valid(model)).map(|(_, _, action)| *action)
+        let (_, _, action) = binding.presses.iter().find(|(code, with, _)| *code == key.code && *with == modifiers)?;
+        binding.is_valid(model).then_some(*action)
     };
     // The panes of one screen may give a key different meanings.
     let is_of_focus =

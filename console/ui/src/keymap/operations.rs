@@ -111,7 +111,7 @@ pub(super) const OPERATIONS: &[Binding] = &[
         presses: &[c('O', Action::OpenDialog(OperationKind::Task(Task::ExportKeys)))],
         help: "save the key or folder with its values",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Reading(KeySet::KeyValues),
     },
     Binding {
@@ -119,7 +119,7 @@ pub(super) const OPERATIONS: &[Binding] = &[
         presses: &[c('m', Action::Mark)],
         help: "mark the row for the next action",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Reading(KeySet::Filter),
     },
     Binding {
@@ -240,7 +240,7 @@ pub(super) const OPERATIONS: &[Binding] = &[
         presses: &[c('W', Action::OpenDialog(OperationKind::Task(Task::ExplainToken)))],
         help: "why the token is refused",
         footer: Some("why refused"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Reading(KeySet::Tokens),
     },
     Binding {
@@ -329,7 +329,7 @@ pub(super) fn without_keys(model: &Model) -> impl Iterator<Item = Command> {
         (Task::Datacenters, t!("show all datacenters, and find a service in them")),
     ];
     let works = |(task, _): &(Task, &str)| {
-        model.moment.is_none() && (matches!(task, Task::Snapshot | Task::Datacenters) || !model.setup.read_only)
+        model.playhead.is_none() && (matches!(task, Task::Snapshot | Task::Datacenters) || !model.setup.read_only)
     };
     tasks.into_iter().filter(works).map(|(task, help)| {
         let action = Action::OpenDialog(OperationKind::Task(task));

@@ -14,7 +14,7 @@ use crate::msg::{Action, CopyFormat, Motion, PlaySpeed, Screen, TimeStep, Zoom};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Group {
     Move,
-    Look,
+    View,
     /// Changes the cluster after a confirmation.
     Change,
     /// Injects faults into the demo.
@@ -193,7 +193,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('/', Action::FilterOpen)],
         help: "filter: text, !text, field=value, field~regex, or",
         footer: Some("filter"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::On(KeySet::Filter),
     },
     Binding {
@@ -201,7 +201,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('n', Action::FindNext), c('N', Action::FindPrevious)],
         help: "next match of the filter, previous match",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::On(KeySet::Filter),
     },
     Binding {
@@ -209,7 +209,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('s', Action::NextSort), c('S', Action::ReverseSort)],
         help: "sort, reverse",
         footer: Some("sort"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::On(KeySet::Sort),
     },
     Binding {
@@ -217,7 +217,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('c', Action::Columns)],
         help: "choose the columns",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::On(KeySet::Filter),
     },
     Binding {
@@ -225,7 +225,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('I', Action::Json)],
         help: "raw JSON of the row",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Always,
     },
     Binding {
@@ -233,7 +233,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('x', Action::Export)],
         help: "export the pane as text, JSON or CSV",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Always,
     },
     Binding {
@@ -241,7 +241,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c(' ', Action::TimeTravel(TimeStep::Freeze))],
         help: "freeze the screen",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Moving,
     },
     Binding {
@@ -249,7 +249,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c(' ', Action::Freeze), c('f', Action::Follow)],
         help: "freeze, follow the newest",
         footer: Some("freeze"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Following,
     },
     Binding {
@@ -257,7 +257,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('H', Action::Show(Screen::Changes))],
         help: "what changed in the last hour",
         footer: Some("changes"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Reading(KeySet::EventLog),
     },
     Binding {
@@ -265,7 +265,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('f', Action::Log)],
         help: "follow the log of the node",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Reading(KeySet::Nodes),
     },
     Binding {
@@ -273,7 +273,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('l', Action::NextLevel)],
         help: "minimum level",
         footer: Some("level"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::On(KeySet::EventLog),
     },
     Binding {
@@ -281,7 +281,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('t', Action::NextKind)],
         help: "kinds of events shown",
         footer: Some("kinds"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::On(KeySet::EventLog),
     },
     Binding {
@@ -289,7 +289,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('t', Action::NextValueFormat)],
         help: "value as text, JSON or hex",
         footer: Some("format"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::On(KeySet::KeyValues),
     },
     Binding {
@@ -297,7 +297,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('u', Action::Reveal)],
         help: "reveal a secret value",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Present,
     },
     Binding {
@@ -305,7 +305,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('z', Action::ZoomPane)],
         help: "zoom the pane",
         footer: Some("zoom"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::On(KeySet::Zoom),
     },
     Binding {
@@ -313,7 +313,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('i', Action::Impact)],
         help: "impact of losing a server",
         footer: Some("impact"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::On(KeySet::Nodes),
     },
     Binding {
@@ -325,7 +325,7 @@ const VIEWING: &[Binding] = &[
         ],
         help: "zoom in on the selected election (tab), zoom the timeline out",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Timeline,
     },
     Binding {
@@ -333,7 +333,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('o', Action::Recovery)],
         help: "recover from a lost quorum",
         footer: Some("recovery"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Recovery,
     },
     Binding {
@@ -341,7 +341,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('A', Action::DismissNotice)],
         help: "acknowledge that servers were removed",
         footer: Some("acknowledge"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Notice,
     },
     Binding {
@@ -349,7 +349,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('w', Action::Save)],
         help: "save peers.json in the working directory",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Saving,
     },
     Binding {
@@ -357,7 +357,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('w', Action::Wrap)],
         help: "wrap long lines",
         footer: Some("wrap"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::On(KeySet::EventLog),
     },
     Binding {
@@ -368,7 +368,7 @@ const VIEWING: &[Binding] = &[
         ],
         help: "previous event, next event",
         footer: Some("step"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Always,
     },
     Binding {
@@ -379,7 +379,7 @@ const VIEWING: &[Binding] = &[
         ],
         help: "previous leader, next leader",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Always,
     },
     Binding {
@@ -387,7 +387,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('\\', Action::TimeTravel(TimeStep::Present))],
         help: "back to the present",
         footer: Some("live"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Past,
     },
     Binding {
@@ -395,7 +395,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c(' ', Action::Play(PlaySpeed::Toggle))],
         help: "play or pause",
         footer: Some("play"),
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Past,
     },
     Binding {
@@ -403,7 +403,7 @@ const VIEWING: &[Binding] = &[
         presses: &[c('>', Action::Play(PlaySpeed::Faster)), c('<', Action::Play(PlaySpeed::Slower))],
         help: "ten times faster, slower",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Past,
     },
 ];
@@ -470,7 +470,7 @@ const GENERAL: &[Binding] = &[
         presses: &[c('v', Action::Compare)],
         help: "compare the node's agent with the one in use",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::On(KeySet::Nodes),
     },
     Binding {
@@ -478,7 +478,7 @@ const GENERAL: &[Binding] = &[
         presses: &[c('v', Action::Versions)],
         help: "history of the selected key or folder",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Reading(KeySet::KeyValues),
     },
     Binding {
@@ -486,7 +486,7 @@ const GENERAL: &[Binding] = &[
         presses: &[c('H', Action::FolderHistory)],
         help: "history of the enclosing folder",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Reading(KeySet::FolderHistory),
     },
     Binding {
@@ -494,7 +494,7 @@ const GENERAL: &[Binding] = &[
         presses: &[c('t', Action::NextList)],
         help: "next list",
         footer: None,
-        group: Group::Look,
+        group: Group::View,
         valid: Valid::Reading(KeySet::Restore),
     },
     Binding {

@@ -44,7 +44,7 @@ pub fn unbound(model: &Model, key: KeyEvent) -> Option<String> {
 
 /// Why a row of the key table is not valid now, as the rest of a sentence that begins with the key.
 pub fn reason(model: &Model, binding: &Binding) -> String {
-    let in_past = model.moment.is_some();
+    let in_past = model.playhead.is_some();
     match binding.valid {
         Valid::Change(..) if model.setup.read_only => t!("is off: this console is read-only").to_owned(),
         Valid::Change(..)

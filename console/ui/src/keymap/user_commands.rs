@@ -35,7 +35,7 @@ impl UserCommand {
         if !self.is_for_focus(model) {
             let kinds: Vec<&str> = self.kinds.iter().map(|kind| kind.name).collect();
             Some(t!("works on {last}", last = kinds.join(", ")))
-        } else if model.moment.is_some() {
+        } else if model.playhead.is_some() {
             Some(t!("does not work in the past: \\ returns to the present").to_owned())
         } else if model.setup.read_only && !self.is_read_only {
             Some(t!("is off: this console is read-only").to_owned())

@@ -36,7 +36,7 @@ pub enum Value<'a> {
     /// Time of the day.
     Clock(WallTime),
     /// Time of today, or the number of days.
-    Moment(WallTime),
+    DateTime(WallTime),
     /// Worst health in each part of a period; `None` where it was not observed.
     History(Vec<Option<Health>>),
     /// A bar with its value and its maximum.
@@ -91,7 +91,7 @@ impl<'a> Value<'a> {
             Self::Age(at) => format::age_whole(model.now.micros_since(at)).into(),
             Self::AgeOver(at) => format!(">{}", format::age_whole(model.now.micros_since(at))).into(),
             Self::Clock(at) => shorten(format::clock_millis(at, offset)).into(),
-            Self::Moment(at) => shorten(format::when(at, model.now, offset)).into(),
+            Self::DateTime(at) => shorten(format::when(at, model.now, offset)).into(),
             Self::History(cells) => {
                 cells.iter().map(|cell| cell.map_or("?", Health::word)).collect::<Vec<_>>().join(" ").into()
             }
@@ -120,7 +120,7 @@ impl<'a> Value<'a> {
             Self::Texts([]) | Self::Unknown | Self::Inapplicable | Self::Empty | Self::History(_) => SortKey::Last,
             Self::Texts(texts) => SortKey::Text(texts.join(" ").into()),
             Self::Count(n) | Self::Millis(n) | Self::Micros(n) | Self::Bar(n, _) => SortKey::Number(u64::MAX - n),
-            Self::Age(at) | Self::AgeOver(at) | Self::Clock(at) | Self::Moment(at) => {
+            Self::Age(at) | Self::AgeOver(at) | Self::Clock(at) | Self::DateTime(at) => {
                 SortKey::Number(u64::MAX - u64::try_from(at.micros()).unwrap_or(0))
             }
             Self::Address(host, port) => match host.parse() {

@@ -65,7 +65,7 @@ impl JsonRequest {
 
 /// The request for the selected object, if an agent can answer it.
 pub(crate) fn request(model: &Model) -> Option<JsonRequest> {
-    (model.focused().json)(model).filter(|_| model.moment.is_none() && model.cluster.is_live())
+    if model.playhead.is_none() && model.cluster.is_live() { (model.focused().json)(model) } else { None }
 }
 
 /// The response once it has arrived. An object without a request has the columns of its row.

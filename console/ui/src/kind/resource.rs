@@ -114,7 +114,7 @@ impl ObjectKind {
 
 /// The selected row, if its pane has the focus.
 pub(crate) fn selected<R: Resource>(model: &Model) -> Option<&R> {
-    lists::selected::<ResourceRows<R>>(model).filter(|_| model.focused() == R::kind())
+    if model.focused() == R::kind() { lists::selected::<ResourceRows<R>>(model) } else { None }
 }
 
 /// The constants of a [`Resource`], and the decoder of its response.

@@ -8,7 +8,7 @@ use shared_time::WallTime;
 
 use super::discovery::Discovered;
 use crate::connection::{AgentKind, ConnectionState, Identity, Listing, RetryJoin, Route};
-use crate::subjects::raft::witness::Witness;
+use crate::subjects::raft::leader_view::LeaderView;
 
 /// An agent that was given at the start, or discovered.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,7 +21,7 @@ pub struct Agent {
     pub lost_at: Option<WallTime>,
     /// Its address has refused connections since this time.
     pub refused_since: Option<WallTime>,
-    pub witness: Option<Witness>,
+    pub leader_view: Option<LeaderView>,
     pub rtt_us: Option<u64>,
     pub kind: Option<AgentKind>,
     /// Version of a Quorate agent, such as `0.1.0`.

@@ -223,7 +223,7 @@ impl Cluster {
     }
 
     /// The verdict rests on one agent, in a cluster that has more servers.
-    pub fn has_one_witness(&self) -> bool {
+    pub fn has_one_leader_view(&self) -> bool {
         let is_alone = |peer| self.raft.report_of(peer).is_some();
         self.raft.reports.len() == 1 && !self.raft.peers.iter().all(is_alone)
     }

@@ -114,7 +114,9 @@ fn listed(model: &Model, counts: impl Fn(&Agent) -> bool) -> Vec<ListedServer> {
         .iter()
         .filter(|peer| model.cluster.members.find(shared_events::Pool::Lan, &peer.node).is_none())
     {
-        if let Some((host, _)) = peer.address.rsplit_once(':').filter(|_| !peer.node.is_empty()) {
+        if !peer.node.is_empty()
+            && let Some((host, _)) = peer.address.rsplit_once(':')
+        {
             hosts.insert(&peer.node, host.trim_matches(['[', ']']));
         }
     }

@@ -172,7 +172,7 @@ fn to_json(value: Value<'_>) -> Json {
         Value::Count(n) | Value::Millis(n) | Value::Bar(n, _) => n.into(),
         Value::Micros(us) => Number::from_f64(us as f64 / 1_000.0).map_or(Json::Null, Json::Number),
         Value::Address(host, port) => Json::String(column::host_port(host, port)),
-        Value::Age(at) | Value::Clock(at) | Value::Moment(at) => Json::String(at.to_string()),
+        Value::Age(at) | Value::Clock(at) | Value::DateTime(at) => Json::String(at.to_string()),
         Value::History(cells) => {
             cells.into_iter().map(|cell| cell.map_or(Json::Null, |health| health.word().into())).collect()
         }

@@ -1,7 +1,7 @@
 //! Recorded history for stepping back in time: received messages, periodic copies of the model, and the steps worth
 //! showing. An earlier moment is rebuilt from the preceding copy and the messages after it.
 //!
-//! The console's own history is bounded by weight, so that fewer messages are kept of large clusters. A [`Chapter`]
+//! The console's own history is bounded by weight, so that fewer messages are kept of large clusters. A [`LoadedSegment`]
 //! holds a part of a recording on disk in the same form.
 
 use std::collections::VecDeque;
@@ -24,7 +24,7 @@ const STEPS_MAX: usize = 10_000;
 
 /// The displayed moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Moment {
+pub struct Playhead {
     pub at: WallTime,
     /// Number of steps between it and the present.
     pub back: usize,
@@ -73,7 +73,7 @@ impl From<Seek> for StepFilter {
 
 /// A part of a recording on disk, read into memory.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Chapter {
+pub struct LoadedSegment {
     pub history: History,
     /// The Raft configuration at its end: it identifies the cluster.
     pub peers: Vec<Peer>,

@@ -47,7 +47,7 @@ pub struct Setup {
     pub addresses: Vec<String>,
     /// Offset from UTC in seconds, for displayed times.
     pub utc_offset_s: i32,
-    pub look: TerminalCapabilities,
+    pub capabilities: TerminalCapabilities,
     /// Hides and disables all keys that change the cluster.
     pub read_only: bool,
     /// The cluster is the bundled demo, so its nodes may be killed.
@@ -122,12 +122,12 @@ pub struct Model {
     /// The model at an earlier moment. While present, it is shown instead of this one.
     pub past: Option<Box<Model>>,
     /// The part of a recording that `past` belongs to. Without one, `past` belongs to `history`.
-    pub chapter: Option<Box<history::Chapter>>,
+    pub loaded_segment: Option<Box<history::LoadedSegment>>,
     /// The last request for a part of the recording, until its result arrives.
     pub seeking: Option<Seek>,
     pub ticked_at: WallTime,
     /// Set only in the model in `past`: the moment that it shows.
-    pub moment: Option<history::Moment>,
+    pub playhead: Option<history::Playhead>,
     /// The screen must be redrawn. The main loop clears it.
     pub dirty: bool,
 }
@@ -233,7 +233,7 @@ impl Model {
             are_servers_folded: focus::are_servers_folded(self),
             are_events_focused: self.focused() == &RECENT_EVENTS,
             concerns: self.cluster.attention.rows.len(),
-            services: self.cluster.services.troubled().count().div_ceil(panes::services_across(self)),
+            services: self.cluster.services.unhealthy().count().div_ceil(panes::services_across(self)),
             timeline: self.cluster.raft.timeline.recent_count(self.now),
             is_raft_calm: self.cluster.attention.lead != Lead::Raft,
             elections: self.cluster.raft.elections.len(),
@@ -242,8 +242,8 @@ impl Model {
 
     /// The line of the guided demo, if it is one.
     pub fn tour_text(&self) -> Option<String> {
-        let has_room = self.setup.demo && self.moment.is_none() && self.layout() != Layout::Tiny;
-        has_room.then(|| self.demo.tour.text(self)).flatten()
+        let has_room = self.setup.demo && self.playhead.is_none() && self.layout() != Layout::Tiny;
+        if has_room { self.demo.tour.text(self) } else { None }
     }
 
     /// Height of the screen between header and footer lines.

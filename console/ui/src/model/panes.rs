@@ -97,7 +97,7 @@ pub fn overview(body: u16, layout: Layout, needs: RowCounts) -> Overview {
 pub fn services_across(model: &Model) -> usize {
     let figures = |row: &Service| wording::instances(row.counts.unwrap_or_default());
     let width = |row: &Service| text_width::of(&row.name) + text_width::of(&figures(row));
-    let widest = model.cluster.services.troubled().map(width).max().unwrap_or(0);
+    let widest = model.cluster.services.unhealthy().map(width).max().unwrap_or(0);
     (usize::from(model.width.saturating_sub(2)) / (widest + SERVICE_MARGIN_WIDTH)).max(1)
 }
 

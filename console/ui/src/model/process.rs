@@ -21,8 +21,8 @@ impl Process {
             if agent.kind == Some(AgentKind::HashiCorp) {
                 return agent.allocations.map(Self::Allocations);
             }
-            let witness = agent.witness.as_ref().filter(|witness| witness.is_current(model.now))?;
-            Some(Self::Boot(witness.event.as_ref()?.boot.to_string()))
+            let leader_view = agent.leader_view.as_ref().filter(|leader_view| leader_view.is_current(model.now))?;
+            Some(Self::Boot(leader_view.event.as_ref()?.boot.to_string()))
         })
     }
 

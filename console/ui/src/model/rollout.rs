@@ -13,7 +13,7 @@ use super::process::{self, Process};
 use crate::subjects::raft::actions::transfer::version_without_transfer;
 
 /// Another server is down, not only late with a report, after this time.
-const TROUBLE_US: u64 = 3_000_000;
+const BYSTANDER_DOWN_US: u64 = 3_000_000;
 /// A server whose old process is still healthy this long after its command has not been restarted.
 const UNCHANGED_US: u64 = 30_000_000;
 
@@ -40,7 +40,7 @@ pub struct Rollout {
     /// The leadership must be transferred, and the token is not known to permit that.
     pub needs_authorization: bool,
     /// The result of the last roll call, unless something has happened since.
-    roll_call: Option<RollCall>,
+    quorum_check: Option<QuorumCheck>,
     /// The command gets the terminal.
     pub is_attached: bool,
     /// The leader and the other servers that were up when `current` began. They must stay as they are.
@@ -53,11 +53,11 @@ pub struct Rollout {
     has_restarted: bool,
     waiting_since: Option<WallTime>,
     unchanged_since: Option<WallTime>,
-    trouble_since: Option<WallTime>,
+    bystander_down_since: Option<WallTime>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RollCall {
+pub enum QuorumCheck {
     Complete,
     /// For this reason.
     Incomplete(String),
@@ -69,8 +69,8 @@ pub enum Move {
     Wait(String),
     /// Check that the token may transfer the leadership later.
     Authorize,
-    /// The reports may be from before a server stopped. The result goes to [`Rollout::roll_called`].
-    RollCall,
+    /// The reports may be from before a server stopped. The result goes to [`Rollout::quorum_checked`].
+    QuorumCheck,
     /// This server is back. Without `was_seen`, its restart is the operator's word.
     Returned {
         node: String,
@@ -154,7 +154,7 @@ impl Rollout {
             current: None,
             options,
             trusted,
-            roll_call: None,
+            quorum_check: None,
             is_attached: false,
             leader: None,
             bystanders: Vec::new(),
@@ -163,7 +163,7 @@ impl Rollout {
             has_restarted: false,
             waiting_since: None,
             unchanged_since: None,
-            trouble_since: None,
+            bystander_down_since: None,
         })
     }
 
@@ -184,8 +184,8 @@ impl Rollout {
         (!names.is_empty()).then(|| t!("a restart of {names} cannot be seen from here: the command is trusted", names))
     }
 
-    pub fn roll_called(&mut self, result: RollCall) {
-        self.roll_call = Some(result);
+    pub fn quorum_checked(&mut self, result: QuorumCheck) {
+        self.quorum_check = Some(result);
     }
 
     pub fn saw_stopped(&mut self, node: &str) {
@@ -218,7 +218,7 @@ impl Rollout {
         if let Some(surprise) = self.surprise(model) {
             return Move::Stop(surprise);
         }
-        let roll_call = self.roll_call.take();
+        let quorum_check = self.quorum_check.take();
         if let Some(why) = self.obstacle(model) {
             self.unchanged_since = None;
             return wait(why);
@@ -226,13 +226,13 @@ impl Rollout {
         if let Some(next) = self.await_new_process(model, is_late) {
             return next;
         }
-        match roll_call {
-            None => return Move::RollCall,
-            Some(RollCall::Incomplete(why)) => return wait(why),
-            Some(RollCall::Complete) => {}
+        match quorum_check {
+            None => return Move::QuorumCheck,
+            Some(QuorumCheck::Incomplete(why)) => return wait(why),
+            Some(QuorumCheck::Complete) => {}
         }
         if let Some((node, _)) = self.current.take() {
-            self.roll_call = Some(RollCall::Complete);
+            self.quorum_check = Some(QuorumCheck::Complete);
             return Move::Returned { node, was_seen: self.has_restarted };
         }
         self.waiting_since = None;
@@ -241,7 +241,10 @@ impl Rollout {
 
     /// The move while the command has ended and its server still has the old process, which may stop at any moment.
     fn await_new_process(&mut self, model: &Model, is_late: bool) -> Option<Move> {
-        let (node, votes) = self.current.clone().filter(|_| self.process.is_some() && !self.has_restarted)?;
+        if self.process.is_none() || self.has_restarted {
+            return None;
+        }
+        let (node, votes) = self.current.clone()?;
         let unchanged_us = model.now.micros_since(*self.unchanged_since.get_or_insert(model.now));
         if unchanged_us < UNCHANGED_US && !is_late {
             return Some(Move::Wait(t!("no new process of {node} was seen yet", node)));
@@ -258,9 +261,12 @@ impl Rollout {
         if is_leading && version_without_transfer(model).is_none() {
             let is_fit = |row: &&ServerRow| row.node != leader && row.vote == Some(true) && is_healthy(row);
             let successor = model.cluster.servers.iter().filter(is_fit).min_by_key(|row| row.behind);
-            return match successor.filter(|_| !std::mem::replace(&mut self.has_transferred, true)) {
-                Some(row) => Move::Transfer { to: row.name().to_owned(), id: row.id.clone() },
-                None => Move::Stop(t!("{leader} has kept the leadership", leader)),
+            return match successor {
+                Some(row) if !self.has_transferred => {
+                    self.has_transferred = true;
+                    Move::Transfer { to: row.name().to_owned(), id: row.id.clone() }
+                }
+                _ => Move::Stop(t!("{leader} has kept the leadership", leader)),
             };
         }
         let Some(address) = model.cluster.servers.iter().find(|row| row.node == next.0).and_then(host) else {
@@ -268,7 +274,7 @@ impl Rollout {
         };
         let others = model.cluster.servers.iter().filter(|row| row.node != next.0 && row.up == Some(true));
         self.bystanders = others.map(|row| row.node.clone()).collect();
-        self.leader = Some(leader.to_owned()).filter(|_| !is_leading);
+        self.leader = (!is_leading).then(|| leader.to_owned());
         self.process = Process::of(model, &next.0);
         self.unchanged_since = None;
         self.current = Some(next.clone());
@@ -278,9 +284,11 @@ impl Rollout {
 
     /// Something that the restart of the current server does not explain.
     fn surprise(&mut self, model: &Model) -> Option<String> {
-        let (current, _) =
-            self.current.as_ref().filter(|_| model.cluster.is_live() && !model.cluster.is_catching_up())?;
-        let leader = model.cluster.raft.leader_name().filter(|_| model.cluster.raft.has_leader());
+        if !model.cluster.is_live() || model.cluster.is_catching_up() {
+            return None;
+        }
+        let (current, _) = self.current.as_ref()?;
+        let leader = if model.cluster.raft.has_leader() { model.cluster.raft.leader_name() } else { None };
         if let Some((before, now)) = self.leader.as_deref().zip(leader).filter(|(before, now)| before != now) {
             return Some(t!(
                 "the leadership went from {before} to {now} during the restart of {current}",
@@ -292,8 +300,9 @@ impl Rollout {
         let is_down =
             |node: &&String| model.cluster.servers.iter().any(|row| row.node == **node && row.up == Some(false));
         let down = names(self.bystanders.iter().filter(is_down).map(String::as_str));
-        self.trouble_since = self.trouble_since.or(Some(model.now)).filter(|_| !down.is_empty());
-        let is_lasting = self.trouble_since.is_some_and(|since| model.now.micros_since(since) >= TROUBLE_US);
+        self.bystander_down_since = if down.is_empty() { None } else { self.bystander_down_since.or(Some(model.now)) };
+        let is_lasting =
+            self.bystander_down_since.is_some_and(|since| model.now.micros_since(since) >= BYSTANDER_DOWN_US);
         is_lasting.then(|| t!("{down} failed during the restart of {current}", down, current))
     }
 

@@ -80,7 +80,10 @@ impl<K: Clone> TableState<K> {
     /// Takes the indexes of the visible rows if those of the new settings are among them, in the same order. So a filter
     /// that grows as the user types tests fewer and fewer rows.
     pub fn take_narrowed(&mut self) -> Option<Vec<usize>> {
-        let before = self.arranged_by.as_ref().filter(|_| !self.is_outdated)?;
+        if self.is_outdated {
+            return None;
+        }
+        let before = self.arranged_by.as_ref()?;
         let is_narrower = self.settings.filter.narrows(&before.filter)
             && (self.settings.sort, self.settings.reversed) == (before.sort, before.reversed);
         is_narrower.then(|| std::mem::take(&mut self.order))

@@ -80,8 +80,8 @@ impl Tour {
 
     /// The node that the key of this step must refer to.
     pub fn target(&self, model: &Model) -> Option<String> {
-        let (node, _) = self.instruction(model).order.filter(|_| self.stray_fault(model).is_none())?;
-        Some(node)
+        let (node, _) = self.instruction(model).order?;
+        self.stray_fault(model).is_none().then_some(node)
     }
 
     /// The instruction of this step. Fits 80 columns.
@@ -201,7 +201,8 @@ fn removal(fault: &DemoFault) -> (String, String) {
 /// The leader, if no node has a fault and a voter may fail.
 fn leader_of_whole_cluster(model: &Model) -> Option<&str> {
     let has_spare = matches!(model.cluster.verdict(), Verdict::Ok(quorum) if quorum.spare() > 0);
-    model.cluster.raft.leader_name().filter(|_| has_spare && model.cluster.is_live() && model.demo.faults.is_empty())
+    let is_whole = has_spare && model.cluster.is_live() && model.demo.faults.is_empty();
+    if is_whole { model.cluster.raft.leader_name() } else { None }
 }
 
 /// The server that leads instead of this one.

@@ -28,7 +28,9 @@ pub(super) fn apply(model: &mut Model, action: Action) -> Vec<Effect> {
     model.place.arrival = None;
     overview::focus::keep(model, action);
     selection::keep(model);
-    model.cluster.attention.gathered_in.take_if(|_| changes_problems(action));
+    if changes_problems(action) {
+        model.cluster.attention.gathered_in = None;
+    }
     if model.place.overlay == Overlay::Detail
         && let Some(effects) = detail::key(model, action)
     {

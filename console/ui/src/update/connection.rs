@@ -62,7 +62,7 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
     let Some(agent) = model.cluster.agent_mut(id) else { return false };
     let goes_live = matches!(state, ConnectionState::Live { .. });
     let was_source = is_source(agent, at);
-    update_witness(agent, at, &state);
+    update_leader_view(agent, at, &state);
     agent.connection = state;
     if was_source && !model.cluster.agents.iter().any(|agent| is_source(agent, at)) {
         model.cluster.raft.connection_lost(at);
@@ -87,26 +87,28 @@ pub(super) fn state_changed(model: &mut Model, id: AgentId, at: WallTime, state:
 fn is_source(agent: &Agent, at: WallTime) -> bool {
     match agent.connection {
         ConnectionState::Live { .. } | ConnectionState::Observed { .. } => true,
-        ConnectionState::Connecting { .. } => agent.witness.as_ref().is_some_and(|witness| witness.is_current(at)),
+        ConnectionState::Connecting { .. } => {
+            agent.leader_view.as_ref().is_some_and(|leader_view| leader_view.is_current(at))
+        }
         ConnectionState::Idle | ConnectionState::Lost { .. } | ConnectionState::Unobserved { .. } => false,
     }
 }
 
-fn update_witness(agent: &mut Agent, at: WallTime, state: &ConnectionState) {
+fn update_leader_view(agent: &mut Agent, at: WallTime, state: &ConnectionState) {
     match state {
         ConnectionState::Live { .. } | ConnectionState::Observed { .. } => {
-            agent.witness = agent.witness.take().and_then(|witness| witness.reconnect(at));
+            agent.leader_view = agent.leader_view.take().and_then(|leader_view| leader_view.reconnect(at));
             agent.refused_since = None;
         }
         ConnectionState::Idle | ConnectionState::Connecting { .. } => {
-            agent.witness.iter_mut().for_each(|witness| witness.hand_over(at));
+            agent.leader_view.iter_mut().for_each(|leader_view| leader_view.hand_over(at));
         }
         ConnectionState::Lost { error, .. } | ConnectionState::Unobserved { error } => {
-            agent.witness.iter_mut().for_each(|witness| witness.disconnect(at));
+            agent.leader_view.iter_mut().for_each(|leader_view| leader_view.disconnect(at));
             // The refusal of a tunnel or a balancer says nothing about the node behind it.
             let is_of_node = agent.route == Route::Direct || agent.is_relayed();
             let has_refused = is_of_node && *error == ConnectionError::Refused;
-            agent.refused_since = agent.refused_since.or(Some(at)).filter(|_| has_refused);
+            agent.refused_since = if has_refused { agent.refused_since.or(Some(at)) } else { None };
         }
     }
 }

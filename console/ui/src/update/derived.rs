@@ -54,7 +54,7 @@ pub fn refresh_derived(model: &mut Model) -> Vec<Effect> {
     navigation::arrive(model);
     secret::follow_selection(model);
     // Operations and dialogs always refer to the present.
-    if model.moment.is_none() {
+    if model.playhead.is_none() {
         if model.setup.demo
             && let Some(next) = model.demo.tour.next(model)
         {

@@ -81,7 +81,7 @@ pub(super) fn event(model: &mut Model, agent: AgentId, at: WallTime, event: Even
     if relays && event.origin.boot != event.id.boot {
         return other_agent_event(model, agent, at, event);
     }
-    witness(model, agent, at, &event);
+    note_leader_report(model, agent, at, &event);
     let is_duplicate = !model.cluster.is_loading_snapshot && is_duplicate(model, &event);
     let waits = matches!(event.body, Body::Election(_) | Body::Replication(_));
     if let Body::Agent(body) = event.body {
@@ -97,7 +97,7 @@ pub(super) fn event(model: &mut Model, agent: AgentId, at: WallTime, event: Even
 
 /// Applies an event of another agent: only its report, elections and the state of its own log.
 pub(super) fn other_agent_event(model: &mut Model, agent: AgentId, at: WallTime, event: Event) -> bool {
-    let is_report = witness(model, agent, at, &event);
+    let is_report = note_leader_report(model, agent, at, &event);
     apply_or_hold(model, at, event) || is_report
 }
 
@@ -105,26 +105,26 @@ pub(super) fn other_agent_event(model: &mut Model, agent: AgentId, at: WallTime,
 ///
 /// A state that a server relays may be old, since the relay fails in silence. A client has no other, so it reports the
 /// state of the server that it heard last.
-fn witness(model: &mut Model, agent: AgentId, at: WallTime, event: &Event) -> bool {
+fn note_leader_report(model: &mut Model, agent: AgentId, at: WallTime, event: &Event) -> bool {
     let Some(from) = model.cluster.agent_mut(agent) else { return false };
     let is_own =
         event.origin.boot == event.id.boot && from.identity.as_ref().is_none_or(|it| it.node == event.origin.node);
     let is_client = from.identity.as_ref().is_some_and(|identity| !identity.server);
     let state = match &event.body {
         Body::Raft(RaftEvent::State(state)) if is_client => {
-            from.witness.get_or_insert_default().keep_relayed(&event.origin.node, state.clone());
+            from.leader_view.get_or_insert_default().keep_relayed(&event.origin.node, state.clone());
             state.clone()
         }
         Body::Raft(RaftEvent::State(state)) if is_own => state.clone(),
         Body::Replication(_) if is_client => {
-            let Some(state) = from.witness.as_ref().and_then(|it| it.confirmed_by(&event.origin.node)) else {
+            let Some(state) = from.leader_view.as_ref().and_then(|it| it.confirmed_by(&event.origin.node)) else {
                 return false;
             };
             state.clone()
         }
         _ => return false,
     };
-    if is_client && from.witness.as_mut().is_some_and(|witness| !witness.relay(event.time)) {
+    if is_client && from.leader_view.as_mut().is_some_and(|leader_view| !leader_view.relay(event.time)) {
         return false;
     }
     leadership::pushed(model, agent, at, &event.id, &state);

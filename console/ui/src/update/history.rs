@@ -13,7 +13,7 @@ use shared_i18n::t;
 use shared_time::WallTime;
 
 use crate::kind::ObjectKind;
-use crate::model::history::{Chapter, History, Moment, Retention, Step, StepFilter};
+use crate::model::history::{History, LoadedSegment, Playhead, Retention, Step, StepFilter};
 use crate::model::place::{Overlay, Place, StatusMessage};
 use crate::model::{Model, Recording};
 use crate::msg::{Effect, Msg, PlaySpeed, Seek, SeekTo, TimeStep};
@@ -54,7 +54,7 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
     super::apply(model, msg);
     let is_logged =
         model.cluster.event_log.next_seq() > told || last_repetition(model).is_some_and(|it| Some(it) != repetition);
-    let newest = model.cluster.event_log.newest().next().filter(|_| is_logged);
+    let newest = if is_logged { model.cluster.event_log.newest().next() } else { None };
     let is_leader_change = !is_opening && model.cluster.raft.leader_id() != led.as_deref();
     // A HashiCorp agent logs a debug line for each of its services at every sync.
     let newest = newest.filter(|entry| entry.level >= Level::Info || !entry.is_detail || entry.kind == Kind::Raft);
@@ -69,11 +69,11 @@ pub(super) fn record(model: &mut Model, msg: Msg) {
 /// Copies the model without the displayed past and without anything private. The history must be taken out already.
 fn copy_for_history(model: &mut Model) -> Model {
     let past = model.past.take();
-    let chapter = model.chapter.take();
+    let loaded = model.loaded_segment.take();
     let private = std::mem::take(&mut model.cluster.private);
     let mut copy = model.clone();
     model.past = past;
-    model.chapter = chapter;
+    model.loaded_segment = loaded;
     model.cluster.private = private;
     copy.cluster.resources.forget_confidential();
     copy.place.trail.clear();
@@ -118,11 +118,11 @@ fn is_dispensable(model: &Model, msg: &Msg) -> bool {
 }
 
 fn shown_history(model: &Model) -> &History {
-    model.chapter.as_ref().map_or(&model.history, |chapter| &chapter.history)
+    model.loaded_segment.as_ref().map_or(&model.history, |loaded| &loaded.history)
 }
 
-fn moment(model: &Model) -> Option<Moment> {
-    model.past.as_ref().and_then(|past| past.moment)
+fn playhead(model: &Model) -> Option<Playhead> {
+    model.past.as_ref().and_then(|past| past.playhead)
 }
 
 /// Shows the model at another step, or the present.
@@ -130,7 +130,7 @@ pub(super) fn travel(model: &mut Model, to: TimeStep) -> Vec<Effect> {
     model.dirty = true;
     let leaders = matches!(to, TimeStep::PreviousLeader | TimeStep::NextLeader);
     let steps = StepFilter::new(model.shown().place.screen, leaders);
-    let seq = moment(model).map_or(u64::MAX, |moment| moment.seq);
+    let seq = playhead(model).map_or(u64::MAX, |playhead| playhead.seq);
     let history = shown_history(model);
     match to {
         TimeStep::Present if model.setup.recording == Recording::Replay => seek(model, SeekTo::End, false),
@@ -149,12 +149,12 @@ pub(super) fn travel(model: &mut Model, to: TimeStep) -> Vec<Effect> {
 
 /// Looks for a step before the history on display.
 fn seek_earlier(model: &mut Model, leaders: bool) -> Vec<Effect> {
-    let has_earlier = match &model.chapter {
-        Some(chapter) => chapter.has_earlier,
+    let has_earlier = match &model.loaded_segment {
+        Some(loaded) => loaded.has_earlier,
         None => model.setup.recording != Recording::None,
     };
     if !has_earlier {
-        let text = match &model.chapter {
+        let text = match &model.loaded_segment {
             Some(_) => t!("there is no earlier event in the recording"),
             None => t!("there is no earlier event in the history"),
         };
@@ -166,10 +166,10 @@ fn seek_earlier(model: &mut Model, leaders: bool) -> Vec<Effect> {
 
 /// Looks for a step after the history on display. After the last one comes the present.
 fn seek_later(model: &mut Model, leaders: bool) -> Vec<Effect> {
-    let Some(chapter) = &model.chapter else { return return_to_present(model) };
-    let end = chapter.history.ended_at().unwrap_or(model.now);
-    let live_start = model.history.started_at().filter(|_| model.setup.recording != Recording::Replay);
-    match chapter.next {
+    let Some(loaded) = &model.loaded_segment else { return return_to_present(model) };
+    let end = loaded.history.ended_at().unwrap_or(model.now);
+    let live_start = if model.setup.recording == Recording::Replay { None } else { model.history.started_at() };
+    match loaded.next {
         Some(next) if live_start.is_none_or(|start| next < start) => seek(model, SeekTo::After(end), leaders),
         _ => leave_recording(model, end, StepFilter::new(model.shown().place.screen, leaders)),
     }
@@ -180,7 +180,7 @@ fn leave_recording(model: &mut Model, end: WallTime, steps: StepFilter) -> Vec<E
     if model.setup.recording == Recording::Replay {
         return report(model, t!("there is no later event in the recording"));
     }
-    model.chapter = None;
+    model.loaded_segment = None;
     let seq = model.history.seq_at(end);
     let found = match seq {
         Some(seq) => model.history.step_after(seq, steps),
@@ -200,23 +200,23 @@ fn seek(model: &mut Model, to: SeekTo, leaders: bool) -> Vec<Effect> {
 }
 
 /// Shows the part of the recording that was read for [`Effect::Seek`], or why it could not be read.
-pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<Chapter>, impl Error>) -> Vec<Effect> {
+pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<LoadedSegment>, impl Error>) -> Vec<Effect> {
     // The operator may have returned to the present meanwhile.
     if model.seeking != Some(seek) {
         return Vec::new();
     }
     model.seeking = None;
     model.dirty = true;
-    let speed = moment(model).map_or(0, |moment| moment.speed);
-    let chapter = match (result, seek.to) {
-        (Ok(chapter), _) => chapter,
+    let speed = playhead(model).map_or(0, |playhead| playhead.speed);
+    let loaded = match (result, seek.to) {
+        (Ok(loaded), _) => loaded,
         (Err(_), SeekTo::After(end)) => return leave_recording(model, end, seek.into()),
         (Err(error), _) => return report(model, &error.to_string()),
     };
-    if model.setup.recording == Recording::Beside && model.cluster.raft.is_other_cluster(&chapter.peers) {
+    if model.setup.recording == Recording::Beside && model.cluster.raft.is_other_cluster(&loaded.peers) {
         return report(model, t!("the recording on this machine is of another cluster"));
     }
-    let history = &chapter.history;
+    let history = &loaded.history;
     let filter = StepFilter::from(seek);
     let steps = |index: Option<usize>| index.map(|index| history.steps[index]);
     let found = match seek.to {
@@ -233,9 +233,9 @@ pub fn sought(model: &mut Model, seek: Seek, result: Result<Box<Chapter>, impl E
     };
     let Some((seq, at)) = found else { return report(model, t!("the recording has no such moment")) };
     // Beside a recorder, the newest line may be incomplete because it is being written.
-    let note = chapter.note.clone().filter(|_| model.setup.recording == Recording::Replay);
-    model.chapter = Some(chapter);
-    let effects = show(model, Moment { at, back: 0, seq, is_recorded: true, speed });
+    let note = if model.setup.recording == Recording::Replay { loaded.note.clone() } else { None };
+    model.loaded_segment = Some(loaded);
+    let effects = show(model, Playhead { at, back: 0, seq, is_recorded: true, speed });
     if let Some(note) = note {
         report(model, &note);
     }
@@ -251,20 +251,20 @@ fn show_step(model: &mut Model, index: usize) -> Vec<Effect> {
     let history = shown_history(model);
     let step = history.steps[index];
     let back = history.steps.len() - index;
-    show(model, Moment { at: step.at, back, seq: step.seq, is_recorded: model.chapter.is_some(), speed: 0 })
+    show(model, Playhead { at: step.at, back, seq: step.seq, is_recorded: model.loaded_segment.is_some(), speed: 0 })
 }
 
-fn show(model: &mut Model, moment: Moment) -> Vec<Effect> {
-    let Some((from, msgs)) = shown_history(model).up_to(moment.seq) else {
+fn show(model: &mut Model, playhead: Playhead) -> Vec<Effect> {
+    let Some((from, msgs)) = shown_history(model).up_to(playhead.seq) else {
         return report(model, t!("this moment is no longer in the history"));
     };
     let mut past = from.clone();
-    past.moment = Some(moment);
+    past.playhead = Some(playhead);
     let mut refreshed = past.now;
     for msg in msgs {
         advance(&mut past, msg.clone(), &mut refreshed);
     }
-    past.now = moment.at;
+    past.now = playhead.at;
     copy_view(&mut past, model.shown());
     model.past = Some(Box::new(past));
     Vec::new()
@@ -281,44 +281,44 @@ fn advance(past: &mut Model, msg: Msg, refreshed: &mut WallTime) {
 
 /// Starts or stops playing, or changes the speed.
 pub(super) fn set_speed(model: &mut Model, to: PlaySpeed) {
-    let is_frozen = moment(model).is_some_and(|it| it.back == 0 && it.speed == 0 && !it.is_recorded);
+    let is_frozen = playhead(model).is_some_and(|it| it.back == 0 && it.speed == 0 && !it.is_recorded);
     if is_frozen && to == PlaySpeed::Toggle {
         return_to_present(model);
         return;
     }
-    let Some(moment) = model.past.as_mut().and_then(|past| past.moment.as_mut()) else { return };
-    moment.speed = match to {
-        PlaySpeed::Toggle => u32::from(moment.speed == 0),
-        PlaySpeed::Faster => (moment.speed * 10).clamp(1, SPEED_MAX),
-        PlaySpeed::Slower => moment.speed / 10,
+    let Some(playhead) = model.past.as_mut().and_then(|past| past.playhead.as_mut()) else { return };
+    playhead.speed = match to {
+        PlaySpeed::Toggle => u32::from(playhead.speed == 0),
+        PlaySpeed::Faster => (playhead.speed * 10).clamp(1, SPEED_MAX),
+        PlaySpeed::Slower => playhead.speed / 10,
     };
     model.dirty = true;
 }
 
 /// Lets the displayed past advance by the time that has passed since the last tick.
 pub(super) fn play(model: &mut Model, elapsed_us: u64) -> Vec<Effect> {
-    let Some(mut moment) = moment(model).filter(|moment| moment.speed > 0 && model.seeking.is_none()) else {
+    let Some(mut playhead) = playhead(model).filter(|playhead| playhead.speed > 0 && model.seeking.is_none()) else {
         return Vec::new();
     };
-    if shown_history(model).has_gap_after(moment.seq) {
+    if shown_history(model).has_gap_after(playhead.seq) {
         return_to_present(model);
         return report(model, t!("this moment is no longer in the history"));
     }
-    let played = elapsed_us.min(PLAYED_US_MAX) * u64::from(moment.speed);
-    let until = WallTime::from_micros(moment.at.micros().saturating_add(i64::try_from(played).unwrap_or(i64::MAX)));
+    let played = elapsed_us.min(PLAYED_US_MAX) * u64::from(playhead.speed);
+    let until = WallTime::from_micros(playhead.at.micros().saturating_add(i64::try_from(played).unwrap_or(i64::MAX)));
     let Some(mut past) = model.past.take() else { return Vec::new() };
     let mut refreshed = past.now;
     let mut is_over = true;
-    for (seq, msg) in shown_history(model).after(moment.seq) {
+    for (seq, msg) in shown_history(model).after(playhead.seq) {
         if msg.at().is_some_and(|at| at > until) {
             is_over = false;
             break;
         }
-        moment.seq = seq;
+        playhead.seq = seq;
         advance(&mut past, msg.clone(), &mut refreshed);
     }
-    (past.now, moment.at) = (until, until);
-    past.moment = Some(moment);
+    (past.now, playhead.at) = (until, until);
+    past.playhead = Some(playhead);
     past.dirty = true;
     model.past = Some(past);
     model.dirty = true;
@@ -327,23 +327,23 @@ pub(super) fn play(model: &mut Model, elapsed_us: u64) -> Vec<Effect> {
 
 /// Goes on after the last message of the history on display.
 fn played_out(model: &mut Model, at: WallTime) -> Vec<Effect> {
-    let Some(chapter) = &model.chapter else {
+    let Some(loaded) = &model.loaded_segment else {
         return if at >= model.now { return_to_present(model) } else { Vec::new() };
     };
     let is_replay = model.setup.recording == Recording::Replay;
-    let live_start = model.history.started_at().filter(|_| !is_replay);
-    match (chapter.next, live_start) {
+    let live_start = if is_replay { None } else { model.history.started_at() };
+    match (loaded.next, live_start) {
         (next, Some(start)) if next.is_none_or(|next| next >= start) => {
             let seq = model.history.seq_at(at.max(start)).unwrap_or(0);
-            let speed = moment(model).map_or(0, |moment| moment.speed);
-            model.chapter = None;
+            let speed = playhead(model).map_or(0, |playhead| playhead.speed);
+            model.loaded_segment = None;
             let back = model.history.steps.iter().filter(|step| step.seq > seq).count();
-            show(model, Moment { at: at.max(start), back, seq, is_recorded: false, speed })
+            show(model, Playhead { at: at.max(start), back, seq, is_recorded: false, speed })
         }
         (Some(next), _) => seek(model, SeekTo::At(next), false),
         (None, _) => {
-            if let Some(moment) = model.past.as_mut().and_then(|past| past.moment.as_mut()) {
-                moment.speed = 0;
+            if let Some(playhead) = model.past.as_mut().and_then(|past| past.playhead.as_mut()) {
+                playhead.speed = 0;
             }
             report(model, t!("the recording ends here"))
         }
@@ -359,13 +359,13 @@ fn freeze(model: &mut Model) -> Vec<Effect> {
     let mut frozen = model.clone();
     model.history = history;
     let seq = model.history.seq_at(model.now).unwrap_or(0);
-    frozen.moment = Some(Moment { at: model.now, back: 0, seq, is_recorded: false, speed: 0 });
+    frozen.playhead = Some(Playhead { at: model.now, back: 0, seq, is_recorded: false, speed: 0 });
     model.past = Some(Box::new(frozen));
     report(model, t!("frozen: space or \\ resumes"))
 }
 
 fn return_to_present(model: &mut Model) -> Vec<Effect> {
-    (model.chapter, model.seeking) = (None, None);
+    (model.loaded_segment, model.seeking) = (None, None);
     if let Some(past) = model.past.take() {
         copy_view(model, &past);
     }

@@ -54,7 +54,7 @@ pub fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
 }
 
 fn dispatch(model: &mut Model, msg: Msg) -> Vec<Effect> {
-    let success = model.cluster.private.success.take_if(|_| matches!(msg, Msg::Action(_)));
+    let success = if matches!(msg, Msg::Action(_)) { model.cluster.private.success.take() } else { None };
     match msg {
         Msg::Action(Action::Back) if let Some(result) = &success => {
             success::repeat(model, result);
@@ -207,7 +207,9 @@ fn apply(model: &mut Model, msg: Msg) {
     let leader = model.cluster.raft.leader.clone();
     leadership::settle(model);
     model.dirty |= model.cluster.raft.leader != leader;
-    model.cluster.attention.gathered_in.take_if(|_| !is_only_time || model.cluster.raft.leader != leader);
+    if !is_only_time || model.cluster.raft.leader != leader {
+        model.cluster.attention.gathered_in = None;
+    }
     election_cause::update(model);
 }
 

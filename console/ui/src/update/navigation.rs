@@ -62,7 +62,7 @@ pub(crate) fn push(model: &mut Model, target: &ObjectRef) {
         warn(model, t!("the navigation history is full: its oldest step is dropped"));
     }
     let is_from_details = model.place.overlay == Overlay::Detail;
-    let title = (from.kind.detail)(model).filter(|_| is_from_details).map(|detail| detail.title);
+    let title = if is_from_details { (from.kind.detail)(model).map(|detail| detail.title) } else { None };
     let label = title.filter(|title| !title.is_empty()).unwrap_or_else(|| (from.kind.words)().to_owned());
     model.place.trail.push(Hop { from, to: target.clone(), label, is_from_details });
     model.place.overlay = Overlay::None;

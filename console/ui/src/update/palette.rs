@@ -192,7 +192,9 @@ fn with_argument(model: &mut Model, action: Action, argument: &str) -> Vec<Effec
 
 /// Shows a node, a service, or the first member with a status.
 fn goto(model: &mut Model, target: &str) -> Vec<Effect> {
-    if let Some(key) = target.strip_prefix('/').filter(|_| model.cluster.services.find(target).is_none()) {
+    if let Some(key) = target.strip_prefix('/')
+        && model.cluster.services.find(target).is_none()
+    {
         return navigation::jump(model, &key_ref(key));
     }
     let status = STATUSES.into_iter().find(|status| status_word(*status) == target);

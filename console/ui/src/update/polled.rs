@@ -113,8 +113,8 @@ fn raft_configuration(model: &mut Model, agent: AgentId, at: WallTime, configura
     configure(model, at, configuration.servers.into_iter().map(peer).collect());
     // The configuration names the leader by ID, while `/v1/status/leader` gives only an address.
     let peer = leader_id.and_then(|id| model.cluster.raft.peer(&id)).cloned();
-    let witness = model.cluster.agent_mut(agent).and_then(|agent| agent.witness.as_mut());
-    if let Some((peer, leader)) = peer.zip(witness.and_then(|witness| witness.report.leader.as_mut()))
+    let leader_view = model.cluster.agent_mut(agent).and_then(|agent| agent.leader_view.as_mut());
+    if let Some((peer, leader)) = peer.zip(leader_view.and_then(|leader_view| leader_view.report.leader.as_mut()))
         && leader.address.as_ref() == Some(&peer.address)
     {
         leader.id = Some(peer.id);
@@ -177,8 +177,11 @@ pub(super) fn identity(model: &mut Model, agent: AgentId, identity: Identity) {
 }
 
 fn leader(model: &mut Model, agent: AgentId, at: WallTime, address: Option<String>, had_failed: bool) {
-    let known =
-        model.cluster.agents.get(usize::from(agent.0)).and_then(|agent| agent.witness.as_ref()?.report.leader.clone());
+    let known = model
+        .cluster
+        .agents
+        .get(usize::from(agent.0))
+        .and_then(|agent| agent.leader_view.as_ref()?.report.leader.clone());
     let leader = address.map(|address| leader_at(model, address));
     if !leadership::named(model, agent, at, leader.clone()) {
         return;
@@ -254,7 +257,10 @@ fn autopilot(model: &mut Model, at: WallTime, health: OperatorHealth) {
         let ServerHealth {
             id, serf_status, leader, last_contact, last_term, last_index, healthy, stable_since, ..
         } = server;
-        let seen = model.cluster.raft.progress.get(&id).filter(|_| is_pushed).map_or(at, |known| known.seen);
+        let seen = match model.cluster.raft.progress.get(&id) {
+            Some(known) if is_pushed => known.seen,
+            _ => at,
+        };
         let progress = model.cluster.raft.progress_mut(&id, seen);
         if !is_pushed {
             progress.term = Some(last_term).filter(|term| *term > 0);

@@ -11,7 +11,7 @@ use crate::actions;
 use crate::actions::cluster::rotate_key;
 use crate::connection::{AgentId, Route};
 use crate::job::{Job, MigrationEvent, Outcome};
-use crate::model::rollout::{Move, RestartOptions, RollCall, Rollout};
+use crate::model::rollout::{Move, QuorumCheck, RestartOptions, Rollout};
 use crate::model::task::TaskState;
 use crate::model::{Model, process};
 use crate::msg::Effect;
@@ -76,9 +76,9 @@ fn end(model: &mut Model, has_failed: bool) {
 pub(crate) fn job_done(model: &mut Model, at: WallTime, outcome: Outcome) -> bool {
     model.now = model.now.max(at);
     let state = model.cluster.private.task.as_ref().map(|run| run.state.clone());
-    if state == Some(TaskState::Running(Job::RollCall)) {
-        let result = outcome.into_iter().next().map_or(RollCall::Complete, |(_, why)| RollCall::Incomplete(why));
-        resume(model, |rollout| rollout.roll_called(result));
+    if state == Some(TaskState::Running(Job::QuorumCheck)) {
+        let result = outcome.into_iter().next().map_or(QuorumCheck::Complete, |(_, why)| QuorumCheck::Incomplete(why));
+        resume(model, |rollout| rollout.quorum_checked(result));
         return true;
     }
     let has_failed = outcome.iter().any(|(mark, _)| *mark == Mark::Failed);
@@ -197,7 +197,7 @@ pub(super) fn advance(model: &mut Model) -> Vec<Effect> {
             }
         }
         Move::Authorize => return run(model, Job::AuthorizeTransfer),
-        Move::RollCall => return run(model, Job::RollCall),
+        Move::QuorumCheck => return run(model, Job::QuorumCheck),
         Move::Returned { node, was_seen: false } => {
             step(model, Mark::Warning, t!("{node} is healthy; its restart was not verified", node));
         }

@@ -8,7 +8,7 @@ use crate::model::place::Overlay;
 /// Selects the node once for each step, so that the operator can still move to another one. Waits while the operator
 /// reads an overlay, filters the list or looks at something else than nodes.
 pub(super) fn select_target(model: &mut Model) {
-    let target = model.setup.demo.then(|| model.demo.tour.target(model)).flatten();
+    let target = if model.setup.demo { model.demo.tour.target(model) } else { None };
     let Some(node) = target else {
         model.demo.tour_selection = None;
         return;

@@ -96,7 +96,7 @@ fn variables(model: &Model) -> Option<BTreeMap<String, String>> {
                 set("port", &port.to_string());
             }
             Value::Count(count) => set(name, &count.to_string()),
-            Value::Age(at) | Value::Clock(at) | Value::Moment(at) => set(name, &at.to_string()),
+            Value::Age(at) | Value::Clock(at) | Value::DateTime(at) => set(name, &at.to_string()),
             value => set(name, &value.text(model)),
         }
     }

@@ -137,7 +137,7 @@ fn hidden_fault(DemoFault { node, kind }: &DemoFault) -> Option<String> {
 fn reach(model: &Model) -> Option<String> {
     let is_on_servers = matches!(model.place.screen, Screen::Overview | Screen::Raft);
     let is_blind = !model.cluster.is_live() && model.cluster.has_data();
-    if model.moment.is_some() && !model.cluster.raft.is_view_partial() {
+    if model.playhead.is_some() && !model.cluster.raft.is_view_partial() {
         return None;
     }
     if let Some(note) = standby(model) {
@@ -218,7 +218,7 @@ fn rank(model: &Model, binding: &Binding) -> Rank {
         Some("detail" | "filter" | "leave" | "recovery") => Rank::Essential,
         _ if binding.group == Group::Demo => Rank::Essential,
         Some("sort" | "zoom") => Rank::Common,
-        Some("step") if model.moment.is_none() => Rank::Common,
+        Some("step") if model.playhead.is_none() => Rank::Common,
         _ if binding.scope(model) == Scope::Focus => Rank::Focus,
         _ => Rank::Other,
     }
@@ -249,11 +249,11 @@ fn screen_keys(model: &Model, width: u16) -> Vec<Hint<'_>> {
     offered.sort_by_key(|binding| match (binding.scope(model), binding.group) {
         // `enter` opens the selected row.
         (_, Group::Move) => 0,
-        (Scope::Focus, Group::Look) => 1,
+        (Scope::Focus, Group::View) => 1,
         (Scope::Focus, Group::Demo) => 2,
         (Scope::Focus, _) => 3,
         (Scope::OtherPane, _) => 4,
-        (Scope::General, Group::Look) => 5,
+        (Scope::General, Group::View) => 5,
         (Scope::General, _) => 6,
     });
     let word = |word| match word {

@@ -11,7 +11,7 @@ use shared_text::format;
 use super::Scene;
 use crate::connection::{AgentKind, ConnectionState, Route};
 use crate::model::Recording;
-use crate::model::history::Moment;
+use crate::model::history::Playhead;
 use crate::model::screens::{self, SCREENS};
 use crate::msg::Action;
 use crate::subjects::members::member::Member;
@@ -47,7 +47,10 @@ fn left(scene: Scene<'_>, room: u16) -> Vec<Piece<'static>> {
     }
     // Behind a balancer, only Quorate's agents can be told apart.
     let is_one_node = !agent.is_balancer() || agent.kind == Some(AgentKind::Quorate);
-    if let Some(identity) = agent.identity.as_ref().filter(|_| is_one_node && !agent.is_remote()) {
+    if is_one_node
+        && !agent.is_remote()
+        && let Some(identity) = &agent.identity
+    {
         pieces.splice(..0, [piece(identity.node.clone(), strong), piece(" ", text)]);
     }
     let usable = |count| model.cluster.agents.iter().take(count).filter(|agent| agent.can_be_used()).count();
@@ -118,8 +121,8 @@ fn right(scene: Scene<'_>) -> Vec<Piece<'static>> {
     let age = |since: Option<shared_time::WallTime>| {
         since.map_or("?".to_owned(), |since| format::age_whole(model.now.micros_since(since)))
     };
-    if let Some(moment) = model.moment {
-        return past(scene, moment);
+    if let Some(playhead) = model.playhead {
+        return past(scene, playhead);
     }
     let mut pieces = Vec::new();
     let (mark, words) = match &agent.connection {
@@ -151,20 +154,20 @@ fn right(scene: Scene<'_>) -> Vec<Piece<'static>> {
 }
 
 /// The displayed moment, how time passes there, and the key that leads back.
-fn past(scene: Scene<'_>, moment: Moment) -> Vec<Piece<'static>> {
+fn past(scene: Scene<'_>, playhead: Playhead) -> Vec<Piece<'static>> {
     let model = scene.model;
     let theme = scene.theme;
     let offset = model.setup.utc_offset_s;
-    let date = if moment.is_recorded { format!("{} ", format::date(moment.at, offset)) } else { String::new() };
-    let at = format!("{date}{}", format::clock_millis(moment.at, offset));
-    let words = match moment {
-        Moment { speed: 1.., .. } => format!("{}x", moment.speed),
-        Moment { is_recorded: true, .. } => t!("recorded").to_owned(),
-        Moment { back: 0, .. } => t!("frozen").to_owned(),
-        Moment { back: 1, .. } => t!("1 step back").to_owned(),
-        Moment { back, .. } => t!("{back} steps back", back),
+    let date = if playhead.is_recorded { format!("{} ", format::date(playhead.at, offset)) } else { String::new() };
+    let at = format!("{date}{}", format::clock_millis(playhead.at, offset));
+    let words = match playhead {
+        Playhead { speed: 1.., .. } => format!("{}x", playhead.speed),
+        Playhead { is_recorded: true, .. } => t!("recorded").to_owned(),
+        Playhead { back: 0, .. } => t!("frozen").to_owned(),
+        Playhead { back: 1, .. } => t!("1 step back").to_owned(),
+        Playhead { back, .. } => t!("{back} steps back", back),
     };
-    let glyph = match (moment.speed > 0, theme.is_ascii()) {
+    let glyph = match (playhead.speed > 0, theme.is_ascii()) {
         (false, true) => "<",
         (false, false) => "◀",
         (true, true) => ">",

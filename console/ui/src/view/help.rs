@@ -23,7 +23,7 @@ const KEY_WIDTH: usize = 11;
 const SECTIONS: [(&str, Group, &[Scope]); 6] = [
     ("CHANGE (asks first)", Group::Change, &[Scope::Focus, Scope::General]),
     ("DEMO (nodes of this demo)", Group::Demo, ALL_SCOPES),
-    ("VIEW", Group::Look, ALL_SCOPES),
+    ("VIEW", Group::View, ALL_SCOPES),
     ("CHANGE in other panes (tab)", Group::Change, &[Scope::OtherPane]),
     ("GENERAL", Group::Anywhere, ALL_SCOPES),
     ("MOVE", Group::Move, ALL_SCOPES),

@@ -31,7 +31,7 @@ fn loss_of_nodes(view: &DialogView<'_>) -> Vec<Line> {
     let model = view.model();
     let nodes = target::nodes(model);
     // Only the present can be asked for its services and locks.
-    if nodes.is_empty() || model.moment.is_some() {
+    if nodes.is_empty() || model.playhead.is_some() {
         return Vec::new();
     }
     let nodes: Vec<&str> = nodes.iter().map(String::as_str).collect();

@@ -59,8 +59,9 @@ pub(crate) fn draw(scene: Scene<'_>, kind: &'static ObjectKind, area: Rect, buf:
     if has_header {
         table.header(&fit, row(area, 0), buf);
     }
-    let selected = selected.filter(|_| focused || kind.pane.keeps_selection);
-    let growing = fit.columns.iter().find(|(column, _)| widths[*column].grows).filter(|_| list.settings(model).wraps);
+    let selected = if focused || kind.pane.keeps_selection { selected } else { None };
+    let growing =
+        if list.settings(model).wraps { fit.columns.iter().find(|(column, _)| widths[*column].grows) } else { None };
     let body = Rect { y: area.y + u16::from(has_header), height: u16::try_from(rows).unwrap_or(0), ..area };
     let mut line = 0;
     let lines = |at: usize| growing.map(|(column, width)| columns[*column].wrapped(at - visible.start, *width));

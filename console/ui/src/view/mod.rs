@@ -101,7 +101,7 @@ impl Scene<'_> {
 }
 
 fn paint(model: &Model, hidden_lines: &Cell<usize>, places: Option<&Places>, area: Rect, buf: &mut Buffer) {
-    let theme = Theme::new(model.setup.look);
+    let theme = Theme::new(model.setup.capabilities);
     let scene = Scene { model, theme: &theme, hidden_lines, places };
     if model.layout() == Layout::Tiny {
         return tiny::draw(scene, area, buf);

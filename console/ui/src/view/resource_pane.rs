@@ -31,7 +31,7 @@ pub(crate) fn draw(
     if count > 0 {
         return list::draw(scene, kind, inner, buf);
     }
-    let text = if model.moment.is_some() {
+    let text = if model.playhead.is_some() {
         t!("not in the history: \\ returns to the present").to_owned()
     } else if kind.lacks_mesh(model) {
         t!("none: Quorate has no service mesh").to_owned()

@@ -29,9 +29,11 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     // Moves the leader to a second line if the verdict fills the first.
     let verdict_width: usize = pieces.iter().map(|(text, _)| text_width::of(text)).sum();
     let leader_at = pieces.iter().position(|(text, _)| text == theme.glyph(Mark::Leader));
-    let split = leader_at
-        .filter(|_| verdict_width > usize::from(area.width) && area.height >= TWO_LINES_FROM)
-        .unwrap_or(pieces.len());
+    let takes_two_lines = verdict_width > usize::from(area.width) && area.height >= TWO_LINES_FROM;
+    let split = match leader_at {
+        Some(at) if takes_two_lines => at,
+        _ => pieces.len(),
+    };
     let mut lines = vec![pieces[..split].to_vec()];
     if split < pieces.len() {
         lines.push(pieces[split..].to_vec());

@@ -10,6 +10,7 @@ use shared_cluster::mark::Mark;
 use shared_cluster::wording::verdict_line::{Facts, Form, Join, point_of_view, verdict_line};
 use shared_i18n::{fill, t};
 use shared_text::format;
+use shared_time::WallTime;
 
 use super::Scene;
 use crate::connection::{ConnectionError, ConnectionState};
@@ -60,7 +61,7 @@ pub(super) fn verdict<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
             *text = short_names::in_text(scene.model, text, scene.ellipsis()).into();
         }
     }
-    if scene.model.cluster.has_one_witness() && scene.model.cluster.verdict().has_writes().is_some() {
+    if scene.model.cluster.has_one_leader_view() && scene.model.cluster.verdict().has_writes().is_some() {
         let label = [piece(format!("  {}", point_of_view(&scene.model.cluster.raft)), scene.theme.part(Part::Faint))];
         if columns(&pieces) + columns(&label) <= width {
             pieces.extend(label);
@@ -87,7 +88,7 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
         verdict: model.cluster.verdict(),
         raft: &model.cluster.raft,
         servers: &model.cluster.servers,
-        lost_voters: model.cluster.raft.lost_voters.as_ref().filter(|_| !needs_room),
+        lost_voters: if needs_room { None } else { model.cluster.raft.lost_voters.as_ref() },
         here: model.cluster.agent_node(),
         advice: Some(advice),
         now: model.now,
@@ -109,7 +110,9 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
         let style = if phrase.is_warning { theme.mark(Mark::Warning) } else { text };
         pieces.extend([piece(join, text), piece(phrase.text, style)]);
     }
-    if let Some((name, words)) = line.leader.filter(|_| !model.cluster.is_catching_up()) {
+    if !model.cluster.is_catching_up()
+        && let Some((name, words)) = line.leader
+    {
         pieces.extend([
             piece(if form == Form::Short { " " } else { "    " }, text),
             piece(theme.glyph(Mark::Leader), theme.mark(Mark::Leader)),
@@ -133,9 +136,9 @@ fn problems<'a>(scene: Scene<'a>, width: u16, short: bool) -> Vec<Piece<'a>> {
     let critical = model.cluster.checks.count(Health::Critical);
     let warning = model.cluster.checks.count(Health::Warning);
     let conditions = model.cluster.conditions().into_iter().flat_map(|all| &all.conditions);
-    let troubles = conditions.filter(|condition| condition.severity != Severity::Advice);
-    let worst = troubles.clone().map(|condition| condition.severity).min().map_or(Mark::Warning, Mark::from);
-    let agents = troubles.map(|condition| &condition.node).collect::<HashSet<_>>().len();
+    let serious = conditions.filter(|condition| condition.severity != Severity::Advice);
+    let worst = serious.clone().map(|condition| condition.severity).min().map_or(Mark::Warning, Mark::from);
+    let agents = serious.map(|condition| &condition.node).collect::<HashSet<_>>().len();
     let rows = [
         (Mark::Failed, counts.failed, t!("{n} member"), t!("{n} members")),
         (Mark::Suspect, counts.suspect, t!("{n} suspect"), t!("{n} suspects")),
@@ -170,7 +173,6 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
         return vec![piece(t!("no cluster: --addr compares with one, and restores into it"), text)];
     }
     let Some(agent) = model.cluster.agent() else { return vec![piece(t!("no agent is configured"), text)] };
-    let mut head = Vec::new();
     let mut short_retry = String::new();
     let (error, mut retry) = match &agent.connection {
         ConnectionState::Lost { error, attempt, retry_at } => {
@@ -184,20 +186,10 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
         _ => (None, String::new()),
     };
     let mut address = agent.address.clone();
-    if agent.lost_at.is_none() {
-        head.push(piece(theme.glyph(Mark::Candidate), theme.mark(Mark::Candidate)));
-        head.push(piece(t!(" CONNECTING  to "), text));
-    } else {
-        let age =
-            agent.lost_at.map_or(String::new(), |at| format!(" {}", format::age_whole(model.now.micros_since(at))));
-        head.push(piece(theme.glyph(Mark::Failed), theme.part(Part::Alarm)));
-        head.push(piece(" ", text));
-        head.push(piece(banner_word(error, model.cluster.has_data()), theme.part(Part::Alarm)));
-        head.push(piece(format!("{age}  "), text));
-    }
+    let mut head = banner_head(scene, agent.lost_at, error);
     let reason = error.map_or(String::new(), |error| format!(" {}", error.text()));
-    let heard =
-        agent.last_contact.filter(|_| model.cluster.has_data()).map(|at| format::clock(at, model.setup.utc_offset_s));
+    let last_contact = if model.cluster.has_data() { agent.last_contact } else { None };
+    let heard = last_contact.map(|at| format::clock(at, model.setup.utc_offset_s));
     let from = t!("  data from {heard}");
     let data = t!("  data {heard}");
     let data_time = |text: &str| heard.as_ref().map_or(String::new(), |heard| fill(text, &[("heard", heard)]));
@@ -236,6 +228,22 @@ pub(super) fn banner<'a>(scene: Scene<'a>, width: u16) -> Vec<Piece<'a>> {
     head.extend(tail);
     head.extend(token_key.into_iter().chain(keys));
     head
+}
+
+/// The mark and the first word of the banner, with the time since the connection was lost.
+fn banner_head<'a>(scene: Scene<'a>, lost_at: Option<WallTime>, error: Option<&ConnectionError>) -> Vec<Piece<'a>> {
+    let Scene { model, theme, .. } = scene;
+    let text = theme.part(Part::Text);
+    let Some(lost_at) = lost_at else {
+        let mark = piece(theme.glyph(Mark::Candidate), theme.mark(Mark::Candidate));
+        return vec![mark, piece(t!(" CONNECTING  to "), text)];
+    };
+    vec![
+        piece(theme.glyph(Mark::Failed), theme.part(Part::Alarm)),
+        piece(" ", text),
+        piece(banner_word(error, model.cluster.has_data()), theme.part(Part::Alarm)),
+        piece(format!(" {}  ", format::age_whole(model.now.micros_since(lost_at))), text),
+    ]
 }
 
 /// The key that asks for a token. It is never dropped, since another attempt does not help without one.

@@ -87,7 +87,9 @@ impl Criteria {
             if is_selected.is_some() {
                 return Some((Mark::Quiet, t!("the prepared query does not select it").to_owned()));
             }
-            if let Some(check) = with(Health::Warning).filter(|_| self.only_passing) {
+            if self.only_passing
+                && let Some(check) = with(Health::Warning)
+            {
                 return Some((
                     Mark::Warning,
                     t!("only_passing is set, and check {check} warns", check = check.check_id),

@@ -92,7 +92,7 @@ pub(crate) async fn shared<'a>(api: &AgentApi<'a>) -> Option<&'a [Node]> {
 
 pub(super) async fn read(api: &AgentApi<'_>) -> Option<Vec<Node>> {
     let nodes = async { api.read("/v1/internal/ui/nodes").send().await?.large_json().await };
-    api.or_gap("numbers, addresses and DNS answers of instances", "node:read", nodes.await)
+    api.or_omit("numbers, addresses and DNS answers of instances", "node:read", nodes.await)
 }
 
 pub(crate) fn services(nodes: &[Node]) -> BTreeMap<String, Instances> {

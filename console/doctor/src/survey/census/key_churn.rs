@@ -71,7 +71,7 @@ async fn search<'a>(api: &AgentApi<'_>, first: &'a KeyList) -> Vec<Branch<'a>> {
         }
     }
     for branch in found.split_off(FOLLOWED_MAX.min(found.len())) {
-        api.run.gap(RATES, t!("too much changes to follow"), branch.prefix, t!("run it again"));
+        api.run.omit(RATES, t!("too much changes to follow"), branch.prefix, t!("run it again"));
     }
     found
 }

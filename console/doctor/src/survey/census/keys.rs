@@ -40,7 +40,7 @@ pub(super) async fn list(api: &AgentApi<'_>) -> Option<KeyList> {
             _ => Err(answer.into_error().await),
         }
     };
-    api.or_gap(WHAT, "key:read or key:list", list.await)
+    api.or_omit(WHAT, "key:read or key:list", list.await)
 }
 
 /// Decodes a list of names, or the start of a long one.
@@ -50,7 +50,7 @@ async fn names(api: &AgentApi<'_>, mut answer: Answer) -> Result<Vec<String>, Er
         body.extend_from_slice(&chunk);
         if body.len() > BYTES_MAX {
             let fix = t!("`consul snapshot inspect -kvdetails` counts all");
-            api.run.gap(WHAT, t!("only the first 32 MiB of the names of keys were read"), "", fix);
+            api.run.omit(WHAT, t!("only the first 32 MiB of the names of keys were read"), "", fix);
             let last_whole = body.windows(3).rposition(|three| three[0] != b'\\' && three.ends_with(b"\","));
             body.truncate(last_whole.map_or(0, |at| at + 2));
             body.push(b']');
@@ -100,7 +100,7 @@ pub(super) async fn sizes(api: &AgentApi<'_>, names: &[String]) -> Vec<ValueSize
     }
     if sizes.len() < names.len() {
         let why = t!("only {read} of {count} keys were read", read = sizes.len(), count = names.len());
-        api.run.gap("sizes of values", why, "", t!("`consul snapshot inspect -kvdetails` has all sizes"));
+        api.run.omit("sizes of values", why, "", t!("`consul snapshot inspect -kvdetails` has all sizes"));
     }
     sizes
 }

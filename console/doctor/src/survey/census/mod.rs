@@ -23,8 +23,8 @@ use super::agent::Contact;
 /// The time between the two looks.
 const PAUSE: Duration = Duration::from_secs(3);
 /// A longer list is read only once.
-const SECOND_LOOK_ROWS_MAX: usize = 20_000;
-const SECOND_LOOK_KEYS_MAX: usize = 300_000;
+const REREAD_ROWS_MAX: usize = 20_000;
+const REREAD_KEYS_MAX: usize = 300_000;
 const WHAT: &str = "numbers of records";
 const RATES: &str = "rates of changes";
 
@@ -53,24 +53,24 @@ pub(super) async fn take(here: &Contact<'_>, knows_writers: bool) -> (Census, Ve
     let api = &here.api;
     let lists = LISTS.iter().filter(|(_, _, permission)| here.may_have_acls() || *permission != "acl:read");
     let lists = lists.map(async |(record, path, permission)| {
-        let look = async || list(api, *record, path, permission).await;
-        Some(with_growth(api, look().await?, SECOND_LOOK_ROWS_MAX, look).await)
+        let read = async || list(api, *record, path, permission).await;
+        Some(with_growth(api, read().await?, REREAD_ROWS_MAX, read).await)
     });
     let catalog = async {
         let nodes = catalog::shared(api).await?;
-        let look = async || Some(catalog::tally(&catalog::read(api).await?));
+        let read = async || Some(catalog::tally(&catalog::read(api).await?));
         Some(tokio::join!(
-            with_growth(api, catalog::tally(nodes), SECOND_LOOK_ROWS_MAX, look),
+            with_growth(api, catalog::tally(nodes), REREAD_ROWS_MAX, read),
             instance_churn::follow(api, nodes)
         ))
     };
     let mut sizes = Vec::new();
     let keys = async {
         let first = keys::list(api).await?;
-        let look = async || Some(keys::tally(&keys::list(api).await?.names));
+        let read = async || Some(keys::tally(&keys::list(api).await?.names));
         let churn = async { if knows_writers { Vec::new() } else { key_churn::follow(api, &first).await } };
         let (tally, churn, measured) = tokio::join!(
-            with_growth(api, keys::tally(&first.names), SECOND_LOOK_KEYS_MAX, look),
+            with_growth(api, keys::tally(&first.names), REREAD_KEYS_MAX, read),
             churn,
             keys::sizes(api, &first.names)
         );
@@ -106,16 +106,16 @@ async fn with_growth(
     api: &AgentApi<'_>,
     first: Tally,
     rows_max: usize,
-    look: impl AsyncFn() -> Option<Tally>,
+    read: impl AsyncFn() -> Option<Tally>,
 ) -> Tally {
     let again = Instant::now() + PAUSE;
     if first.rows() > rows_max || again >= api.run.end {
         let fix = t!("compare the numbers of two runs");
-        api.run.gap("growth of records", t!("long or slow lists are read only once"), "", fix);
+        api.run.omit("growth of records", t!("long or slow lists are read only once"), "", fix);
         return first;
     }
     sleep_until(again).await;
-    match look().await {
+    match read().await {
         Some(second) => second.since(&first),
         None => first,
     }
@@ -124,7 +124,7 @@ async fn with_growth(
 async fn list(api: &AgentApi<'_>, record: Record, path: &str, permission: &str) -> Option<Tally> {
     let rows = async { api.read(path).send().await?.large_json::<Option<Vec<Row>>>().await };
     let mut tally = Tally::default();
-    for row in api.or_gap(WHAT, permission, rows.await)?.unwrap_or_default() {
+    for row in api.or_omit(WHAT, permission, rows.await)?.unwrap_or_default() {
         let name = [&row.name, &row.auth_method].into_iter().find(|name| !name.is_empty());
         tally.add_shaped(record, name.unwrap_or(&row.description), &row.node);
     }
@@ -139,6 +139,6 @@ async fn read_if_found(api: &AgentApi<'_>, request: Request<'_>) -> Option<(u64,
     };
     match response.await {
         Err(error) if error.status() == Some(404) => None,
-        response => api.or_gap(RATES, "read access", response),
+        response => api.or_omit(RATES, "read access", response),
     }
 }

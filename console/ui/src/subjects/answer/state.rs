@@ -18,7 +18,10 @@ pub struct Inquiry {
 impl Inquiry {
     /// The request for the answer, until that has arrived.
     pub(crate) fn pending(&self) -> Option<Lookup> {
-        let (name, argument) = self.text.split_once(' ').filter(|_| self.answer.is_none())?;
+        if self.answer.is_some() {
+            return None;
+        }
+        let (name, argument) = self.text.split_once(' ')?;
         Some(Lookup::Question { question: Question::named(name)?, argument: argument.to_owned() })
     }
 

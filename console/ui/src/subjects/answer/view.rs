@@ -42,7 +42,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let hint = t!("r asks again  esc returns");
     let inner = Panel { title, note, hint, focused: scene.focused(&ANSWER) }.draw(theme, area, buf);
     if inquiry.answer.is_none() {
-        let text = match model.moment {
+        let text = match model.playhead {
             Some(_) => t!("not in the history: \\ returns to the present").to_owned(),
             None if model.cluster.is_live() => t!("reading ...").to_owned(),
             None => placeholder::waiting(scene),

@@ -84,7 +84,7 @@ impl Resource for Intention {
 
     fn detail(&self) -> Detail {
         let service = |name: &str| (name != "*").then(|| SERVICES.object(name));
-        let source = service(&self.source_name).filter(|_| self.source_peer.is_empty());
+        let source = if self.source_peer.is_empty() { service(&self.source_name) } else { None };
         let fields = vec![
             Field::new("source", self.source()).linked(source),
             Field::new("destination", &self.destination_name).linked(service(&self.destination_name)),

@@ -36,7 +36,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if !changes.table.is_empty() {
         return list::draw(scene, &CHANGES, inner, buf);
     }
-    let text = if model.moment.is_some() {
+    let text = if model.playhead.is_some() {
         t!("not in the history: \\ returns to the present").to_owned()
     } else {
         let is_known = changes.coverage.is_some();

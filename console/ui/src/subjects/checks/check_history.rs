@@ -111,7 +111,9 @@ pub fn cells<'p>(
             let start = WallTime::from_micros(begin + step * at);
             // Include a change that happened right now in the last cell.
             let end = WallTime::from_micros(begin + step * (at + 1) + 1);
-            if let Some(worst) = past.worst(start, end).filter(|_| !unseen.covers(start, end)) {
+            if let Some(worst) = past.worst(start, end)
+                && !unseen.covers(start, end)
+            {
                 *cell = Some(cell.map_or(worst, |known: Health| known.min(worst)));
             }
         }

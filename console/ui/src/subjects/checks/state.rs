@@ -110,7 +110,10 @@ impl Check {
 
     /// The first line of the output, or the reason of a maintenance.
     pub fn cause(&self) -> &str {
-        self.failure.as_ref().filter(|_| is_maintenance(&self.id)).map_or(&self.output, |failure| &failure.notes)
+        match &self.failure {
+            Some(failure) if is_maintenance(&self.id) => &failure.notes,
+            _ => &self.output,
+        }
     }
 
     /// The cause as a suffix: `: connection refused`, or nothing.
@@ -324,7 +327,11 @@ impl Checks {
         if is_change {
             check.history.record(at, health);
         }
-        check.since = check.since.filter(|_| !is_change).or(Some(at)).filter(|_| check.health == health);
+        if check.health != health {
+            check.since = None;
+        } else if is_change || check.since.is_none() {
+            check.since = Some(at);
+        }
     }
 
     /// Takes over the past of the checks that a recording has with the same status.

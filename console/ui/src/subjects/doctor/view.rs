@@ -75,7 +75,7 @@ pub(crate) fn findings(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         Some(_) if doctor.is_outdated => outdated,
         Some((_, Diagnosis::Failed(why))) => why.as_str(),
         Some(_) => t!("none"),
-        None if model.moment.is_some() => t!("the doctor examines only the present"),
+        None if model.playhead.is_some() => t!("the doctor examines only the present"),
         None => t!("examining ..."),
     };
     placeholder::draw(scene, inner, text, buf);

@@ -58,7 +58,7 @@ impl Rows for ElectionRows {
 
     const COLUMNS: &'static [Column<Election>] = &[
         Column::<Election>::new("TERM", &["term"], (4, 9), |_, row| Value::Count(row.term)).strong().right().searched(),
-        Column::<Election>::new("AT", &["at"], (8, 12), |_, row| Value::Moment(row.at)),
+        Column::<Election>::new("AT", &["at"], (8, 12), |_, row| Value::DateTime(row.at)),
         Column::<Election>::new("CAND.", &["candidate"], (6, 12), |_, row| row.candidate.as_str().into()).searched(),
         Column::<Election>::new("CAUSE", &["cause"], (12, 12), |_, row| match row.cause.as_str() {
             "" => Value::Unknown,
@@ -163,7 +163,7 @@ pub(crate) fn election_detail(model: &Model, election: &Election) -> Detail {
         Field::new(t!("cause"), cause),
         Field::new(t!("tally"), election_text::tally(election.granted_votes(), election.need)),
         Field::new(t!("result"), wording::outcome_word(election.outcome).0),
-        Field::new(t!("no leader"), wording::gap(election.outage)),
+        Field::new(t!("no leader"), wording::outage(election.outage)),
     ];
     let mut detail = Detail::new(t!("Election of term {term}", term = election.term), fields);
     for (voter, answer) in &election.votes {

@@ -252,7 +252,8 @@ fn won(model: &mut Model, from: &Reporter<'_>, term: Option<u64>, tally: u32) {
     let Reporter { node, at, .. } = *from;
     let raft = &mut model.cluster.raft;
     // The line of a follower may have named the winner first.
-    let outage = raft.last_outage.filter(|_| raft.gap.is_none() && raft.leader_name() == Some(node));
+    let is_already_leader = raft.leaderless.is_none() && raft.leader_name() == Some(node);
+    let outage = if is_already_leader { raft.last_outage } else { None };
     let election = match term {
         Some(term) => raft.elections.entry(term, node, at),
         None => match raft.elections.running(node) {

@@ -239,8 +239,11 @@ fn parse_time(text: &str, now: WallTime, utc_offset_s: i32) -> Option<WallTime> 
     let now = now.micros();
     let offset = i64::from(utc_offset_s) * SECOND;
     if !text.contains(':') {
-        let unit = text.chars().next_back().filter(|unit| "smh".contains(*unit) && text.len() > 1)?;
-        let ago = shared_go::duration::parse(text).ok().filter(|_| unit.is_ascii())?;
+        let has_unit = text.len() > 1 && text.ends_with(['s', 'm', 'h']);
+        if !has_unit {
+            return None;
+        }
+        let ago = shared_go::duration::parse(text).ok()?;
         return Some(WallTime::from_micros(now - i64::try_from(ago.as_micros()).ok()?));
     }
     let parts: Vec<i64> =

@@ -67,7 +67,9 @@ fn election_row(leader: &str, term: u64) -> String {
 /// Adds the time without writes to the row of an election.
 pub(crate) fn election_outage(model: &mut Model, at: WallTime, from: &str, record: &ElectionRecord) {
     new_leader(model, at, from, &record.candidate, record.term);
-    if let Some(ms) = record.no_writes_ms.filter(|_| record.term > FIRST_TERM) {
+    if record.term > FIRST_TERM
+        && let Some(ms) = record.no_writes_ms
+    {
         let row = election_row(&record.candidate, record.term);
         model.cluster.event_log.rewrite(&row, &t!("{row}, no writes for {time}", row, time = format::millis(ms)));
     }

@@ -165,9 +165,10 @@ pub(super) fn fact<'a>(line: &Line<'a>) -> Option<Fact<'a>> {
         changes.iter().any(|head| message.starts_with(head)).then_some(Fact::Reconfigures)
     } else if message.starts_with("error getting server health from server") {
         Some(Fact::HealthUnknown { server: field(message, "server")? })
+    } else if message.starts_with("New leader elected: ") {
+        Some(Fact::NewLeader { node: field(message, "payload")? })
     } else {
-        let node = message.strip_prefix("New leader elected: ").and_then(|_| field(message, "payload"))?;
-        Some(Fact::NewLeader { node })
+        None
     }
 }
 

@@ -58,7 +58,7 @@ pub(crate) fn line(model: &mut Model, agent: AgentId, received: WallTime, text: 
         Some(_) => line.level,
         None => log_entries::raw_level(line.level),
     };
-    let headline = fact.filter(|_| !line.logger.ends_with(".wan")).and_then(headline);
+    let headline = if line.logger.ends_with(".wan") { None } else { fact.and_then(headline) };
     let entry = NewEntry { at, node, kind, level, mark, text };
     match headline {
         Some(text) => {
@@ -217,10 +217,10 @@ fn apply(model: &mut Model, at: WallTime, node: &str, fact: Fact<'_>) {
 fn gone(model: &mut Model, at: WallTime, node: &str, status: MemberStatus) {
     let Some(member) = model.cluster.members.find(Pool::Lan, node) else { return };
     let is_server = member.is_server();
-    let note = member.note.clone();
-    let why = note.clone().filter(|_| status == MemberStatus::Failed).unwrap_or_default();
+    let note = if status == MemberStatus::Failed { member.note.clone() } else { None };
+    let why = note.clone().unwrap_or_default();
     members::update::log_line(model, node, at, status.into(), status_word(status), why);
-    model.cluster.members.note(node, at, Some(status), note.filter(|_| status == MemberStatus::Failed));
+    model.cluster.members.note(node, at, Some(status), note);
     if is_server {
         leadership::gone_by_gossip(model, at, node, status);
     }

@@ -61,7 +61,10 @@ pub static INSTANCES: ObjectKind = ObjectKind {
         Some(instance_json(&model.cluster.instances.service, &instance.node, &instance.id))
     },
     lookup: |model| {
-        let instance = model.cluster.instances.selected().filter(|_| model.setup.recording != Recording::None)?;
+        if model.setup.recording == Recording::None {
+            return None;
+        }
+        let instance = model.cluster.instances.selected()?;
         let checks = instance.checks.iter().map(|check| check.id.clone()).collect();
         Some(Lookup::CheckHistory { node: instance.node.clone(), checks })
     },

@@ -58,7 +58,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if instances.shown() == 0 {
         let text = if instances.service.is_empty() {
             t!("no service is selected").to_owned()
-        } else if model.moment.is_some() && !instances.known {
+        } else if model.playhead.is_some() && !instances.known {
             t!("not observed at that time").to_owned()
         } else if is_hidden && instances.known {
             t!("none that your token may read").to_owned()
@@ -78,7 +78,9 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let needed = u16::try_from(instances.shown() + 2).unwrap_or(u16::MAX);
     let body = Rect { height: inner.height.saturating_sub(lines).min(needed), ..inner };
     list::draw(scene, &INSTANCES, body, buf);
-    if let Some(instance) = instances.selected().filter(|_| lines > 0) {
+    if lines > 0
+        && let Some(instance) = instances.selected()
+    {
         selected_instance(scene, instance, Rect { y: body.bottom(), height: inner.height - body.height, ..inner }, buf);
     }
 }

@@ -59,7 +59,7 @@ fn list(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         _ => "",
     };
     let inner = Panel { title, note: Vec::new(), hint, focused }.draw(theme, area, buf);
-    if model.moment.is_some() && !keys.known {
+    if model.playhead.is_some() && !keys.known {
         return placeholder::draw(
             scene,
             inner,
@@ -100,7 +100,7 @@ fn value(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         _ => String::new(),
     };
     let inner = Panel { title, note: Vec::new(), hint: &hint, focused }.draw(theme, area, buf);
-    if model.moment.is_some() && !keys.known {
+    if model.playhead.is_some() && !keys.known {
         return;
     }
     let Some(value) = &keys.value else {

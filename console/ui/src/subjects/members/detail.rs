@@ -37,6 +37,49 @@ pub(crate) fn member_detail(model: &Model, member: &Member) -> Detail {
     // The services of the node follow here.
     detail.lookup_at = Some(1);
     detail.begin_section();
+    add_agent_fields(&mut detail, model, member);
+    if state.pool == Pool::Lan {
+        let words = match rtt(model, member) {
+            known if known != Value::Unknown => known.text(model).into_owned(),
+            _ if model.cluster.poll_errors.contains_key(&Source::Coordinates) => {
+                t!("? (this agent does not report coordinates)").into()
+            }
+            _ => t!("measuring").to_owned(),
+        };
+        detail.push(Field::new(t!("round trip"), words));
+    }
+    if state.incarnation > 0 {
+        detail.push(Field::new(
+            "incarnation",
+            t!("{count}; it grows when the member refutes a suspicion or changes its tags", count = state.incarnation),
+        ));
+    }
+    if state.status == MemberStatus::Suspect
+        && let Some(suspicion) = &member.suspicion
+    {
+        detail.push(Field::new(t!("suspected"), describe_suspicion(model, suspicion, translate)));
+        if suspicion.by.len() > 1 {
+            detail.push(Field::new("", t!("by {names}", names = suspicion.by.join(", "))));
+        }
+    } else if let Some(note) = &member.note {
+        detail.push(Field::new(t!("gossip says"), note.clone()));
+    }
+    if !member.changes.is_empty() {
+        detail.begin_section();
+        detail.push(Field::new(t!("history"), ""));
+    }
+    for turn in member.changes.iter().rev() {
+        let at = format::clock_millis(turn.at, model.setup.utc_offset_s);
+        detail.push(Field::new(&at, format!("{:9}  {}", turn.word, turn.text).trim_end()).marked(turn.mark));
+    }
+    detail.begin_section();
+    detail.extend(state.tags.iter().map(|(key, value)| Field::new(&t!("tag {key}", key), value.clone())));
+    detail
+}
+
+/// Adds the role, program, addresses and protocols of the member's agent.
+fn add_agent_fields(detail: &mut Detail, model: &Model, member: &Member) {
+    let state = &member.state;
     detail.extend([
         Field::new(t!("type"), member.kind()),
         Field::new("agent", member.program().unwrap_or_else(|| "?".to_owned())),
@@ -64,41 +107,6 @@ pub(crate) fn member_detail(model: &Model, member: &Member) -> Detail {
         detail.push(Field::new(word, format!("{}, {}", other.state.name, status_word(other.state.status))));
     }
     detail.push(Field::new(t!("protocols"), protocols(member)));
-    if state.pool == Pool::Lan {
-        let words = match rtt(model, member) {
-            known if known != Value::Unknown => known.text(model).into_owned(),
-            _ if model.cluster.poll_errors.contains_key(&Source::Coordinates) => {
-                t!("? (this agent does not report coordinates)").into()
-            }
-            _ => t!("measuring").to_owned(),
-        };
-        detail.push(Field::new(t!("round trip"), words));
-    }
-    if state.incarnation > 0 {
-        detail.push(Field::new(
-            "incarnation",
-            t!("{count}; it grows when the member refutes a suspicion or changes its tags", count = state.incarnation),
-        ));
-    }
-    if let Some(suspicion) = member.suspicion.as_ref().filter(|_| state.status == MemberStatus::Suspect) {
-        detail.push(Field::new(t!("suspected"), describe_suspicion(model, suspicion, translate)));
-        if suspicion.by.len() > 1 {
-            detail.push(Field::new("", t!("by {names}", names = suspicion.by.join(", "))));
-        }
-    } else if let Some(note) = &member.note {
-        detail.push(Field::new(t!("gossip says"), note.clone()));
-    }
-    if !member.changes.is_empty() {
-        detail.begin_section();
-        detail.push(Field::new(t!("history"), ""));
-    }
-    for turn in member.changes.iter().rev() {
-        let at = format::clock_millis(turn.at, model.setup.utc_offset_s);
-        detail.push(Field::new(&at, format!("{:9}  {}", turn.word, turn.text).trim_end()).marked(turn.mark));
-    }
-    detail.begin_section();
-    detail.extend(state.tags.iter().map(|(key, value)| Field::new(&t!("tag {key}", key), value.clone())));
-    detail
 }
 
 /// The failing checks of a node and of its instances, worst first, and the number of those that pass.

@@ -258,7 +258,9 @@ fn gossip_note(model: &Model, member: &Member) -> String {
     if member.node() == model.cluster.agent_node() {
         notes.push("this agent".to_owned());
     }
-    if let Some(suspicion) = member.suspicion.as_ref().filter(|_| state.status == MemberStatus::Suspect) {
+    if state.status == MemberStatus::Suspect
+        && let Some(suspicion) = &member.suspicion
+    {
         notes.push(describe_suspicion(model, suspicion, identity));
     } else if let Some(note) = &member.note {
         notes.push(note.clone());

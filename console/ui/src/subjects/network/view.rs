@@ -83,7 +83,8 @@ impl<'a> Matrix<'a> {
             let member = scene.model.cluster.members.find(shared_events::Pool::Lan, node(at))?;
             Some(Mark::from(member.state.status))
         };
-        let rows = (list.top, network.nodes.len(), list.selected_index().filter(|_| focused));
+        let selected = if focused { list.selected_index() } else { None };
+        let rows = (list.top, network.nodes.len(), selected);
         table.draw(area, buf, rows, mark, |at, column| match column {
             0 => Cell::new(network.nodes[at].as_str(), scene.theme.part(Part::Strong)),
             column if column + 1 == self.columns.len() => Cell::new("", scene.theme.part(Part::Text)),

@@ -67,24 +67,24 @@ pub fn survey(model: &Model) -> Survey {
     Survey {
         agents: agent.into_iter().collect(),
         conditions: model.cluster.conditions().cloned(),
-        services: Some(troubled_services(model)),
+        services: Some(unhealthy_services(model)),
         ..Survey::default()
     }
 }
 
-fn troubled_services(model: &Model) -> BTreeMap<String, Instances> {
+fn unhealthy_services(model: &Model) -> BTreeMap<String, Instances> {
     let entry = |service: &Service| {
         let nodes = service.instances().map(|((node, _), _)| node.to_owned()).collect();
         (service.name.clone(), Instances { nodes, is_down: service.is_down(), ..Instances::default() })
     };
-    model.cluster.services.troubled().take(FINDINGS_MAX).map(entry).collect()
+    model.cluster.services.unhealthy().take(FINDINGS_MAX).map(entry).collect()
 }
 
 /// The model as the input of the rules.
 pub fn facts<'a>(model: &'a Model, survey: &'a Survey) -> Facts<'a> {
     let members = model.cluster.members.lan();
     let checks = model.cluster.checks.rows().iter().filter_map(|check| {
-        let flaps = check.since.and_then(|_| check.flaps(model.now));
+        let flaps = if check.since.is_some() { check.flaps(model.now) } else { None };
         (check.health <= Health::Warning || flaps.is_some()).then(|| CheckReport {
             node: &check.node,
             id: &check.id,

@@ -29,7 +29,7 @@ use crate::subjects::{checks, events};
 pub static ATTENTION: ObjectKind = ObjectKind {
     watch: |model, watch| {
         if catalog::offers_instances(model) {
-            watch.counted = model.cluster.services.troubled_to_count(&model.cluster.checks);
+            watch.counted = model.cluster.services.unhealthy_to_count(&model.cluster.checks);
         }
     },
     depends_on: |_, listing| matches!(listing, Listing::Members | Listing::Checks),
@@ -120,8 +120,8 @@ impl Rows for AttentionRows {
 fn detail(model: &Model) -> Option<Detail> {
     let problem = model.cluster.attention.selected()?;
     let mut detail = Detail::new(t!("Needs attention: {subject}", subject = problem.subject), Vec::new());
-    let only_check =
-        problem.checks().next().filter(|_| problem.parts.len() + usize::from(problem.check.is_some()) == 1);
+    let has_one_part = problem.parts.len() + usize::from(problem.check.is_some()) == 1;
+    let only_check = if has_one_part { problem.checks().next() } else { None };
     let only_check = only_check.and_then(|(node, id)| model.cluster.checks.find(node, id));
     detail.extend([Field::new(t!("problem"), &problem.what).marked(problem.mark), Field::new("", &problem.text)]);
     if only_check.is_none() {
@@ -154,7 +154,7 @@ fn known_since(model: &Model, problem: &Concern) -> Option<WallTime> {
     let checks = problem.checks().filter_map(|(node, id)| model.cluster.checks.find(node, id));
     let of_member = || {
         let member = model.cluster.members.find(Pool::Lan, problem.member.as_ref()?)?;
-        member.known_since.filter(|_| problem.what == status_word(member.state.status))
+        if problem.what == status_word(member.state.status) { member.known_since } else { None }
     };
     checks.map(|check| check.history.start()).min().or_else(of_member)
 }

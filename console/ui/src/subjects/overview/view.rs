@@ -38,7 +38,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         servers_and_impact(scene, band(heights.servers), buf);
     }
     attention(scene, band(heights.attention), buf);
-    troubled_services(scene, band(heights.services), buf);
+    unhealthy_services(scene, band(heights.services), buf);
     if heights.timeline > 0 {
         raft::view::timeline(scene, band(heights.timeline), buf);
     }
@@ -63,7 +63,7 @@ fn servers_and_impact(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 fn servers_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Scene { model, theme, .. } = scene;
     let focused = scene.focused(&SERVERS);
-    let selected = raft::kind::selected_row(model).filter(|_| focused);
+    let selected = if focused { raft::kind::selected_row(model) } else { None };
     let pieces = |with_roles: bool| {
         let mut pieces = vec![piece(format!("   {}", t!("Servers")), theme.part(Part::Strong))];
         for server in &model.cluster.servers {
@@ -102,11 +102,11 @@ pub(crate) fn servers(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 /// `✖ payments-api 0/2 up`: the services that are down or degraded, as many as fit.
-fn troubled_services(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
+fn unhealthy_services(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let Scene { model, theme, .. } = scene;
     let services = &model.cluster.services;
-    let troubled = services.troubled().count();
-    let down = services.troubled().take_while(|row| row.is_down()).count();
+    let unhealthy = services.unhealthy().count();
+    let down = services.unhealthy().take_while(|row| row.is_down()).count();
     let mut title = vec![piece(t!("Services"), theme.part(Part::Strong))];
     if services.count() > 0 {
         title.push(piece(format!(" {}", services.count()), theme.part(Part::Text)));
@@ -114,19 +114,19 @@ fn troubled_services(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     if down > 0 {
         title.push(piece(t!("  {count} down", count = down), theme.mark(Mark::Failed)));
     }
-    if troubled > down {
-        title.push(piece(t!("  {count} degraded", count = troubled - down), theme.mark(Mark::Warning)));
+    if unhealthy > down {
+        title.push(piece(t!("  {count} degraded", count = unhealthy - down), theme.mark(Mark::Warning)));
     }
     let across = panes::services_across(model);
     let room = across * usize::from(area.height.saturating_sub(2));
-    let hint = if troubled > room { t!("{count} more: 4 shows all", count = troubled - room) } else { String::new() };
+    let hint = if unhealthy > room { t!("{count} more: 4 shows all", count = unhealthy - room) } else { String::new() };
     let inner = Panel { title, note: Vec::new(), hint: &hint, focused: false }.draw(theme, area, buf);
-    if troubled == 0 {
-        return placeholder::draw(scene, inner, &no_trouble(scene), buf);
+    if unhealthy == 0 {
+        return placeholder::draw(scene, inner, &empty_services_text(scene), buf);
     }
     let across = u16::try_from(across).unwrap_or(1);
     let width = inner.width / across;
-    for (at, service) in (0..).zip(services.troubled().take(room)) {
+    for (at, service) in (0..).zip(services.unhealthy().take(room)) {
         let counts = service.counts.unwrap_or_default();
         let mark = counts.mark();
         let share = format!(" {}", wording::instances(counts));
@@ -145,7 +145,7 @@ fn troubled_services(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
 }
 
 /// The reason why no service is listed.
-fn no_trouble(scene: Scene<'_>) -> String {
+fn empty_services_text(scene: Scene<'_>) -> String {
     let model = scene.model;
     if !model.cluster.services.known {
         return placeholder::reason(scene, Source::Services, false, false, "");
@@ -209,7 +209,7 @@ pub(crate) fn attention(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         title.push(piece(format!(" {}", rows.len()), theme.part(Part::Text)));
         title.extend(list::order(scene, &ATTENTION));
     }
-    let blind_spot = blind_spot(model.cluster.conditions()).filter(|_| !rows.is_empty());
+    let blind_spot = if rows.is_empty() { None } else { blind_spot(model.cluster.conditions()) };
     let note = blind_spot.map(|text| piece(text, theme.part(Part::Faint))).into_iter().collect();
     let hint = if focused && !rows.is_empty() { t!("enter: parts and fix") } else { "" };
     let inner = Panel { title, note, hint, focused }.draw(theme, area, buf);

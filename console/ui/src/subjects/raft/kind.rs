@@ -145,7 +145,7 @@ impl Rows for ServerRows {
         Column::<ServerRow>::new("STABLE", &["stable"], (6, 6), |_, row| {
             Value::known(row.progress.stable_since, Value::Age)
         })
-        .title(|model| if_spacious(model, "STABLE").filter(|_| any(model, |it| it.stable_since.is_some())))
+        .title(|model| if any(model, |it| it.stable_since.is_some()) { if_spacious(model, "STABLE") } else { None })
         .right()
         .rank(4),
         Column::<ServerRow>::new("HEALTHY", &["healthy"], (10, 10), |model, row| match row.progress.healthy {
@@ -154,7 +154,7 @@ impl Rows for ServerRows {
             None => Value::Unknown,
         })
         .mark(|_, row| row.progress.healthy.map(|healthy| if healthy { Mark::Good } else { Mark::Failed }))
-        .title(|model| if_spacious(model, "HEALTHY").filter(|_| any(model, |it| it.healthy.is_some())))
+        .title(|model| if any(model, |it| it.healthy.is_some()) { if_spacious(model, "HEALTHY") } else { None })
         .rank(1),
         // Wide terminals have a pane for it.
         Column::<ServerRow>::new("IF LOST", &["if_lost"], (9, 9), |model, row| match impact(model, row) {
@@ -163,7 +163,8 @@ impl Rows for ServerRows {
         })
         .mark(|model, row| impact(model, row).map(|impact| short_consequence(impact).0))
         .title(|model| {
-            on_overview(model, "IF LOST").filter(|_| model.layout() != Layout::Wide && model.shows_impacts())
+            let is_shown = model.layout() != Layout::Wide && model.shows_impacts();
+            if is_shown { on_overview(model, "IF LOST") } else { None }
         }),
     ];
     /// By name.

@@ -13,7 +13,7 @@ use shared_cluster::timeline::Phase;
 use shared_events::{EventId, MemberStatus, Pool, RaftState, VoteAnswer};
 use shared_time::WallTime;
 
-use super::state::Gap;
+use super::state::LeaderlessPeriod;
 use super::{public_status, raft_configuration};
 use crate::connection::AgentId;
 use crate::model::Model;
@@ -22,14 +22,14 @@ use crate::model::cluster::Cluster;
 
 /// The report of an agent that has just said something, to be changed.
 fn report(model: &mut Model, agent: AgentId) -> Option<&mut Report> {
-    let witness = model.cluster.agent_mut(agent)?.witness.get_or_insert_default();
-    witness.renew();
-    Some(&mut witness.report)
+    let leader_view = model.cluster.agent_mut(agent)?.leader_view.get_or_insert_default();
+    leader_view.renew();
+    Some(&mut leader_view.report)
 }
 
 /// Records the leader that a polled agent names, or that it has none. Returns whether it named another one before.
 pub(crate) fn named(model: &mut Model, agent: AgentId, at: WallTime, mut leader: Option<LeaderInfo>) -> bool {
-    let known = model.cluster.agents.get(usize::from(agent.0)).and_then(|agent| agent.witness.as_ref());
+    let known = model.cluster.agents.get(usize::from(agent.0)).and_then(|agent| agent.leader_view.as_ref());
     let is_first = known.is_none();
     // Each source has another identifier of the leader.
     let before = known.and_then(|it| it.report.leader.clone()).map(|leader| model.cluster.raft.completed(leader));
@@ -47,16 +47,17 @@ pub(crate) fn named(model: &mut Model, agent: AgentId, at: WallTime, mut leader:
 
 /// Records the state of one of Quorate's servers: its own, or for a client that of the server that it heard last.
 pub(crate) fn pushed(model: &mut Model, agent: AgentId, at: WallTime, id: &EventId, state: &RaftState) {
-    let Some(witness) = model.cluster.agent_mut(agent).map(|agent| agent.witness.get_or_insert_default()) else {
+    let Some(leader_view) = model.cluster.agent_mut(agent).map(|agent| agent.leader_view.get_or_insert_default())
+    else {
         return;
     };
     // A stream that resumes after a handover repeats events that the other stream of this agent has delivered.
-    if witness.event.as_ref().is_some_and(|known| known.boot == id.boot && known.seq > id.seq) {
+    if leader_view.event.as_ref().is_some_and(|known| known.boot == id.boot && known.seq > id.seq) {
         return;
     }
-    (witness.event, witness.heard_at) = (Some(id.clone()), at);
-    witness.report.set_state(state, at);
-    witness.renew();
+    (leader_view.event, leader_view.heard_at) = (Some(id.clone()), at);
+    leader_view.report.set_state(state, at);
+    leader_view.renew();
 }
 
 /// Records on the timeline that gossip lists a server as failed or left, unless better evidence exists.
@@ -100,12 +101,12 @@ pub(crate) fn settle(model: &mut Model) {
 /// Marks the reports of clients that may no longer hear from the server that they follow.
 fn doubt_relays(model: &mut Model) {
     let Model { cluster: Cluster { agents, members, .. }, now, .. } = model;
-    let has_trouble = members.counts.failed + members.counts.suspect > 0;
-    let witnesses = agents.iter_mut().filter_map(|agent| agent.witness.as_mut());
-    for witness in witnesses.filter(|witness| has_trouble && !witness.relayed.is_empty()) {
-        let quiet_us = now.micros_since(witness.heard_at);
-        if witness.report.is_relay_doubtful(members.lan().map(|member| &member.state), quiet_us) {
-            witness.doubt(*now);
+    let has_unreachable_members = members.counts.failed + members.counts.suspect > 0;
+    let leader_views = agents.iter_mut().filter_map(|agent| agent.leader_view.as_mut());
+    for leader_view in leader_views.filter(|leader_view| has_unreachable_members && !leader_view.relayed.is_empty()) {
+        let quiet_us = now.micros_since(leader_view.heard_at);
+        if leader_view.report.is_relay_doubtful(members.lan().map(|member| &member.state), quiet_us) {
+            leader_view.doubt(*now);
         }
     }
 }
@@ -120,14 +121,14 @@ fn electorate(model: &Model) -> Vec<Peer> {
 
 fn current_reports(model: &Model) -> Vec<Report> {
     let of = |(at, agent): (usize, &Agent)| {
-        let mut report = agent.witness.as_ref().filter(|it| it.is_current(model.now))?.report.clone();
+        let mut report = agent.leader_view.as_ref().filter(|it| it.is_current(model.now))?.report.clone();
         report.is_active = at == usize::from(model.cluster.active.0);
         report.at = agent.last_contact.unwrap_or(report.changed_at);
         if let Some(identity) = &agent.identity {
             report.node.clone_from(&identity.node);
             report.id = if identity.server { identity.node_id.clone() } else { String::new() };
         }
-        if agent.witness.as_ref().is_some_and(|witness| witness.is_doubted(model.now)) {
+        if agent.leader_view.as_ref().is_some_and(|leader_view| leader_view.is_doubted(model.now)) {
             report.leader = None;
         }
         (report.is_active || is_of_this_cluster(model, agent, &report)).then_some(report)
@@ -183,23 +184,24 @@ fn acknowledged(model: &mut Model, at: WallTime, leader: LeaderInfo) {
     let is_known =
         model.cluster.raft.has_leader() && model.cluster.raft.leader_info().is_some_and(|it| it.is_same_term(&leader));
     if !is_known {
-        open_gap(model, at);
+        begin_leaderless_period(model, at);
         model.cluster.raft.leader = Leader::Known(leader);
         // The reports of a quorum may arrive up to a poll later than the first one.
         let with_leader = model.cluster.raft.reports.iter().filter(|report| model.cluster.raft.is_with_leader(report));
         let first_named = with_leader.map(|report| report.changed_at).min();
-        if let Some(gap) = &mut model.cluster.raft.gap {
-            gap.ended = first_named.filter(|named| *named >= gap.noticed).or(Some(at));
-            gap.was_isolated |= model.cluster.raft.unobserved_since.is_some();
+        if let Some(period) = &mut model.cluster.raft.leaderless {
+            period.ended = first_named.filter(|named| *named >= period.noticed).or(Some(at));
+            period.was_isolated |= model.cluster.raft.unobserved_since.is_some();
         }
     } else if let Leader::Known(known) = &mut model.cluster.raft.leader {
         known.merge(leader);
     }
     let Some(leader) = model.cluster.raft.leader_info().cloned() else { return };
     // Whether the same server went on leading shows in its term, which a poll reports later than its name.
-    let is_decided = |gap: &mut Gap| leader.term.is_some() || gap.was_certain || !gap.was_led_by(&leader);
-    match model.cluster.raft.gap.take_if(is_decided) {
-        Some(gap) => close_gap(model, &gap, leader),
+    let is_decided =
+        |period: &mut LeaderlessPeriod| leader.term.is_some() || period.was_certain || !period.was_led_by(&leader);
+    match model.cluster.raft.leaderless.take_if(is_decided) {
+        Some(period) => end_leaderless_period(model, &period, leader),
         None if !is_known => {
             if let (Some(node), Some(since)) = (&leader.node, leader.since) {
                 model.cluster.raft.timeline.record_leader(node, leader.term.unwrap_or(0), since, true);
@@ -210,27 +212,35 @@ fn acknowledged(model: &mut Model, at: WallTime, leader: LeaderInfo) {
 }
 
 /// Begins the period without the current leader, if there is one.
-fn open_gap(model: &mut Model, at: WallTime) {
+fn begin_leaderless_period(model: &mut Model, at: WallTime) {
     let raft = &mut model.cluster.raft;
-    let Some(leader) = raft.leader_info().filter(|_| raft.has_leader()).cloned() else { return };
-    raft.gap = Some(Gap { leader: Some(leader), noticed: at, ..Gap::default() });
+    if raft.has_leader()
+        && let Some(leader) = raft.leader_info().cloned()
+    {
+        raft.leaderless = Some(LeaderlessPeriod { leader: Some(leader), noticed: at, ..LeaderlessPeriod::default() });
+    }
 }
 
 fn lost(model: &mut Model, at: WallTime, is_certain: bool, claimant: Option<LeaderInfo>) {
     let is_new = model.cluster.raft.has_leader() || model.cluster.raft.leader == Leader::Unknown;
     if is_new {
         let since = model.cluster.raft.lost_at(at);
-        open_gap(model, at);
-        model.cluster.raft.gap.get_or_insert(Gap { noticed: at, ..Gap::default() }).since = since;
+        begin_leaderless_period(model, at);
+        model
+            .cluster
+            .raft
+            .leaderless
+            .get_or_insert(LeaderlessPeriod { noticed: at, ..LeaderlessPeriod::default() })
+            .since = since;
     }
     let is_isolated = !is_certain && is_isolated(model);
     let raft = &mut model.cluster.raft;
-    let gap = raft.gap.get_or_insert_default();
-    let is_changed = std::mem::replace(&mut gap.is_certain, is_certain) != is_certain || is_new;
-    gap.was_isolated |= is_isolated;
-    gap.was_certain |= is_certain;
+    let period = raft.leaderless.get_or_insert_default();
+    let is_changed = std::mem::replace(&mut period.is_certain, is_certain) != is_certain || is_new;
+    period.was_isolated |= is_isolated;
+    period.was_certain |= is_certain;
     // The others may have had a leader while they were out of sight.
-    let since = gap.since.filter(|_| !(is_certain && gap.was_isolated));
+    let since = if is_certain && period.was_isolated { None } else { period.since };
     let from = if is_new && !is_certain { since.unwrap_or(at) } else { at };
     raft.leader = match claimant {
         Some(claimant) => Leader::Known(claimant),
@@ -249,7 +259,7 @@ fn lost(model: &mut Model, at: WallTime, is_certain: bool, claimant: Option<Lead
 /// Whether the active agent reaches no quorum of the voters, by its gossip or by its requests for votes.
 fn is_isolated(model: &Model) -> bool {
     let here = model.cluster.agent_node();
-    let noticed = model.cluster.raft.gap.as_ref().map(Gap::start);
+    let noticed = model.cluster.raft.leaderless.as_ref().map(LeaderlessPeriod::start);
     let own = model.cluster.raft.elections.newest().find(|it| it.candidate == here && Some(it.at) >= noticed);
     let is_reached = |peer: &&Peer| {
         let status = model.cluster.members.find(Pool::Lan, &peer.node).map(|member| member.state.status);
@@ -261,36 +271,38 @@ fn is_isolated(model: &Model) -> bool {
 }
 
 /// Ends the period without a leader, which may turn out to have been none.
-fn close_gap(model: &mut Model, gap: &Gap, mut leader: LeaderInfo) {
-    let at = gap.ended.unwrap_or(model.now);
-    let previous = gap.leader.as_ref().filter(|it| it.term.is_some() && it.is_same_term(&leader));
+fn end_leaderless_period(model: &mut Model, period: &LeaderlessPeriod, mut leader: LeaderInfo) {
+    let at = period.ended.unwrap_or(model.now);
+    let previous = period.leader.as_ref().filter(|it| it.term.is_some() && it.is_same_term(&leader));
     let is_polled = leader.confirmed.is_none();
     let node = leader.node.clone().unwrap_or_default();
-    let measured = gap.since.map(|since| OutageDuration::Millis(at.micros_since(since) / 1_000));
-    let is_measured = !gap.was_isolated && (gap.was_certain || !gap.was_led_by(&leader));
-    let outage = measured.filter(|_| is_measured).unwrap_or(OutageDuration::Unknown);
-    if gap.leader.is_none() && !gap.was_certain {
+    let is_measured = !period.was_isolated && (period.was_certain || !period.was_led_by(&leader));
+    let outage = match period.since {
+        Some(since) if is_measured => OutageDuration::Millis(at.micros_since(since) / 1_000),
+        _ => OutageDuration::Unknown,
+    };
+    if period.leader.is_none() && !period.was_certain {
         // The console began with an agent that may have been cut off, so no change of leader was observed.
         if let Some(since) = leader.since {
             model.cluster.raft.timeline.record_leader(&node, leader.term.unwrap_or(0), since, true);
         }
     } else if let Some(previous) = previous {
         leader.since = leader.since.into_iter().chain(previous.since).min();
-        if gap.was_certain {
+        if period.was_certain {
             model.cluster.raft.record_outage(at, Some(outage))
         } else {
-            was_cut_off(model, gap.start(), &node)
+            was_cut_off(model, period.start(), &node)
         }
         model.cluster.raft.timeline.record_leader(&node, 0, at, false);
     } else {
         // An agent that was cut off sees a new leader long after its election.
-        leader.since = leader.since.or((!gap.was_isolated).then_some(at));
+        leader.since = leader.since.or((!period.was_isolated).then_some(at));
         let elected = leader.since.unwrap_or(at);
-        if gap.was_isolated && !gap.was_certain && leader.since.is_some() {
-            was_cut_off(model, elected.max(gap.start()), &node);
+        if period.was_isolated && !period.was_certain && leader.since.is_some() {
+            was_cut_off(model, elected.max(period.start()), &node);
         }
         model.cluster.raft.timeline.record_leader(&node, leader.term.unwrap_or(0), elected, false);
-        if !gap.was_led_by(&leader) {
+        if !period.was_led_by(&leader) {
             model.cluster.raft.timeline.record_win(&node, leader.term, elected);
         }
         // Quorate's leaders measure the outage themselves.

@@ -3,6 +3,7 @@
 pub mod actions;
 pub mod kind;
 pub mod leader_contact;
+pub mod leader_view;
 pub(crate) mod leadership;
 pub mod public_status;
 pub(crate) mod raft_configuration;
@@ -14,4 +15,3 @@ pub(crate) mod short_names;
 pub mod state;
 mod timeline;
 pub(crate) mod view;
-pub mod witness;

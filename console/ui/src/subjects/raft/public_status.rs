@@ -58,8 +58,8 @@ fn is_agent_lost(model: &Model) -> bool {
 
 /// From the loss of the agent until it has found the leader again.
 fn is_needed(model: &Model) -> bool {
-    let witness = model.cluster.agent().and_then(|agent| agent.witness.as_ref());
-    let has_leader = witness.is_some_and(|it| it.is_current(model.now) && it.report.leader.is_some());
+    let leader_view = model.cluster.agent().and_then(|agent| agent.leader_view.as_ref());
+    let has_leader = leader_view.is_some_and(|it| it.is_current(model.now) && it.report.leader.is_some());
     let was_needed = !model.cluster.discovery.public_status.reports.is_empty();
     is_agent_lost(model) || was_needed && model.cluster.is_live() && !has_leader
 }

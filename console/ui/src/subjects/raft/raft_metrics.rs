@@ -77,7 +77,7 @@ impl Model {
     /// which is their election timeout, and more on a slow link.
     pub fn contact_limit_ms(&self) -> Option<u64> {
         let configured = self.cluster.raft.autopilot_limits?.contact_ms;
-        let least = self.cluster.raft.election_timeout_ms.filter(|_| self.cluster.members.has_quorate_servers);
+        let least = if self.cluster.members.has_quorate_servers { self.cluster.raft.election_timeout_ms } else { None };
         Some(configured.max(self.cluster.raft.widened_lease_ms().or(least).unwrap_or(0)))
     }
 }

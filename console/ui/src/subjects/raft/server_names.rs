@@ -17,7 +17,8 @@ pub(crate) fn resolve(model: &Model, given: String) -> String {
 
 /// The leader with this Raft address, named by gossip if the configuration does not have it.
 pub(crate) fn leader_at(model: &Model, address: String) -> LeaderInfo {
-    let member = model.cluster.raft.peer_at(&address).is_none().then(|| member_at(model, &address)).flatten();
+    let is_configured = model.cluster.raft.peer_at(&address).is_some();
+    let member = if is_configured { None } else { member_at(model, &address) };
     let id = member.and_then(Member::id).map(str::to_owned);
     let node = member.map(|it| it.state.name.clone());
     LeaderInfo { id, node, address: Some(address), ..LeaderInfo::default() }
@@ -27,7 +28,8 @@ pub(crate) fn leader_at(model: &Model, address: String) -> LeaderInfo {
 pub(crate) fn member_at<'a>(model: &'a Model, address: &str) -> Option<&'a Member> {
     let is_at = |member: &&Member| LanMember { state: &member.state, since: None }.to_peer().address == address;
     let mut found = model.cluster.members.lan().filter(|member| member.is_server()).filter(is_at);
-    found.next().filter(|_| found.next().is_none())
+    let first = found.next()?;
+    found.next().is_none().then_some(first)
 }
 
 pub(crate) fn resolve_in_event(model: &Model, event: ElectionEvent) -> ElectionEvent {

@@ -7,7 +7,7 @@ use shared_cluster::raft::{LeaderInfo, Peer};
 use shared_events::Role;
 use shared_time::WallTime;
 
-use super::witness::Witness;
+use super::leader_view::LeaderView;
 use super::{leadership, server_names};
 use crate::connection::{AgentId, AgentKind};
 use crate::model::Model;
@@ -65,7 +65,8 @@ pub(crate) fn other(model: &mut Model, agent: AgentId, at: WallTime, stats: &Sta
     };
     let known = model.cluster.raft.progress.get(&id).map(|progress| progress.seen);
     let is_current = known.is_some_and(|seen| at.micros_since(seen) < AUTOPILOT_US);
-    let progress = model.cluster.raft.progress_mut(&id, known.filter(|_| is_current).unwrap_or(at));
+    let seen = if is_current { known.unwrap_or(at) } else { at };
+    let progress = model.cluster.raft.progress_mut(&id, seen);
     if !is_current {
         progress.term = number(stats, "term");
         progress.last_log = number(stats, "last_log_index");
@@ -95,7 +96,8 @@ fn report(model: &mut Model, agent: AgentId, at: WallTime, stats: &Stats) {
         leadership::named(model, agent, at, leader);
     }
     // A state that does not mention the leader is no report that there is none.
-    if let Some(Witness { report, .. }) = model.cluster.agent_mut(agent).and_then(|agent| agent.witness.as_mut()) {
+    if let Some(LeaderView { report, .. }) = model.cluster.agent_mut(agent).and_then(|agent| agent.leader_view.as_mut())
+    {
         (report.term, report.role, report.contact_ms) = (term, role(stats), silence_ms(stats));
         report.peers = stats.get("latest_configuration").map_or_else(Vec::new, |text| configuration(text));
     }

@@ -17,7 +17,7 @@ use crate::subjects::elections::state::Elections;
 
 /// A period in which no agent in reach had an acknowledged leader.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Gap {
+pub struct LeaderlessPeriod {
     /// The leader before it.
     pub leader: Option<LeaderInfo>,
     /// The last contact with that leader, if observed.
@@ -31,7 +31,7 @@ pub struct Gap {
     pub was_isolated: bool,
 }
 
-impl Gap {
+impl LeaderlessPeriod {
     pub fn start(&self) -> WallTime {
         self.since.unwrap_or(self.noticed)
     }
@@ -55,7 +55,7 @@ pub struct Raft {
     /// The configuration is that of the leader's side, because the active agent is not on it.
     pub is_configured_remotely: bool,
     /// Stays open after a leader is known, until its term shows whether it is the old one.
-    pub gap: Option<Gap>,
+    pub leaderless: Option<LeaderlessPeriod>,
     pub elections: Elections,
     pub timeline: Timeline,
     /// Last period in which no write succeeded, from the last contact with the old leader to the first commit of the

@@ -175,8 +175,8 @@ impl TimelineView<'_> {
         let lines = self.theme.lines();
         let style = self.theme.part(Part::Faint);
         for column in 0..self.columns_until_now(area.width) {
-            let moment = WallTime::from_micros(self.column_span(column, area.width).1.micros() - 1);
-            let phases = || self.timeline.nodes().filter_map(|(_, row)| phase_at(row, moment));
+            let column_end = WallTime::from_micros(self.column_span(column, area.width).1.micros() - 1);
+            let phases = || self.timeline.nodes().filter_map(|(_, row)| phase_at(row, column_end));
             if phases().any(|phase| phase == Phase::Leader) {
                 put(buf, (area.x + column, area.y), 1, lines.leader, self.theme.mark(Mark::Leader), "");
             } else if phases().any(|phase| phase == Phase::Unknown) {
@@ -196,9 +196,9 @@ impl TimelineView<'_> {
             if end.saturating_sub(begin) > width + 1 {
                 for column in begin..=end {
                     let symbol = match column {
-                        c if c == begin => lines.gap[0],
-                        c if c == end => lines.gap[2],
-                        _ => lines.gap[1],
+                        c if c == begin => lines.outage[0],
+                        c if c == end => lines.outage[2],
+                        _ => lines.outage[1],
                     };
                     put(buf, (area.x + column, area.y), 1, symbol, style, "");
                 }

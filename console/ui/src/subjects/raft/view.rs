@@ -119,11 +119,11 @@ fn commit_line(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let mut pieces = vec![piece(t!("commits "), faint), piece(bars, theme.mark(Mark::Good)), piece(words, text)];
     let snapshot = raft.local.snapshot.filter(|snapshot| *snapshot > 0);
     let snapshot = snapshot.map(|snapshot| (t!("   snapshot "), t!("at {index}", index = format::count(snapshot))));
-    let gap = raft.election_outage().map(|gap| wording::gap(Some(gap)));
-    let gap = gap.map(|gap| (t!("   last election "), t!("no writes for {gap}", gap)));
+    let outage = raft.election_outage().map(|outage| wording::outage(Some(outage)));
+    let outage = outage.map(|gap| (t!("   last election "), t!("no writes for {gap}", gap)));
     let width = |text: &str| u16::try_from(text_width::of(text)).unwrap_or(u16::MAX);
     let mut room = area.width.saturating_sub(pieces.iter().map(|(text, _)| width(text)).sum());
-    for (label, words) in [snapshot, gap].into_iter().flatten() {
+    for (label, words) in [snapshot, outage].into_iter().flatten() {
         let width_needed = width(label) + width(&words);
         // Never cut a number.
         if width_needed <= room {
@@ -139,7 +139,7 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let theme = scene.theme;
     let timeline = &model.cluster.raft.timeline;
     // Centred on the selected election, if the list of elections has the focus.
-    let selected = model.cluster.raft.elections.selected().filter(|_| model.focused() == &ELECTIONS);
+    let selected = if model.focused() == &ELECTIONS { model.cluster.raft.elections.selected() } else { None };
     let window = Window::of(timeline, model.now, model.place.span, selected.map(|election| election.at));
     let faint = theme.part(Part::Faint);
     let mut title = vec![piece(t!("Leadership"), theme.part(Part::Strong))];
@@ -147,12 +147,14 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         us @ ..1_000_000 => format::millis(us / 1_000),
         us => format::age_whole(us),
     };
-    let words = match selected.filter(|_| !model.place.span.is_all()) {
-        Some(election) => t!("  {span} around election {term}", span, term = election.term),
-        None if model.moment.is_some() => {
+    let words = match selected {
+        Some(election) if !model.place.span.is_all() => {
+            t!("  {span} around election {term}", span, term = election.term)
+        }
+        _ if model.playhead.is_some() => {
             t!("  {span} until {time}", span, time = format::clock(model.now, model.setup.utc_offset_s))
         }
-        None => t!("  last {span}", span),
+        _ => t!("  last {span}", span),
     };
     title.push(piece(words, theme.part(Part::Text)));
     let lines = theme.lines();
@@ -189,7 +191,7 @@ pub(crate) fn timeline(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         window,
         now: model.now,
         utc_offset_s: model.setup.utc_offset_s,
-        is_present: model.moment.is_none(),
+        is_present: model.playhead.is_none(),
         with_leader: room >= 3 && servers > 1,
         with_terms: room >= 2,
     }

@@ -26,7 +26,7 @@ pub(crate) fn services(model: &mut Model, mut services: BTreeMap<String, Vec<Str
     services.values_mut().for_each(|tags| tags.sort_unstable());
     model.cluster.services.replace(services);
     // The selected service is not requested again, and its instances may have arrived before its name.
-    if model.cluster.instances.known && model.moment.is_none() {
+    if model.cluster.instances.known && model.playhead.is_none() {
         model
             .cluster
             .services

@@ -75,10 +75,12 @@ pub static SERVICES: ObjectKind = ObjectKind {
         refreshed: |model, _, mode| {
             let selected = model.cluster.services.selected().map(|row| row.name.clone());
             // A removed service may come back.
-            if selected.is_some() || mode != SelectionMode::Held || model.moment.is_some() {
+            if selected.is_some() || mode != SelectionMode::Held || model.playhead.is_some() {
                 model.cluster.instances.select_service(&selected.unwrap_or_default());
             }
-            if let Some(service) = model.cluster.services.selected().filter(|_| model.moment.is_some()) {
+            if model.playhead.is_some()
+                && let Some(service) = model.cluster.services.selected()
+            {
                 model.cluster.instances.rebuild(service, &model.cluster.checks);
             }
         },

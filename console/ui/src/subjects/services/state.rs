@@ -110,7 +110,7 @@ impl Service {
         let worst = healths.inspect(|health| counts.count(*health)).min();
         let is_known = checks.known && (self.instances.is_some() || worst.is_some());
         self.counts = is_known.then_some(counts);
-        self.health = worst.filter(|_| is_known);
+        self.health = if is_known { worst } else { None };
         self.is_counted = true;
         self.revision += 1;
     }
@@ -131,7 +131,7 @@ pub struct Services {
     /// Services or checks changed since each service got its checks.
     are_checks_outdated: bool,
     /// Derived: the rows with a failing instance, worst first.
-    troubled: Vec<usize>,
+    unhealthy: Vec<usize>,
     /// Columns of the longest name.
     pub name_width: usize,
     pub has_sidecars: bool,
@@ -203,8 +203,8 @@ impl Services {
     }
 
     /// The services that are down, then the degraded ones.
-    pub fn troubled(&self) -> impl Iterator<Item = &Service> {
-        self.troubled.iter().filter_map(|at| self.rows.get(*at))
+    pub fn unhealthy(&self) -> impl Iterator<Item = &Service> {
+        self.unhealthy.iter().filter_map(|at| self.rows.get(*at))
     }
 
     /// Whether [`Self::set_registrations`] would keep this many.
@@ -216,7 +216,9 @@ impl Services {
     /// Sets the instances of one service, and keeps them whole if there is room.
     pub fn set_registrations(&mut self, name: &str, rows: &Arc<Vec<Instance>>) {
         self.set_instances(name, rows.iter().map(Instance::listed).collect());
-        if let Some(at) = self.position(name).filter(|_| self.has_room_for(name, rows.len())) {
+        if let Some(at) = self.position(name)
+            && self.has_room_for(name, rows.len())
+        {
             self.registration_count += rows.len();
             self.rows[at].registrations = Some(Arc::clone(rows));
         }
@@ -258,8 +260,8 @@ impl Services {
 
     /// The next services whose instances the Overview needs: the worst ones and, while a node fails, those without
     /// checks, which may run on it. A healthy catalog costs no request.
-    pub fn troubled_to_count(&self, checks: &Checks) -> Vec<String> {
-        let worst = self.troubled().take(REQUESTS_MAX).filter(|row| row.needs_request());
+    pub fn unhealthy_to_count(&self, checks: &Checks) -> Vec<String> {
+        let worst = self.unhealthy().take(REQUESTS_MAX).filter(|row| row.needs_request());
         let may_hide_failure = checks.has_failing_node() && self.instance_count < INSTANCES_MAX;
         let unchecked = self.rows.iter().filter(|row| may_hide_failure && row.counts.is_none());
         worst.chain(unchecked).take(REQUESTS_MAX).map(|row| row.name.clone()).collect()
@@ -295,9 +297,9 @@ impl Services {
             }
         }
         self.rows.iter_mut().filter(|row| !row.is_counted).for_each(|row| row.count(checks));
-        let is_troubled = |at: &usize| self.rows[*at].health.is_some_and(|health| health <= Health::Warning);
-        self.troubled = (0..self.rows.len()).filter(is_troubled).collect();
-        self.troubled.sort_by_key(|at| (!self.rows[*at].is_down(), self.rows[*at].health));
+        let is_unhealthy = |at: &usize| self.rows[*at].health.is_some_and(|health| health <= Health::Warning);
+        self.unhealthy = (0..self.rows.len()).filter(is_unhealthy).collect();
+        self.unhealthy.sort_by_key(|at| (!self.rows[*at].is_down(), self.rows[*at].health));
     }
 }
 

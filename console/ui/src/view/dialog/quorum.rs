@@ -22,8 +22,10 @@ impl DialogView<'_> {
         let model = self.scene.model;
         let theme = self.scene.theme;
         // The sentences about several servers name only the leader.
-        let leader = model.cluster.raft.leader_name().filter(|_| impact.is_some_and(|impact| impact.leads));
-        let node = leader.unwrap_or(subject);
+        let node = match model.cluster.raft.leader_name() {
+            Some(leader) if impact.is_some_and(|impact| impact.leads) => leader,
+            _ => subject,
+        };
         let cluster = model.cluster.datacenter.as_deref().unwrap_or(t!("the cluster"));
         let sentences = consequences::quorum(node, cluster, impact);
         let Some(impact) = impact else {

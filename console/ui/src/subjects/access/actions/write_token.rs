@@ -109,7 +109,7 @@ fn open_copy(model: &Model, task: Task) -> Result<Opening, Refusal> {
 
 fn open(model: &Model, task: Task, original: &TokenRow) -> Result<Opening, Refusal> {
     check_acls_known(model)?;
-    let lifetime = original.lifetime().filter(|_| task != Task::EditToken).map(duration::format);
+    let lifetime = if task == Task::EditToken { None } else { original.lifetime().map(duration::format) };
     let action = WriteToken {
         task,
         description: TextField::long(&original.description),

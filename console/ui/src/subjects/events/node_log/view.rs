@@ -37,7 +37,7 @@ pub(super) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let inner = Panel { title, note: Vec::new(), hint, focused: scene.focused(&NODE_LOG) }.draw(theme, panel, buf);
     let text = match log.link {
         _ if log.lines.shown() > 0 => return list::draw(scene, &NODE_LOG, inner, buf),
-        _ if model.moment.is_some() => t!("not in the history: \\ returns to the present"),
+        _ if model.playhead.is_some() => t!("not in the history: \\ returns to the present"),
         _ if !log.lines.is_empty() => t!("no row matches the filter"),
         Link::Connecting => t!("connecting"),
         Link::Open { .. } => t!("no new line yet; l shows more levels"),

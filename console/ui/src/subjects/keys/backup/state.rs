@@ -93,13 +93,16 @@ impl BackupBrowser {
 
     pub fn refresh_rows(&mut self) {
         let is_deep = self.table.settings.filter.is_active();
-        let Some(backup) = self.backup.as_ref().filter(|_| self.is_deep != Some(is_deep)) else { return };
+        if self.is_deep == Some(is_deep) {
+            return;
+        }
+        let Some(backup) = &self.backup else { return };
         let saved = backup.entries(self.section);
         let live = self.live.as_deref().unwrap_or(saved);
         let only_live = with_prefix(live, &self.folder).filter(|(name, _)| !saved.contains_key(*name));
         let mut rows = BTreeMap::new();
         for (name, entry) in with_prefix(saved, &self.folder).chain(only_live) {
-            let slash = name[self.folder.len()..].find('/').filter(|_| !is_deep);
+            let slash = if is_deep { None } else { name[self.folder.len()..].find('/') };
             let row_name = slash.map_or(name.as_str(), |at| &name[..=self.folder.len() + at]);
             let row = rows.entry(row_name).or_insert_with(|| BackupRow {
                 keys: Selection { name: row_name.to_owned(), is_prefix: slash.is_some() },

@@ -41,7 +41,9 @@ pub(crate) fn versions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
         View::Versions => (t!("Versions"), t!("enter versions  t latest writes")),
     };
     let mut title = format!("{name}   /{}", history.keys.name);
-    if let Some(status) = history.status.as_ref().filter(|_| history.is_truncated()) {
+    if history.is_truncated()
+        && let Some(status) = &history.status
+    {
         let shown = format::count(history.rows.len() as u64);
         title += &format!("   {}", t!("{shown} of {count}", shown, count = format::count(status.total as u64)));
     }
@@ -49,7 +51,7 @@ pub(crate) fn versions(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let text = match (&history.status, model.cluster.private.keys.read_failure()) {
         _ if !history.rows.is_empty() => return list::draw(scene, &VERSIONS, inner, buf),
         (_, Some(why)) => why.to_owned(),
-        (None, _) if model.moment.is_some() => t!("not in the history: \\ returns to the present").to_owned(),
+        (None, _) if model.playhead.is_some() => t!("not in the history: \\ returns to the present").to_owned(),
         (None, _) => placeholder::waiting(scene),
         (Some(status), _) if status.prefixes.is_empty() => {
             let folder = if history.keys.is_prefix { history.keys.clone() } else { history.keys.parent() };

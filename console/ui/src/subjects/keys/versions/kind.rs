@@ -72,7 +72,7 @@ impl Rows for VersionRows {
         Column::<VersionRow>::new("INDEX", &["index"], (5, 14), |_, row| Value::Count(row.version.index))
             .right()
             .rank(2),
-        Column::<VersionRow>::new("TIME", &["time"], (8, 12), |_, row| Value::known(row.version.time, Value::Moment))
+        Column::<VersionRow>::new("TIME", &["time"], (8, 12), |_, row| Value::known(row.version.time, Value::DateTime))
             .rank(1),
         Column::<VersionRow>::new("OPERATION", &["operation"], (9, 11), |_, row| {
             row.version.operation.to_string().into()

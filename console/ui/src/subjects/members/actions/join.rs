@@ -144,7 +144,10 @@ impl DialogAction for Join {
         let now = model.now;
         let Some(accepted) = operation.accepted else { return expire(model, operation, false) };
         let address = &operation.subject;
-        let host = address.rsplit_once(':').filter(|_| address.matches(':').count() == 1).map_or(&**address, |it| it.0);
+        let host = match address.split_once(':') {
+            Some((host, port)) if !port.contains(':') => host,
+            _ => &**address,
+        };
         let count = model.cluster.members.count(self.pool);
         let joined = model.cluster.members.of(self.pool).find(|member| {
             member.state.status == MemberStatus::Alive && (member.state.address == host || member.state.name == host)

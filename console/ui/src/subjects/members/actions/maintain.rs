@@ -235,7 +235,7 @@ impl BatchPart for Maintain {
 impl Maintain {
     /// The service instance that the request names; `None` for the whole node.
     fn scope(&self) -> Option<&ServiceInstance> {
-        self.service.as_ref().filter(|_| !self.is_whole_node)
+        if self.is_whole_node { None } else { self.service.as_ref() }
     }
 
     fn is_on(&self, model: &Model) -> bool {

@@ -138,11 +138,11 @@ impl DialogAction for Transfer {
         } else {
             lines.extend(view.sentences(&consequences::successor(None)));
         }
-        let last_gap = match model.cluster.raft.election_outage() {
+        let last_outage = match model.cluster.raft.election_outage() {
             Some(OutageDuration::Millis(ms)) => Some(ms),
             Some(OutageDuration::Unknown) | None => None,
         };
-        lines.extend(view.sentences(&[consequences::transfer(last_gap)]));
+        lines.extend(view.sentences(&[consequences::transfer(last_outage)]));
         if let Some(version) = version_without_transfer(model) {
             let text = t!("Consul {version} cannot transfer the leadership: that needs 1.15 or later", version);
             lines.extend(view.marked(Mark::Warning, &text));
@@ -175,8 +175,10 @@ impl DialogAction for Transfer {
         };
         let name = model.cluster.raft.leader_name().unwrap_or_default().to_owned();
         let is_new_term = model.cluster.raft.term > self.term_before;
-        let term =
-            model.cluster.raft.term.filter(|_| is_new_term).map_or(String::new(), |term| t!(" term {term}", term));
+        let term = match model.cluster.raft.term {
+            Some(term) if is_new_term => t!(" term {term}", term),
+            _ => String::new(),
+        };
         let wanted = self.target.as_deref().filter(|to| *to != leads);
         if self.leader_before.as_ref() != Some(&leads) {
             let since = model.cluster.raft.leader_info().and_then(|leader| leader.since);

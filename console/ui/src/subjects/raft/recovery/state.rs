@@ -48,7 +48,7 @@ impl<'m> Plan<'m> {
         // A survivor with an unknown index may be ahead.
         let are_known = survivors().all(|row| row.progress.last_log.is_some());
         // Prefer the first row among equals.
-        let furthest = survivors().rev().max_by_key(|row| row.progress.last_log).filter(|_| are_known);
+        let furthest = if are_known { survivors().rev().max_by_key(|row| row.progress.last_log) } else { None };
         let seen = survivors().filter(|row| row.progress.last_log.is_some()).map(|row| row.progress.seen).min();
         let last = furthest.and_then(|row| row.progress.last_log);
         let lost = rows.iter().copied().filter(|row| row.up != Some(true));

@@ -28,7 +28,7 @@ pub(crate) fn draw(scene: Scene<'_>, area: Rect, buf: &mut Buffer) {
     let up = t!("   {up} of {voters} voters up, {need} needed", up, voters, need);
     let theme = scene.theme;
     let title = vec![piece(t!("Recovery"), theme.part(Part::Strong)), piece(up, theme.part(Part::Text))];
-    let hint = if plan.file().is_some() && scene.model.moment.is_none() {
+    let hint = if plan.file().is_some() && scene.model.playhead.is_none() {
         t!("w saves the file   esc closes")
     } else {
         t!("esc closes")

@@ -10,15 +10,15 @@ use shared_i18n::{t, translate};
 pub(super) const OTHER_AGENTS: &str = "other agents";
 
 #[derive(Debug, Default)]
-pub struct Gaps {
+pub struct Omissions {
     /// The nodes of each gap. Their names continue its reason.
-    all: BTreeMap<Gap, BTreeSet<String>>,
+    all: BTreeMap<Omission, BTreeSet<String>>,
     /// ACLs have refused or hidden something.
     pub(crate) is_token_weak: bool,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Gap {
+struct Omission {
     severity: Severity,
     /// In English.
     what: &'static str,
@@ -26,29 +26,29 @@ struct Gap {
     fix: &'static str,
 }
 
-impl Gaps {
+impl Omissions {
     /// Nodes with the same gap share a line. `node` may be empty.
     pub fn add(&mut self, what: &'static str, why: impl Into<String>, node: &str, fix: &'static str) {
-        let nodes = self.all.entry(Gap { severity: Severity::Advice, what, why: why.into(), fix }).or_default();
+        let nodes = self.all.entry(Omission { severity: Severity::Advice, what, why: why.into(), fix }).or_default();
         nodes.extend((!node.is_empty()).then(|| node.to_owned()));
     }
 
     /// Adds the gaps of a second look, which may have hidden a finding of the first.
     pub fn merge(&mut self, other: Self) {
-        other.all.into_iter().for_each(|(gap, nodes)| self.all.entry(gap).or_default().extend(nodes));
+        other.all.into_iter().for_each(|(omission, nodes)| self.all.entry(omission).or_default().extend(nodes));
     }
 
     /// Removes the gaps about agents whose conditions stand in for their HTTP API.
     pub(crate) fn remove_agents(&mut self, reporting: &HashSet<&str>) {
-        self.all.retain(|gap, nodes| {
-            nodes.retain(|node| gap.what != OTHER_AGENTS || !reporting.contains(node.as_str()));
-            gap.what != OTHER_AGENTS || !nodes.is_empty()
+        self.all.retain(|omission, nodes| {
+            nodes.retain(|node| omission.what != OTHER_AGENTS || !reporting.contains(node.as_str()));
+            omission.what != OTHER_AGENTS || !nodes.is_empty()
         });
     }
 
     /// A gap so large that the other findings say little.
     pub fn add_serious(&mut self, what: &'static str, why: impl Into<String>, fix: &'static str) {
-        self.all.insert(Gap { severity: Severity::Warning, what, why: why.into(), fix }, BTreeSet::new());
+        self.all.insert(Omission { severity: Severity::Warning, what, why: why.into(), fix }, BTreeSet::new());
     }
 
     pub(super) fn add_unreachable(&mut self, node: &str, error: &ConnectionError) {
@@ -62,7 +62,7 @@ impl Gaps {
     }
 
     pub fn into_findings(self) -> impl Iterator<Item = Finding> {
-        self.all.into_iter().map(|(Gap { severity, what, why, fix }, nodes)| {
+        self.all.into_iter().map(|(Omission { severity, what, why, fix }, nodes)| {
             let evidence = format!("{why} {}", names(nodes.iter().map(String::as_str)));
             Finding::new(severity, translate(what), evidence.trim_end(), fix)
         })

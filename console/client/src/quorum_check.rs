@@ -39,15 +39,15 @@ pub enum Unconfirmed {
 }
 
 /// Returns as soon as there is the wanted evidence, and fails if there is none within [`LIMIT`].
-pub fn take(client: &Client, wanted: Wanted) -> BoxFuture<'_, Result<(), Unconfirmed>> {
+pub fn run(client: &Client, wanted: Wanted) -> BoxFuture<'_, Result<(), Unconfirmed>> {
     async move {
         let began = Instant::now();
-        let mut roll = Roll::default();
+        let mut measurements = Measurements::default();
         loop {
             let asked = began.elapsed();
             let attempt = async {
                 if wanted != Wanted::Spare(0) {
-                    roll.call(&health(client).await?, asked, wanted)?;
+                    measurements.add(&health(client).await?, asked, wanted)?;
                 }
                 // Any token may ask for this short list.
                 client.get("/v1/catalog/service/consul").query("consistent", "").within(REQUEST_TIMEOUT).send().await?;
@@ -71,7 +71,7 @@ async fn health(client: &Client) -> Result<OperatorHealth, Error> {
 
 /// Autopilot's figures under one leader. Times count from the beginning of the roll call.
 #[derive(Debug, Default)]
-struct Roll {
+struct Measurements {
     leader: Option<String>,
     followers: BTreeMap<String, Contact>,
 }
@@ -87,9 +87,9 @@ struct Contact {
     is_new: bool,
 }
 
-impl Roll {
+impl Measurements {
     /// Takes the response to a request that began at `asked`.
-    fn call(&mut self, health: &OperatorHealth, asked: Duration, wanted: Wanted) -> Result<(), Unconfirmed> {
+    fn add(&mut self, health: &OperatorHealth, asked: Duration, wanted: Wanted) -> Result<(), Unconfirmed> {
         let leader = health.servers.iter().find(|server| server.leader).map(|server| server.id.clone());
         if self.leader != leader {
             *self = Self { leader, ..Self::default() };
@@ -136,12 +136,12 @@ mod tests {
             last_contact,
             ..ServerHealth::default()
         };
-        let mut roll = Roll::default();
+        let mut measurements = Measurements::default();
         (1..).zip(contacts.split(' ')).position(|(second, contact)| {
             let servers =
                 vec![server("a", "0s".into()), server("b", format!("{second}ms")), server("c", contact.into())];
             let health = OperatorHealth { servers, ..OperatorHealth::default() };
-            roll.call(&health, Duration::from_secs(second), Wanted::Spare(1)).is_ok()
+            measurements.add(&health, Duration::from_secs(second), Wanted::Spare(1)).is_ok()
         })
     }
 

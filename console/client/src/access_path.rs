@@ -15,7 +15,7 @@ use crate::route::{self, Sample};
 const NODES_MAX: usize = 64;
 
 #[derive(Clone, Debug)]
-pub struct Vantage {
+pub struct AccessPath {
     /// Behind a balancer before Quorate's agents, it names one node.
     pub client: Client,
     pub route: Route,
@@ -24,7 +24,7 @@ pub struct Vantage {
     pub intermediary: Option<Identity>,
 }
 
-impl Vantage {
+impl AccessPath {
     pub fn of_one_agent(client: Client) -> Self {
         Self { client, route: Route::Direct, intermediary: None }
     }

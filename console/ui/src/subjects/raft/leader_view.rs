@@ -19,7 +19,7 @@ const RELAY_TIMEOUT_US: u64 = 16_000_000;
 const RELAYED_MAX: usize = 32;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Witness {
+pub struct LeaderView {
     pub report: Report,
     /// The event that the report comes from; `None` if it was polled.
     pub event: Option<EventId>,
@@ -35,7 +35,7 @@ pub struct Witness {
     until: Option<WallTime>,
 }
 
-impl Witness {
+impl LeaderView {
     pub fn is_current(&self, now: WallTime) -> bool {
         self.from <= now && self.until.is_none_or(|until| now < until)
     }
@@ -70,8 +70,11 @@ impl Witness {
     }
 
     pub fn doubt(&mut self, now: WallTime) {
-        let from = self.doubted.filter(|_| self.is_doubted(now) || self.was_just_doubted(now)).map(|(from, _)| from);
-        self.doubted = Some((from.unwrap_or(now), now));
+        let from = match self.doubted {
+            Some((from, _)) if self.is_doubted(now) || self.was_just_doubted(now) => from,
+            _ => now,
+        };
+        self.doubted = Some((from, now));
     }
 
     /// Gossip recovers from a partition sooner than the relay, so a doubt that lasted outlives its cause.
@@ -132,12 +135,12 @@ mod tests {
             is_disk_slow: false,
             widened_timing: None,
         };
-        let mut witness = Witness::default();
+        let mut leader_view = LeaderView::default();
         let former = (0..RELAYED_MAX).map(|number| format!("old-{number}"));
         for server in former.chain(["a", "b", "b"].map(str::to_owned)) {
-            witness.keep_relayed(&server, state.clone());
+            leader_view.keep_relayed(&server, state.clone());
         }
-        let is_kept = ["a", "b", "old-1", "old-2"].map(|server| witness.confirmed_by(server).is_some());
+        let is_kept = ["a", "b", "old-1", "old-2"].map(|server| leader_view.confirmed_by(server).is_some());
         assert_eq!(is_kept, [true, true, false, true]);
     }
 }

@@ -80,7 +80,7 @@ impl Subject {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Picture {
+pub(crate) struct Keyframe {
     /// Encoded messages, in the order of their numbers.
     messages: HashMap<Subject, (u64, WallTime, Value)>,
     next: u64,
@@ -91,7 +91,7 @@ pub(crate) struct Picture {
     discovered: HashSet<String>,
 }
 
-impl Picture {
+impl Keyframe {
     /// Adds a message with its encoded form.
     pub(crate) fn add(&mut self, msg: &Msg, encoded: &Value) {
         match msg {

@@ -1,0 +1,142 @@
+//! The effects: all input and output that `update` can ask the main loop to perform.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use shared_cluster::change_request::ChangeRequest;
+use shared_events::Level;
+use shared_time::WallTime;
+
+#[cfg(doc)]
+use super::Msg;
+use super::{CatalogWatch, DemoAction, Screen};
+use crate::actions::forecast::Change;
+use crate::change_request::AddressProbe;
+use crate::connection::{AgentId, Destination};
+use crate::job::Job;
+use crate::lookup::Lookup;
+use crate::model::discovery::Discover;
+use crate::subjects::keys::plan::Proposal;
+use crate::subjects::keys::restore::query::Query;
+use crate::update::user_command::Invocation;
+
+/// Side effects that `update` asks the runtime to perform. Results arrive as a later [`Msg`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Effect {
+    /// Restore the terminal, print which agent keeps running, exit.
+    Quit,
+    /// Close this screen and open the cluster with this name.
+    OpenContext(String),
+    /// Close this screen and connect to the servers of this datacenter.
+    OpenDatacenter(String),
+    /// Restore the terminal and stop the process (Ctrl-Z). Repaint everything when it resumes.
+    Suspend,
+    /// Clear the terminal, so that the next frame repaints all of it.
+    Redraw,
+    /// Poll every endpoint of this agent now. Reconnect first if the connection is lost.
+    PollNow(AgentId),
+    /// Disconnect from the active agent and connect to this one.
+    Attach(AgentId),
+    /// Poll what these agents see of the cluster, and no others.
+    Compare(Vec<AgentId>),
+    /// Find the HTTP addresses of these servers: at the port of this agent, or through it.
+    Discover { agent: AgentId, servers: Vec<ListedServer>, with_token: bool },
+    /// Find out whether these ports accept connections. The result is a [`Msg::RaftPorts`].
+    ProbeRaftPorts(Vec<RaftPort>),
+    /// Connect to another agent, with the settings of the one in use. Its ID is the next one, or was disconnected.
+    Connect { agent: AgentId, like: AgentId, address: String, with_token: bool, proven_name: Option<String> },
+    /// Stop trying to reach this agent, and close its connections.
+    Disconnect(AgentId),
+    /// Trust these addresses with the token until the screen closes. The operator has accepted them.
+    Accept(Vec<String>),
+    /// Ask the servers with these Raft addresses what they tell without a token, at the port of this agent.
+    AskPublicStatus { like: AgentId, servers: Vec<String> },
+    /// Give the terminal to a user's command. The result goes to [`crate::update::user_command::ended`].
+    #[serde(skip)]
+    RunCommand(Invocation),
+    /// Ask for another token for the trusted agents. It is in no message: only the client gets it.
+    AskToken,
+    /// Set the minimum level of log events in the stream. Only Quorate agents support it; the monitor stream of
+    /// HashiCorp's agents always runs at debug.
+    LogLevel(Level),
+    /// Send a change request. The response is a [`Msg::Answered`] with the same `id`. With `node`, it is sent only if
+    /// it is certain to arrive at the agent of that node.
+    Send { id: u64, to: Destination, node: Option<String>, request: ChangeRequest },
+    /// Ask whether the token may change anything. `node` is that of the agent.
+    Authorize { agent: AgentId, node: String },
+    /// Watch the processes of these agents, and no others.
+    WatchProcesses(Vec<AgentId>),
+    /// Run the doctor on this agent and those given at the start.
+    Examine { agent: AgentId, discover: Discover },
+    /// Plan a migration through the agents given at the start. It changes nothing before it is confirmed.
+    PlanMigration { discover: Discover },
+    /// Carry out the plan.
+    ConfirmMigration,
+    /// Drop the plan, or undo the steps so far.
+    InterruptMigration,
+    /// Run a job through this agent. The result is a [`Msg::JobDone`].
+    Run { agent: AgentId, job: Job },
+    /// The result is a [`Msg::LookedUp`]. A newer lookup cancels the previous one.
+    Lookup { agent: AgentId, lookup: Lookup },
+    /// The result is a [`Msg::Replied`]. A newer query cancels the previous one.
+    #[serde(skip)]
+    Query { agent: AgentId, query: Query },
+    /// Apply a plan of keys. The results are [`Msg::Plan`].
+    #[serde(skip)]
+    Apply { agent: AgentId, proposal: Arc<Proposal> },
+    /// End the plan after its current transaction.
+    StopPlan,
+    /// Read what a change would affect. A newer forecast cancels the previous one.
+    #[serde(skip)]
+    Forecast { agent: AgentId, change: Change },
+    /// Inject or remove a fault in a demo node. The result is a [`Msg::DemoDone`].
+    Demo { node: String, action: DemoAction },
+    /// Check who listens at an address. A newer probe cancels the previous one.
+    Probe { agent: AgentId, probe: AddressProbe },
+    /// Replace the set of catalog data to request.
+    Watch(CatalogWatch),
+    /// Let the operator edit a text in `$VISUAL` or `$EDITOR`. The result is a [`Msg::Edited`]. `name` is the name of
+    /// the temporary file, by which editors recognise the syntax.
+    Edit { name: String, text: String },
+    /// Copy this text to the terminal's clipboard.
+    Copy(String),
+    /// Write a new file in the working directory. The result is a [`Msg::Saved`].
+    Save { name: String, text: String },
+    /// Read a part of the recording on disk. The result goes to [`crate::update::sought`].
+    Seek(Seek),
+}
+
+/// A request for a moment in the recording on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Seek {
+    pub to: SeekTo,
+    /// Only steps that this screen shows.
+    pub screen: Screen,
+    /// Only changes of the leader.
+    pub leaders: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SeekTo {
+    /// The last step before this time.
+    Before(WallTime),
+    /// The first step after this time.
+    After(WallTime),
+    At(WallTime),
+    End,
+}
+
+/// A server of the member list.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedServer {
+    pub node: String,
+    /// Address without a port.
+    pub host: String,
+}
+
+/// The Raft address of a server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RaftPort {
+    pub id: String,
+    pub address: String,
+}

@@ -1,0 +1,72 @@
+//! The data that the client must keep current for the displayed screen, beyond its regular polling.
+
+use serde::{Deserialize, Serialize};
+
+use crate::connection::Destination;
+use crate::kind::ObjectKind;
+use crate::subjects::events::node_log::LogWatch;
+
+/// Catalog data that the current screen needs beyond the regular polling.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CatalogWatch {
+    /// Service whose instances are watched with a blocking query.
+    pub service: Option<String>,
+    /// Services whose instances are requested once, in this order, to count them.
+    pub counted: Vec<String>,
+    /// Agent that knows the check definitions of the selected instance.
+    pub agent: Option<NodeAgent>,
+    pub keys: Option<KeyWatch>,
+    #[serde(default)]
+    pub log: Option<Box<LogWatch>>,
+    /// The kinds whose requests are watched.
+    #[serde(default)]
+    pub lists: Vec<&'static ObjectKind>,
+    /// The clients that have not registered with these servers.
+    #[serde(default)]
+    pub registrations_at: Option<ServerKind>,
+    #[serde(default)]
+    pub purpose: CatalogPurpose,
+    /// The servers are HashiCorp's, so an event stream has nothing about Raft.
+    #[serde(default)]
+    pub has_foreign_servers: bool,
+}
+
+/// The purpose for which services and checks are requested.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CatalogPurpose {
+    /// They are not requested at all, since both can be large.
+    None,
+    #[default]
+    Display,
+    /// Checks keep the fields that no screen shows.
+    Recording,
+}
+
+/// The program that the servers of a datacenter run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ServerKind {
+    Quorate,
+    HashiCorp,
+}
+
+/// The part of the key-value store on screen.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyWatch {
+    /// The folder whose names are listed.
+    pub folder: String,
+    /// The keys of all levels below it are listed, for a filter.
+    #[serde(default)]
+    pub is_deep: bool,
+    /// The key whose value is shown.
+    pub key: Option<String>,
+    /// The session that holds it, unless it is known already.
+    #[serde(default)]
+    pub session: Option<String>,
+}
+
+/// The agent of one node, and the address where it is expected.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeAgent {
+    pub node: String,
+    pub destination: Destination,
+}
