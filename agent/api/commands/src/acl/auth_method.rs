@@ -6,10 +6,11 @@ use shared_api::options::Options;
 use shared_go::duration;
 use shared_go::flags::{Flag, Kind};
 
+use super::flags::{NO_MERGE, given_or, require};
 use super::output::{AUTH_METHOD, FORMAT, Format, Lines, META};
 use super::requests;
-use super::selection::given_or;
-use crate::{Call, Command, Entry, Group, Output, Target, argument, failure};
+use super::selection::Kind as Of;
+use crate::{Call, Command, Entry, Group, Output, Target, argument};
 
 pub(super) const GROUP: Group = Group {
     path: "acl auth-method",
@@ -114,7 +115,7 @@ const UPDATE: Command = Command {
         TTL,
         META,
         NAME,
-        Flag::new("no-merge", Kind::Bool, "Remove what is not given."),
+        NO_MERGE,
         LOCALITY,
         NAME_FORMAT,
     ],
@@ -122,18 +123,9 @@ const UPDATE: Command = Command {
     run: |call| Box::pin(async move { Output::from_result(update(call).await) }),
 };
 
-fn name(call: &Call) -> Result<&str, Output> {
-    Some(call.flags.text("name"))
-        .filter(|name| !name.is_empty())
-        .ok_or_else(|| Output::failure("Must specify the -name parameter"))
-}
-
 async fn find(call: &Call) -> Result<Value, Output> {
-    let name = name(call)?;
-    let client = call.client()?;
-    let found = call.scoped(client.get(&format!("/v1/acl/auth-method/{name}"))).json_if_found().await;
-    let found = found.map_err(failure(&format!("Error reading auth method {name:?}")))?;
-    found.ok_or_else(|| Output::failure(format!("Auth method not found with name {name:?}")))
+    require(call.flags.text("name"), "name")?;
+    requests::find(call, Of::AuthMethod).await
 }
 
 /// Applies the flags to a method, and writes it.
@@ -168,12 +160,8 @@ async fn save(call: &Call, old: AuthMethod, context: &str) -> Result<Output, Out
     if let Some(ttl) = call.flags.given_text("max-token-ttl") {
         body["MaxTokenTTL"] = ttl.into();
     }
-    format.print(
-        call,
-        requests::put(call, &call.client()?, "/v1/acl/auth-method", &body, context).await?,
-        &AUTH_METHOD,
-        text,
-    )
+    let saved = requests::put(call, &call.client()?, "/v1/acl/auth-method", &body, context).await?;
+    format.print(call, saved, &AUTH_METHOD, text)
 }
 
 async fn create(call: &Call) -> Result<Output, Output> {
@@ -197,27 +185,17 @@ async fn read(call: &Call) -> Result<Output, Output> {
 }
 
 async fn list(call: &Call) -> Result<Output, Output> {
-    let format = Format::of(call)?;
-    let client = call.client()?;
-    let all = call.scoped(client.get("/v1/acl/auth-methods")).json().await;
-    format.print::<Vec<AuthMethod>>(
-        call,
-        all.map_err(failure("Failed to retrieve the auth method list"))?,
-        &AUTH_METHOD,
-        |all, has_meta| {
-            let entry =
-                |method: &AuthMethod| format!("{}:\n{}", method.name, lines(Lines::new("   ", 14), method, has_meta));
-            all.iter().map(entry).collect()
-        },
-    )
+    requests::list::<Vec<AuthMethod>>(call, Of::AuthMethod, &AUTH_METHOD, |all, has_meta| {
+        let entry =
+            |method: &AuthMethod| format!("{}:\n{}", method.name, lines(Lines::new("   ", 14), method, has_meta));
+        all.iter().map(entry).collect()
+    })
+    .await
 }
 
 async fn delete(call: &Call) -> Result<Output, Output> {
-    let name = name(call)?;
-    let client = call.client()?;
-    let request = call.scoped_to_datacenter(client.delete(&format!("/v1/acl/auth-method/{name}")));
-    request.send().await.map_err(failure(&format!("Error deleting auth method {name:?}")))?;
-    Ok(Output::success(format!("Auth method {name:?} deleted successfully\n")))
+    require(call.flags.text("name"), "name")?;
+    requests::delete(call, Of::AuthMethod).await
 }
 
 fn text(method: &AuthMethod, has_meta: bool) -> String {

@@ -5,10 +5,11 @@ use shared_api::acl::TemplateVariables;
 use shared_api::login::BindingRule;
 use shared_go::flags::{Flag, Kind};
 
+use super::flags::{NO_MERGE, given_or, require};
 use super::output::{BINDING_RULE, FORMAT, Format, Lines, META};
 use super::requests;
-use super::selection::{Kind as Of, given_or, selected_id};
-use crate::{Call, Command, Entry, Group, Output, Target, failure};
+use super::selection::Kind as Of;
+use crate::{Call, Command, Entry, Group, Output, Target};
 
 pub(super) const GROUP: Group = Group {
     path: "acl binding-rule",
@@ -85,32 +86,14 @@ const UPDATE: Command = Command {
     synopsis: "Changes a binding rule",
     arguments: "-id ID [options]",
     description: "  Changes what is given, and keeps the rest.",
-    flags: &[
-        BIND_NAME,
-        BIND_TYPE,
-        BIND_VARS,
-        DESCRIPTION,
-        FORMAT,
-        ID,
-        META,
-        Flag::new("no-merge", Kind::Bool, "Remove what is not given."),
-        SELECTOR,
-    ],
+    flags: &[BIND_NAME, BIND_TYPE, BIND_VARS, DESCRIPTION, FORMAT, ID, META, NO_MERGE, SELECTOR],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(update(call).await) }),
 };
 
-fn require_id(call: &Call) -> Result<(), Output> {
-    if call.flags.text("id").is_empty() { Err(Output::failure("Must specify the -id parameter")) } else { Ok(()) }
-}
-
 async fn find(call: &Call) -> Result<Value, Output> {
-    require_id(call)?;
-    let client = call.client()?;
-    let id = selected_id(call, &client, Of::BindingRule).await?;
-    let found = call.scoped(client.get(&format!("/v1/acl/binding-rule/{id}"))).json_if_found().await;
-    let found = found.map_err(failure(&format!("Error reading binding rule {id:?}")))?;
-    found.ok_or_else(|| Output::failure(format!("Binding rule not found with ID {id:?}")))
+    require(call.flags.text("id"), "id")?;
+    requests::find(call, Of::BindingRule).await
 }
 
 /// Applies the flags to a rule, and writes it.
@@ -160,18 +143,14 @@ async fn read(call: &Call) -> Result<Output, Output> {
 }
 
 async fn list(call: &Call) -> Result<Output, Output> {
-    let format = Format::of(call)?;
-    let client = call.client()?;
-    let all =
-        call.scoped(client.get("/v1/acl/binding-rules")).query_some("authmethod", call.flags.given_text("method"));
-    let all = all.json().await.map_err(failure("Failed to retrieve the binding rule list"))?;
-    format.print::<Vec<BindingRule>>(call, all, &BINDING_RULE, |all, has_meta| {
+    requests::list::<Vec<BindingRule>>(call, Of::BindingRule, &BINDING_RULE, |all, has_meta| {
         all.iter().map(|rule| format!("{}:\n{}", rule.id, lines(Lines::new("   ", 14), rule, has_meta))).collect()
     })
+    .await
 }
 
 async fn delete(call: &Call) -> Result<Output, Output> {
-    require_id(call)?;
+    require(call.flags.text("id"), "id")?;
     requests::delete(call, Of::BindingRule).await
 }
 

@@ -2,6 +2,7 @@
 
 mod auth_method;
 mod binding_rule;
+mod flags;
 mod output;
 mod policy;
 mod requests;
@@ -13,7 +14,6 @@ mod token_update;
 
 use serde_json::{Value, json};
 use shared_acl::translate;
-use shared_go::flags::{Flag, Kind};
 
 use self::output::{Format, token_text};
 use super::{Call, Command, Entry, Group, Output, Target, argument, failure};
@@ -138,37 +138,3 @@ fn translate_rules(call: &Call) -> Result<Output, Output> {
     let failed = |error| Output::failure(format!("Error translating rules: Failed to parse rules: {error}"));
     Ok(Output::success(translated.map_err(failed)? + "\n"))
 }
-
-/// The flags of tokens and roles that name their contents.
-const POLICY_ID: Flag =
-    Flag::new("policy-id", Kind::List, "ID of a policy, or its unique beginning. Can be given several times.");
-const POLICY_NAME: Flag = Flag::new("policy-name", Kind::List, "Name of a policy. Can be given several times.");
-const ROLE_ID: Flag =
-    Flag::new("role-id", Kind::List, "ID of a role, or its unique beginning. Can be given several times.");
-const ROLE_NAME: Flag = Flag::new("role-name", Kind::List, "Name of a role. Can be given several times.");
-const SERVICE_IDENTITY: Flag = Flag::new(
-    "service-identity",
-    Kind::List,
-    "Grants what instances of a service need: SERVICE or SERVICE:DATACENTER1,DATACENTER2. Can be given several times.",
-);
-const NODE_IDENTITY: Flag = Flag::new(
-    "node-identity",
-    Kind::List,
-    "Grants what the agent of a node needs: NODE:DATACENTER. Can be given several times.",
-);
-const TEMPLATED_POLICY: Flag =
-    Flag::new("templated-policy", Kind::String, "Name of a templated policy, such as builtin/dns.");
-const TEMPLATED_POLICY_FILE: Flag = Flag::new(
-    "templated-policy-file",
-    Kind::String,
-    "File with templated policies and their variables, in HCL or JSON.",
-);
-const APPEND_TEMPLATED_POLICY: Flag = Flag::new("append-templated-policy", Kind::String, "Adds a templated policy.");
-const APPEND_TEMPLATED_POLICY_FILE: Flag =
-    Flag::new("append-templated-policy-file", Kind::String, "Adds those of a file.");
-const REPLACE_TEMPLATED_POLICY: Flag =
-    Flag::new("replace-templated-policy", Kind::String, "Replaces the templated policies by one.");
-const REPLACE_TEMPLATED_POLICY_FILE: Flag =
-    Flag::new("replace-templated-policy-file", Kind::String, "Replaces them by those of a file.");
-const REPLACING: [&str; 2] = ["replace-templated-policy", "replace-templated-policy-file"];
-const VAR: Flag = Flag::new("var", Kind::List, "Variable of the templated policy: name:VALUE.");

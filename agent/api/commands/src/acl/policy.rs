@@ -4,9 +4,10 @@ use serde_json::{Value, json};
 use shared_api::acl::Policy;
 use shared_go::flags::{Flag, Kind};
 
-use super::output::{FORMAT, Format, META, POLICY, policy_text};
-use super::requests;
-use super::selection::{Kind as Of, given_or, new_name, require_id_or_name, selected_id};
+use super::flags::{NO_MERGE, given_or, new_name, require_id_or_name};
+use super::output::{FORMAT, Format, META, POLICY, policy_list, policy_text};
+use super::requests::{self, Selected};
+use super::selection::Kind as Of;
 use crate::{Call, Command, Entry, Group, Output, Target, argument, failure};
 
 pub(super) const GROUP: Group = Group {
@@ -61,13 +62,7 @@ const LIST: Command = Command {
     description: "  Lists all policies without their rules.",
     flags: &[FORMAT, META],
     target: Target::Servers,
-    run: |call| {
-        Box::pin(async move {
-            Output::from_result(
-                requests::list(call, Of::Policy, &super::output::POLICY, super::output::policy_list).await,
-            )
-        })
-    },
+    run: |call| Box::pin(async move { Output::from_result(list(call).await) }),
 };
 
 const READ: Command = Command {
@@ -85,16 +80,7 @@ const UPDATE: Command = Command {
     synopsis: "Changes a policy",
     arguments: "[options]",
     description: "  Changes what is given and keeps the rest. With -id, -name is the new name.",
-    flags: &[
-        DESCRIPTION,
-        FORMAT,
-        ID,
-        META,
-        NAME,
-        Flag::new("no-merge", Kind::Bool, "Remove what is not given."),
-        RULES,
-        VALID_DATACENTER,
-    ],
+    flags: &[DESCRIPTION, FORMAT, ID, META, NAME, NO_MERGE, RULES, VALID_DATACENTER],
     target: Target::Servers,
     run: |call| Box::pin(async move { Output::from_result(update(call).await) }),
 };
@@ -120,6 +106,10 @@ async fn create(call: &Call) -> Result<Output, Output> {
     format.print(call, policy, &POLICY, policy_text)
 }
 
+async fn list(call: &Call) -> Result<Output, Output> {
+    requests::list(call, Of::Policy, &POLICY, policy_list).await
+}
+
 async fn delete(call: &Call) -> Result<Output, Output> {
     require_id_or_name(call)?;
     requests::delete(call, Of::Policy).await
@@ -127,19 +117,14 @@ async fn delete(call: &Call) -> Result<Output, Output> {
 
 async fn read(call: &Call) -> Result<Output, Output> {
     require_id_or_name(call)?;
-    let format = Format::of(call)?;
-    let client = call.client()?;
-    let id = selected_id(call, &client, Of::Policy).await?;
-    let policy = call.scoped(client.get(&format!("/v1/acl/policy/{id}"))).json::<Value>().await;
+    let Selected { format, client, id, path } = requests::select(call, Of::Policy).await?;
+    let policy = call.scoped(client.get(&path)).json::<Value>().await;
     format.print(call, policy.map_err(failure(&format!("Error reading policy {id:?}")))?, &POLICY, policy_text)
 }
 
 async fn update(call: &Call) -> Result<Output, Output> {
     require_id_or_name(call)?;
-    let format = Format::of(call)?;
-    let client = call.client()?;
-    let id = selected_id(call, &client, Of::Policy).await?;
-    let path = format!("/v1/acl/policy/{id}");
+    let Selected { format, client, id, path } = requests::select(call, Of::Policy).await?;
     let present = if call.flags.is_on("no-merge") {
         Policy::default()
     } else {

@@ -4,13 +4,14 @@ use serde_json::Value;
 use shared_api::acl::Role;
 use shared_go::flags::{Flag, Kind};
 
-use super::output::{FORMAT, Format, META, ROLE, role_text};
-use super::selection::{Grants, Kind as Of, given_or, has_any, new_name, require_id_or_name, selected_id};
-use super::{
-    APPEND_TEMPLATED_POLICY, APPEND_TEMPLATED_POLICY_FILE, NODE_IDENTITY, POLICY_ID, POLICY_NAME,
+use super::flags::{
+    APPEND_TEMPLATED_POLICY, APPEND_TEMPLATED_POLICY_FILE, NO_MERGE, NODE_IDENTITY, POLICY_ID, POLICY_NAME,
     REPLACE_TEMPLATED_POLICY, REPLACE_TEMPLATED_POLICY_FILE, REPLACING, SERVICE_IDENTITY, TEMPLATED_POLICY,
-    TEMPLATED_POLICY_FILE, VAR, requests,
+    TEMPLATED_POLICY_FILE, VAR, given_or, has_any, new_name, require_for_update, require_id_or_name,
 };
+use super::output::{FORMAT, Format, META, ROLE, role_list, role_text};
+use super::requests::{self, Selected};
+use super::selection::{Grants, Kind as Of, selected_id};
 use crate::{Call, Command, Entry, Group, Output, Target, failure};
 
 pub(super) const GROUP: Group = Group {
@@ -71,11 +72,7 @@ const LIST: Command = Command {
     description: "  Lists all roles.",
     flags: &[FORMAT, META],
     target: Target::Servers,
-    run: |call| {
-        Box::pin(async move {
-            Output::from_result(requests::list(call, Of::Role, &super::output::ROLE, super::output::role_list).await)
-        })
-    },
+    run: |call| Box::pin(async move { Output::from_result(list(call).await) }),
 };
 
 const READ: Command = Command {
@@ -99,7 +96,7 @@ const UPDATE: Command = Command {
         ID,
         META,
         Flag::new("name", Kind::String, "New name of the role."),
-        Flag::new("no-merge", Kind::Bool, "Remove what is not given."),
+        NO_MERGE,
         NODE_IDENTITY,
         POLICY_ID,
         POLICY_NAME,
@@ -134,6 +131,10 @@ async fn create(call: &Call) -> Result<Output, Output> {
     format.print(call, role, &ROLE, role_text)
 }
 
+async fn list(call: &Call) -> Result<Output, Output> {
+    requests::list(call, Of::Role, &ROLE, role_list).await
+}
+
 async fn delete(call: &Call) -> Result<Output, Output> {
     if call.flags.text("id").is_empty() && call.flags.text("name").is_empty() {
         return Err(Output::failure("Must specify the -id or -name parameters"));
@@ -161,13 +162,8 @@ async fn read(call: &Call) -> Result<Output, Output> {
 }
 
 async fn update(call: &Call) -> Result<Output, Output> {
-    if call.flags.text("id").is_empty() {
-        return Err(Output::failure("Cannot update a role without specifying the -id parameter"));
-    }
-    let format = Format::of(call)?;
-    let client = call.client()?;
-    let id = selected_id(call, &client, Of::Role).await?;
-    let path = format!("/v1/acl/role/{id}");
+    require_for_update(call.flags.text("id"), "id", "role")?;
+    let Selected { format, client, id, path } = requests::select(call, Of::Role).await?;
     let role = if call.flags.is_on("no-merge") {
         Role::default()
     } else {

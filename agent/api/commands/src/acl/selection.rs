@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 use shared_api::acl::{Link, NodeIdentity, ServiceIdentity, TemplatedPolicy};
 use shared_client::Client;
-use shared_go::flags::{self, Flag};
 
 use crate::{Call, Output};
 
@@ -14,10 +13,6 @@ const BUILT_IN: [(Kind, &str, &str); 3] = [
     (Kind::Policy, "global-management", "00000000-0000-0000-0000-000000000001"),
     (Kind::Policy, "builtin/global-read-only", "00000000-0000-0000-0000-000000000002"),
 ];
-
-pub(super) const TOKEN_ID: Flag = Flag::new("id", flags::Kind::String, "The earlier name of -accessor-id.");
-pub(super) const ACCESSOR_ID: Flag =
-    Flag::new("accessor-id", flags::Kind::String, "Accessor ID of the token, or its unique beginning, or anonymous.");
 
 /// The value of `-accessor-id` or `-id`.
 pub(super) fn given_id(call: &Call) -> &str {
@@ -31,6 +26,7 @@ pub(super) enum Kind {
     Policy,
     Role,
     BindingRule,
+    AuthMethod,
 }
 
 impl Kind {
@@ -40,6 +36,7 @@ impl Kind {
             Self::Policy => "policy",
             Self::Role => "role",
             Self::BindingRule => "binding rule",
+            Self::AuthMethod => "auth method",
         }
     }
 
@@ -49,6 +46,7 @@ impl Kind {
             Self::Policy => "Policy",
             Self::Role => "Role",
             Self::BindingRule => "Binding rule",
+            Self::AuthMethod => "Auth method",
         }
     }
 
@@ -59,7 +57,13 @@ impl Kind {
             Self::Policy => ("/v1/acl/policies", "ID"),
             Self::Role => ("/v1/acl/roles", "ID"),
             Self::BindingRule => ("/v1/acl/binding-rules", "ID"),
+            Self::AuthMethod => ("/v1/acl/auth-methods", "Name"),
         }
+    }
+
+    /// The path of the object with this ID.
+    pub(super) fn path(self, id: &str) -> String {
+        format!("/v1/acl/{}/{id}", self.name().replace(' ', "-"))
     }
 }
 
@@ -103,37 +107,17 @@ async fn id_of_name(call: &Call, client: &Client, kind: Kind, name: &str) -> Res
     found.map(str::to_owned).ok_or_else(|| SelectionError::UnknownName { kind: kind.name(), name: name.to_owned() })
 }
 
-/// The object that `-id` or `-name` selects. Consul: `-id` counts first.
+/// Returns the ID of the object that `-id` or `-name` selects; the ID of an auth method is its name.
+/// Consul: `-id` takes precedence.
 pub(super) async fn selected_id(call: &Call, client: &Client, kind: Kind) -> Result<String, Output> {
+    if kind == Kind::AuthMethod {
+        return Ok(call.flags.text("name").to_owned());
+    }
     let found = match given_id(call) {
         "" => id_of_name(call, client, kind, call.flags.text("name")).await,
         start => complete_id(call, client, kind, start).await,
     };
     found.map_err(|error| Output::failure(format!("Error determining {} ID: {error}", kind.name())))
-}
-
-/// Refuses a call that selects no policy or role.
-pub(super) fn require_id_or_name(call: &Call) -> Result<(), Output> {
-    match (call.flags.text("id"), call.flags.text("name")) {
-        ("", "") => Err(Output::failure("Must specify either the -id or -name parameters")),
-        _ => Ok(()),
-    }
-}
-
-/// The value of `-name` for a new policy or role.
-pub(super) fn new_name(call: &Call) -> Result<&str, Output> {
-    match call.flags.text("name") {
-        "" => Err(Output::failure(format!("Missing required '-name' flag\n{}", call.help()))),
-        name => Ok(name),
-    }
-}
-
-/// The value of a flag in an update. Without one, the present value stays.
-pub(super) fn given_or(call: &Call, flag: &str, present: String) -> String {
-    match call.flags.text(flag) {
-        "" => present,
-        given => given.to_owned(),
-    }
 }
 
 /// The values of a flag, and of its twin that appends.
@@ -177,11 +161,6 @@ pub(super) fn node_identities(call: &Call) -> Result<Vec<NodeIdentity>, Output> 
         _ => Err(Output::failure(format!("Malformed -node-identity argument: {text:?}"))),
     };
     values(call, "node-identity").map(parse).collect()
-}
-
-/// Whether one of the flags has a value.
-pub(super) fn has_any(call: &Call, flags: &[&str]) -> bool {
-    flags.iter().any(|flag| !call.flags.list(flag).is_empty() || call.flags.given_text(flag).is_some())
 }
 
 /// The permissions that a command grants to a token or role.

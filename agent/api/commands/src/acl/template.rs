@@ -7,7 +7,7 @@ use shared_api::acl::{PolicyTemplate, TemplateVariables, TemplatedPolicy};
 use shared_go::flags::{Flag, Kind};
 use shared_go::json;
 
-use super::VAR;
+use super::flags::VAR;
 use super::output::{FORMAT, Format, Lines, POLICY, policy_text};
 use crate::{Call, Command, Entry, Group, Output, Target, argument, failure};
 

@@ -3,13 +3,14 @@
 use serde_json::{Value, json};
 use shared_go::flags::{Flag, Kind};
 
-use super::output::{FORMAT, Format, META, TOKEN, expanded_text, token_text};
-use super::selection::{ACCESSOR_ID, Grants, Kind as Of, TOKEN_ID, given_id, has_any, links, selected_id};
-use super::token_update::UPDATE;
-use super::{
-    NODE_IDENTITY, POLICY_ID, POLICY_NAME, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY, TEMPLATED_POLICY,
-    TEMPLATED_POLICY_FILE, VAR, requests,
+use super::flags::{
+    ACCESSOR_ID, NODE_IDENTITY, POLICY_ID, POLICY_NAME, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY, TEMPLATED_POLICY,
+    TEMPLATED_POLICY_FILE, TOKEN_ID, VAR, has_any, require, require_for_update,
 };
+use super::output::{FORMAT, Format, LISTED_TOKEN, META, TOKEN, expanded_text, token_list, token_text};
+use super::requests::{self, Selected};
+use super::selection::{Grants, Kind as Of, given_id, links, selected_id};
+use super::token_update::UPDATE;
 use crate::{Call, Command, Entry, Group, Output, Target, failure};
 
 pub(super) const GROUP: Group = Group {
@@ -83,13 +84,7 @@ const LIST: Command = Command {
     description: "  Lists all tokens. Their secrets are hidden without acl:write.",
     flags: &[FORMAT, META],
     target: Target::Servers,
-    run: |call| {
-        Box::pin(async move {
-            Output::from_result(
-                requests::list(call, Of::Token, &super::output::LISTED_TOKEN, super::output::token_list).await,
-            )
-        })
-    },
+    run: |call| Box::pin(async move { Output::from_result(list(call).await) }),
 };
 
 const READ: Command = Command {
@@ -132,29 +127,26 @@ async fn create(call: &Call) -> Result<Output, Output> {
 }
 
 async fn clone(call: &Call) -> Result<Output, Output> {
-    if given_id(call).is_empty() {
-        return Err(Output::failure("Cannot update a token without specifying the -accessor-id parameter"));
-    }
-    let format = Format::of(call)?;
-    let client = call.client()?;
-    let id = selected_id(call, &client, Of::Token).await?;
+    require_for_update(given_id(call), "accessor-id", "token")?;
+    let Selected { format, client, path, .. } = requests::select(call, Of::Token).await?;
     let body = json!({ "Description": call.flags.text("description") });
-    let token =
-        requests::put(call, &client, &format!("/v1/acl/token/{id}/clone"), &body, "Error cloning token").await?;
+    let token = requests::put(call, &client, &format!("{path}/clone"), &body, "Error cloning token").await?;
     format.print(call, token, &TOKEN, token_text)
 }
 
+async fn list(call: &Call) -> Result<Output, Output> {
+    requests::list(call, Of::Token, &LISTED_TOKEN, token_list).await
+}
+
 async fn delete(call: &Call) -> Result<Output, Output> {
-    if given_id(call).is_empty() {
-        return Err(Output::failure("Must specify the -accessor-id parameter"));
-    }
+    require(given_id(call), "accessor-id")?;
     requests::delete(call, Of::Token).await
 }
 
 async fn read(call: &Call) -> Result<Output, Output> {
     let is_self = call.flags.is_on("self");
-    if !is_self && given_id(call).is_empty() {
-        return Err(Output::failure("Must specify the -accessor-id parameter"));
+    if !is_self {
+        require(given_id(call), "accessor-id")?;
     }
     let format = Format::of(call)?;
     let client = call.client()?;

@@ -4,15 +4,14 @@ use serde_json::json;
 use shared_api::acl::Token;
 use shared_go::flags::{Flag, Kind};
 
-use super::output::{FORMAT, Format, META, TOKEN, token_text};
-use super::selection::{
-    ACCESSOR_ID, Grants, Kind as Of, TOKEN_ID, given_id, given_or, has_any, links, merge_links, selected_id,
+use super::flags::{
+    ACCESSOR_ID, APPEND_TEMPLATED_POLICY, APPEND_TEMPLATED_POLICY_FILE, NODE_IDENTITY, POLICY_ID, POLICY_NAME,
+    REPLACE_TEMPLATED_POLICY, REPLACE_TEMPLATED_POLICY_FILE, REPLACING, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY, TOKEN_ID,
+    VAR, given_or, has_any, require_for_update,
 };
-use super::{
-    APPEND_TEMPLATED_POLICY, APPEND_TEMPLATED_POLICY_FILE, NODE_IDENTITY, POLICY_ID, POLICY_NAME,
-    REPLACE_TEMPLATED_POLICY, REPLACE_TEMPLATED_POLICY_FILE, REPLACING, ROLE_ID, ROLE_NAME, SERVICE_IDENTITY, VAR,
-    requests,
-};
+use super::output::{FORMAT, META, TOKEN, token_text};
+use super::requests::{self, Selected};
+use super::selection::{Grants, Kind as Of, given_id, links, merge_links};
 use crate::{Call, Command, Output, Target, failure};
 
 pub(super) const UPDATE: Command = Command {
@@ -76,13 +75,8 @@ fn kept(call: &Call) -> Result<[bool; 4], Output> {
 }
 
 async fn update(call: &Call) -> Result<Output, Output> {
-    if given_id(call).is_empty() {
-        return Err(Output::failure("Cannot update a token without specifying the -accessor-id parameter"));
-    }
-    let format = Format::of(call)?;
-    let client = call.client()?;
-    let id = selected_id(call, &client, Of::Token).await?;
-    let path = format!("/v1/acl/token/{id}");
+    require_for_update(given_id(call), "accessor-id", "token")?;
+    let Selected { format, client, id, path } = requests::select(call, Of::Token).await?;
     let token = call.scoped(client.get(&path)).json::<Token>().await;
     let Token { description, policies, roles, service_identities, node_identities, templated_policies, local, .. } =
         token.map_err(failure("Error when retrieving current token"))?;
