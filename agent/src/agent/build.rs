@@ -300,7 +300,9 @@ async fn open_pool(
         allowed: if wan { config.join_wan.allowed.clone() } else { config.join_lan.allowed.clone() },
     };
     let mut tags = tags(config, start.node_id, wan);
-    tags.extend(start.snapshot.clone().filter(|_| !wan).map(|fingerprint| (SNAPSHOT_TAG.to_owned(), fingerprint)));
+    if !wan && let Some(fingerprint) = &start.snapshot {
+        tags.insert(SNAPSHOT_TAG.to_owned(), fingerprint.clone());
+    }
     let cluster_id = cluster_id::at_start(config, raft).map(|id| id.to_string());
     if raft.is_some_and(Raft::has_log) {
         tags.insert(CLUSTER_TAG.to_owned(), cluster_id.as_deref().unwrap_or(UNASSIGNED_CLUSTER).to_owned());

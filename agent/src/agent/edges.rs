@@ -27,7 +27,7 @@ use tokio::net::TcpListener;
 use super::control::Control;
 use super::error::StartError;
 use super::start_context::StartContext;
-use super::web_view;
+use super::web_ui;
 
 /// The bound sockets of the DNS and HTTP servers, and the resolved recursors.
 #[derive(Default)]
@@ -126,18 +126,8 @@ pub(super) fn start(
             is_server: config.server,
             is_dev_server: config.is_dev_server(),
         },
-        requests: RequestOptions {
-            always_pretty: config.dev,
-            use_cache: config.http.use_cache,
-            discovery_max_stale: config.discovery_max_stale,
-            read_timeout: config.http.limits.read_timeout,
-            block_endpoints: config.http.block_endpoints.clone(),
-        },
-        kv: KvOptions {
-            validates_keys: !config.http.disable_kv_key_validation,
-            max_value_size: config.limits.kv_max_value_size,
-            txn_max_request_len: config.limits.txn_max_req_len,
-        },
+        requests: request_options(config),
+        kv: kv_options(config),
         discovery: Discovery {
             cache: AgentCache::default(),
             replies: Arc::clone(&start.replies),
@@ -162,9 +152,16 @@ pub(super) fn start(
         unprintable_paths: config.http.disable_unprintable_char_filter,
         response_headers: response_headers(config),
         allow_write_from: config.http.allow_write_http_from.clone(),
-        routes: agent_http::Routes::new(web_view::open(config, backend, lan, local, bus, edges)),
+        routes: agent_http::Routes::new(web_ui::open(config, backend, lan, local, bus, edges)),
     });
     let addresses = start_http(start, api_sockets, &api, dns_at, edges)?;
+    start_gauges(start, context, edges);
+    Ok(Edges { addresses, names, api })
+}
+
+/// Starts the tasks that periodically record gauges: for a push sink, and about the host.
+fn start_gauges(start: &StartContext, context: Arc<Context>, edges: &Tasks) {
+    let config = &start.config;
     if start.telemetry.is_pushed() {
         edges.spawn("metrics", agent_http::push_gauges(context, edges.token()));
     }
@@ -172,7 +169,24 @@ pub(super) fn start(
         let data_dir = config.data_dir.as_ref().map(|path| path.display().to_string());
         edges.spawn("host metrics", agent_http::record_host_gauges(data_dir, edges.token()));
     }
-    Ok(Edges { addresses, names, api })
+}
+
+fn request_options(config: &Config) -> RequestOptions {
+    RequestOptions {
+        always_pretty: config.dev,
+        use_cache: config.http.use_cache,
+        discovery_max_stale: config.discovery_max_stale,
+        read_timeout: config.http.limits.read_timeout,
+        block_endpoints: config.http.block_endpoints.clone(),
+    }
+}
+
+fn kv_options(config: &Config) -> KvOptions {
+    KvOptions {
+        validates_keys: !config.http.disable_kv_key_validation,
+        max_value_size: config.limits.kv_max_value_size,
+        txn_max_request_len: config.limits.txn_max_req_len,
+    }
 }
 
 fn agent_info(start: &StartContext, lan: &Gossip, checks: Checks) -> AgentInfo {

@@ -26,7 +26,7 @@ pub(super) struct TooOld {
 }
 
 fn file(config: &Config) -> Option<PathBuf> {
-    config.data_dir.as_ref().filter(|_| config.server).map(|path| path.join(FILE))
+    if config.server { config.data_dir.as_ref().map(|path| path.join(FILE)) } else { None }
 }
 
 fn now_seconds() -> i64 {
@@ -52,7 +52,10 @@ pub(super) fn check(config: &Config) -> Result<(), TooOld> {
 
 /// Keeps the time in the file current, if there is a limit.
 pub(super) fn keep_current(config: &Config, tasks: &Tasks) {
-    let Some(file) = file(config).filter(|_| !config.server_rejoin_age_max.is_zero()) else { return };
+    if config.server_rejoin_age_max.is_zero() {
+        return;
+    }
+    let Some(file) = file(config) else { return };
     let pause = (config.server_rejoin_age_max / NOTES_PER_AGE).max(Duration::from_secs(1));
     let end = tasks.token();
     tasks.spawn("note the last run", async move {

@@ -47,7 +47,7 @@ fn local(start: &StartContext, inherited_checks: Vec<CheckFields>, notices: mpsc
 /// Creates the check runner. It reports results to `local`, which starts and stops the checks.
 fn connect_checks(start: &StartContext, local: &Local, backend: &Backend, workers: &Tasks) -> Checks {
     let report = local.clone();
-    let look = local.clone();
+    let reader = local.clone();
     let settings = agent_checks::Settings {
         output_max: start.config.checks.output_max_size,
         script_descriptors: start.descriptors,
@@ -57,8 +57,8 @@ fn connect_checks(start: &StartContext, local: &Local, backend: &Backend, worker
         local: LocalChecks {
             changes: local.changes(),
             read: Arc::new(move || NodeChecks {
-                services: look.services().into_iter().map(|service| service.id).collect(),
-                checks: look.checks().into_iter().map(|(check, _)| check).collect(),
+                services: reader.services().into_iter().map(|service| service.id).collect(),
+                checks: reader.checks().into_iter().map(|(check, _)| check).collect(),
             }),
         },
         report: Box::new(move |id, status, output| report.update_check(id, status, output)),

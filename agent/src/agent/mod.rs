@@ -33,7 +33,7 @@ mod systemd;
 mod tags;
 mod trial;
 mod watch_api;
-mod web_view;
+mod web_ui;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -116,18 +116,12 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
     log_notices(&loaded);
     bootstrap_snapshot::log(&config, &origin);
     let snapshot = origin.into_snapshot();
-    if let Some(previous) = data.as_ref().and_then(DataDir::previous_datacenter) {
-        let text = "the data directory is from another datacenter, with its services, tokens and gossip keys: \
-                    unless this agent is meant to move, correct datacenter in its configuration";
-        tracing::warn!(target: "agent", previous, configured = config.datacenter, "{text}");
+    if let Some(data) = &data {
+        log_data_dir_warnings(data, &config);
     }
-    for warning in data.iter().flat_map(DataDir::warnings) {
-        tracing::warn!(target: "agent", "{warning}");
-    }
-    let log = logs.clone();
     let audit = Audit::start(&config.audit).map_err(|error| format!("==> failed to start the audit log: {error}"))?;
     let start = StartContext {
-        audit: audit.clone(),
+        audit,
         descriptors: descriptors::raise(),
         raft_dir: data.as_ref().map(DataDir::raft),
         snapshot: snapshot.as_ref().map(|snapshot| snapshot.fingerprint.clone()),
@@ -148,20 +142,39 @@ fn load_and_serve(arguments: &[String]) -> Result<u8, Refusal> {
         config_paths: loaded.paths,
         config_stamps: loaded.stamps,
     };
+    let code = run_to_end(start, snapshot.map(|snapshot| snapshot.seed), arguments)?;
+    drop(data);
+    Ok(code)
+}
+
+/// Runs the agent on a new Tokio runtime, then flushes the audit log and the log. Returns the exit code.
+fn run_to_end(start: StartContext, seed: Option<Seed>, arguments: &[String]) -> Result<u8, Refusal> {
+    let audit = start.audit.clone();
+    let log = start.logs.clone();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("agent")
         .build()
         .map_err(|error| format!("==> start the runtime: {error}"))?;
-    let code = runtime.block_on(serve(start, snapshot.map(|snapshot| snapshot.seed), arguments));
+    let code = runtime.block_on(serve(start, seed, arguments));
     // Do not wait for threads that are blocked by a failing disk.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
     if let Some(audit) = audit {
         audit.finish();
     }
     log.finish();
-    drop(data);
     Ok(code)
+}
+
+fn log_data_dir_warnings(data: &DataDir, config: &Config) {
+    if let Some(previous) = data.previous_datacenter() {
+        let text = "the data directory is from another datacenter, with its services, tokens and gossip keys: \
+                    unless this agent is meant to move, correct datacenter in its configuration";
+        tracing::warn!(target: "agent", previous, configured = config.datacenter, "{text}");
+    }
+    for warning in data.warnings() {
+        tracing::warn!(target: "agent", "{warning}");
+    }
 }
 
 fn end_trial(obstacles: &[trial::Obstacle]) -> Result<u8, Refusal> {
@@ -177,9 +190,10 @@ fn end_trial(obstacles: &[trial::Obstacle]) -> Result<u8, Refusal> {
 
 /// The tokens of the configuration, or those that requests have set and that are kept.
 fn tokens(config: &Config) -> AgentTokens {
-    match config.data_dir.as_deref().filter(|_| config.acl.enabled && config.acl.enable_token_persistence) {
-        Some(data_dir) => AgentTokens::open(&config.acl.tokens, data_dir),
-        None => AgentTokens::new(&config.acl.tokens),
+    let persists_tokens = config.acl.enabled && config.acl.enable_token_persistence;
+    match &config.data_dir {
+        Some(data_dir) if persists_tokens => AgentTokens::open(&config.acl.tokens, data_dir),
+        _ => AgentTokens::new(&config.acl.tokens),
     }
 }
 
@@ -404,17 +418,7 @@ async fn reload(
         config.dns = agent_config::Dns { domain, alt_domain, ..loaded.config.dns.clone() };
     }
     if config.limits != loaded.config.limits {
-        build::set_limits(&running.backend, &loaded.config);
-        start.http_connections.set(loaded.config.limits.http_max_conns_per_client);
-        running.rpc_connections.iter().for_each(|limit| limit.set(loaded.config.limits.rpc_max_conns_per_client));
-        config.limits.http_max_conns_per_client = loaded.config.limits.http_max_conns_per_client;
-        config.limits.rpc_max_conns_per_client = loaded.config.limits.rpc_max_conns_per_client;
-        config.limits.request_limits = loaded.config.limits.request_limits;
-        config.limits.rpc_client_timeout = loaded.config.limits.rpc_client_timeout;
-        config.limits.cache_fetch_rate = loaded.config.limits.cache_fetch_rate;
-        config.limits.cache_fetch_max_burst = loaded.config.limits.cache_fetch_max_burst;
-        config.limits.rpc_rate = loaded.config.limits.rpc_rate;
-        config.limits.rpc_max_burst = loaded.config.limits.rpc_max_burst;
+        reload_limits(config, &loaded.config, start, running);
     }
     running.local.reconfigure(local_wiring::node(start, &loaded.config.node_meta), loaded.config.checks.discard_output);
     if start.tokens.reload(&loaded.config.acl.tokens) {
@@ -455,6 +459,21 @@ async fn reload(
     certificates::report(&start.certificates, &running.backend, start.config.server, &running.agent_events);
     let _ = running.agent_events.try_send(protection::event(&start.config, &start.certificates, &running.lan));
     Ok(())
+}
+
+/// Applies the limits of `new` that can change while the agent runs, and records them in `config`.
+fn reload_limits(config: &mut Config, new: &Config, start: &StartContext, running: &Running) {
+    build::set_limits(&running.backend, new);
+    start.http_connections.set(new.limits.http_max_conns_per_client);
+    running.rpc_connections.iter().for_each(|limit| limit.set(new.limits.rpc_max_conns_per_client));
+    config.limits.http_max_conns_per_client = new.limits.http_max_conns_per_client;
+    config.limits.rpc_max_conns_per_client = new.limits.rpc_max_conns_per_client;
+    config.limits.request_limits = new.limits.request_limits;
+    config.limits.rpc_client_timeout = new.limits.rpc_client_timeout;
+    config.limits.cache_fetch_rate = new.limits.cache_fetch_rate;
+    config.limits.cache_fetch_max_burst = new.limits.cache_fetch_max_burst;
+    config.limits.rpc_rate = new.limits.rpc_rate;
+    config.limits.rpc_max_burst = new.limits.rpc_max_burst;
 }
 
 /// Parses the watches, and warns of those in Consul's deprecated form.

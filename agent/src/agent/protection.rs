@@ -1,4 +1,4 @@
-//! The agent's report about its protection: console and web view list what is open.
+//! The agent's report about its protection: console and web UI list what is open.
 
 use agent_config::Config;
 use agent_gossip::Gossip;

@@ -57,13 +57,13 @@ pub(super) fn watch_servers(
     mut members: watch::Receiver<Arc<Vec<MemberState>>>,
     tasks: &Tasks,
 ) -> watch::Receiver<Arc<Vec<GossipServer>>> {
-    let look = |members: &[MemberState]| Arc::new(live_servers(members));
-    let (tx, rx) = watch::channel(look(&members.borrow_and_update()));
+    let servers_of = |members: &[MemberState]| Arc::new(live_servers(members));
+    let (tx, rx) = watch::channel(servers_of(&members.borrow_and_update()));
     let end = tasks.token();
     tasks.spawn("raft servers", async move {
         end.run_until_cancelled(async {
             while members.changed().await.is_ok() {
-                let now = look(&members.borrow_and_update());
+                let now = servers_of(&members.borrow_and_update());
                 tx.send_if_modified(|before| {
                     let changed = *before != now;
                     *before = now;

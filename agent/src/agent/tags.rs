@@ -34,7 +34,7 @@ pub(super) fn tags(config: &Config, node_id: uuid::Uuid, wan: bool) -> BTreeMap<
         if config.tls.rpc.cert_file.is_some() {
             tags.insert("use_tls", "1".to_owned());
         }
-        if let Some(address) = config.listen.serf_wan_advertise.filter(|_| !wan) {
+        if !wan && let Some(address) = config.listen.serf_wan_advertise {
             tags.insert("wan_join_port", address.port().to_string());
         }
         if wan && config.acl.enabled && config.primary_datacenter != config.datacenter {

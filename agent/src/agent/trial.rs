@@ -60,8 +60,9 @@ pub(super) fn obstacles(trial: &Trial, config: &Config, certificates: &Certifica
 
 fn check_cluster(trial: &Trial, config: &Config) -> Result<(), Obstacle> {
     let namesake = trial.predecessors.iter().find(|old| old.node == config.node_name);
-    let Some(old) = namesake.filter(|_| trial.datacenter == config.datacenter) else {
-        return Err(Obstacle::Unknown { node: config.node_name.clone(), datacenter: config.datacenter.clone() });
+    let old = match namesake {
+        Some(old) if trial.datacenter == config.datacenter => old,
+        _ => return Err(Obstacle::Unknown { node: config.node_name.clone(), datacenter: config.datacenter.clone() }),
     };
     if let (Some(own), Some(old)) = (config.node_id, &old.id)
         && Uuid::parse_str(old).is_ok_and(|old| old != own)
@@ -86,7 +87,9 @@ fn check_settings(config: &Config, certificates: &Certificates) -> Result<(), St
     if unix_sockets(config).next().is_some() {
         Permissions::resolve(&config.unix_sockets).map_err(StartError::SocketPermissions)?;
     }
-    if let Some(path) = config.data_dir.as_ref().filter(|_| !config.disable_keyring_file) {
+    if !config.disable_keyring_file
+        && let Some(path) = &config.data_dir
+    {
         agent_gossip::keyring_file::open(&path.join("serf/local.keyring"), None).map_err(StartError::Keyring)?;
     }
     Ok(())
@@ -133,7 +136,8 @@ fn unix_sockets(config: &Config) -> impl Iterator<Item = &PathBuf> {
 
 fn directory_of(file: &Path) -> PathBuf {
     let is_directory = file.as_os_str().as_encoded_bytes().ends_with(b"/");
-    Path::new(".").join(file.parent().filter(|_| !is_directory).unwrap_or(file))
+    let directory = if is_directory { file } else { file.parent().unwrap_or(file) };
+    Path::new(".").join(directory)
 }
 
 /// For a path whose missing directories the agent creates.

@@ -98,7 +98,7 @@ fn refused_tokens_are_conditions_until_they_are_replaced() {
 }
 
 #[test]
-fn the_troubles_of_one_agent_are_its_conditions() {
+fn an_agent_reports_its_own_faults_as_conditions() {
     let dir = scratch();
     let file = dir.path().join("config.json");
     let path = file.to_string_lossy();

@@ -58,7 +58,7 @@ fn numbers_continue(file: &Path, mut next: u64) -> u64 {
 }
 
 #[test]
-fn log_files_follow_each_other_without_a_gap() {
+fn log_rotation_loses_no_line() {
     let seconds = std::env::var("LOG_SECONDS").ok().and_then(|text| text.parse().ok());
     let seconds = seconds.unwrap_or(if std::env::var_os("SLOW_TESTS").is_some() { 3_600 } else { 3 });
     let dir = scratch();

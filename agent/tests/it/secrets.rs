@@ -1,4 +1,4 @@
-//! Plants marked secrets and names, uses every endpoint of the API's table and every page that the web view links to,
+//! Plants marked secrets and names, uses every endpoint of the API's table and every page that the web UI links to,
 //! and searches all that a limited token gets and all that the agents write.
 
 use std::collections::BTreeSet;
@@ -29,7 +29,7 @@ const OBSERVER_RULES: &str = r#"
 /// These have log lines, which name whatever a request has named, as in Consul.
 const LOG_STREAM: &str = "/v1/agent/monitor";
 const SELF_TEST: &str = "/v1/agent/self-test";
-/// Their subjects and evidence say what the log says, also in these rows of the web view.
+/// Their subjects and evidence say what the log says, also in these rows of the web UI.
 const CONDITIONS: &str = "/v1/operator/conditions";
 const CONDITION_ROW: &str = r#"(?s)<tr data-key="agent/.*?</tr>"#;
 const STREAMS: [&str; 3] = [LOG_STREAM, "/v1/agent/events", "/v1/agent/metrics/stream"];
@@ -261,7 +261,7 @@ fn no_secret_or_hidden_name_reaches_a_limited_token_a_log_or_an_open_file() {
         leaks.observe_reports(agent);
         use_each_endpoint(agent, &mut leaks);
     }
-    assert!(follow_each_link(&server, &mut leaks) > 10, "the web view links to its pages");
+    assert!(follow_each_link(&server, &mut leaks) > 10, "the web UI links to its pages");
     // The search would be empty too if the agent kept no names.
     let miss_and_test = || {
         send(&client, "GET /v1/kv/veiled/last", ROOT, "");

@@ -57,8 +57,8 @@ fn followers_and_a_deposed_leader_have_no_series() {
     };
     let mut servers = vec![start(0), start(1)];
     assert_eq!(servers[0].put(&format!("/v1/agent/join/{}", servers[1].address), "").status, 200);
-    let look = || servers.iter().map(|server| counts(server, "", "consul")).collect::<String>();
-    eventually("series at one server", look, |counts| counts == "2 0 0 0");
+    let read_counts = || servers.iter().map(|server| counts(server, "", "consul")).collect::<String>();
+    eventually("series at one server", read_counts, |counts| counts == "2 0 0 0");
     let leader = servers.remove(leader_among(&servers, &servers[0]));
     drop(servers);
     eventually("no series without a quorum", || counts(&leader, "", "consul"), String::is_empty);

@@ -345,10 +345,10 @@ fn the_stream_tells_what_happens_to_services_and_checks() {
         let line = format!("{kind} {typ} {} {from}{} {}", id.as_str().unwrap_or("-"), text("Status"), text("Output"));
         line.trim_end().to_owned()
     };
-    let mut picture: Vec<_> = stream.until(|event, _| event == "snapshot-end");
-    picture.pop();
-    let picture: Vec<_> = picture.into_iter().map(told).collect();
-    assert_eq!(picture, ["service present web", "check present service:web critical"]);
+    let mut snapshot: Vec<_> = stream.until(|event, _| event == "snapshot-end");
+    snapshot.pop();
+    let snapshot: Vec<_> = snapshot.into_iter().map(told).collect();
+    assert_eq!(snapshot, ["service present web", "check present service:web critical"]);
     // Nothing changed.
     register(&agent, &json!({"Name": "web", "Port": 80, "Check": {"TTL": "1h"}}));
     put(&agent, "/v1/agent/check/pass/service:web?note=fine", &Value::Null);

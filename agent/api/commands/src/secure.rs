@@ -82,7 +82,7 @@ struct Name {
 impl Name {
     fn choose(call: &Call, flag: &str, key: &str, existing: &Settings) -> Result<Self, Output> {
         let of_flag = tls::label(call, flag)?;
-        let configured = text_of(existing, key).filter(|_| !call.flags.is_given(flag));
+        let configured = if call.flags.is_given(flag) { None } else { text_of(existing, key) };
         let text = configured.unwrap_or(of_flag).trim_end_matches('.').to_lowercase();
         // The new file replaces that of an earlier run, which may be the only one with the name.
         let is_written = call.flags.is_given(flag) || existing.is_from_secure_init(key);

@@ -136,7 +136,10 @@ fn body_from_flags(call: &Call, name: &str) -> Result<Value, Output> {
     let mut addresses = Map::new();
     for (tag, address) in pairs(flags.list("tagged-address")) {
         let is_bare_ip = address.parse::<std::net::IpAddr>().is_ok();
-        let (host, port) = address.rsplit_once(':').filter(|_| !is_bare_ip).unwrap_or((&address, "0"));
+        let (host, port) = match address.rsplit_once(':') {
+            Some(parts) if !is_bare_ip => parts,
+            _ => (&*address, "0"),
+        };
         let Ok(port) = port.parse::<u16>() else {
             return Err(Output::failure(format!("Error: the tagged address {tag:?} has no port: {address}")));
         };

@@ -111,7 +111,7 @@ pub(crate) async fn subscribe(
     const END_BYTES_MAX: usize = 18;
     let (mut sender, mut connection) =
         h2::client::handshake(connect(from, server, GRPC).await?).await.map_err(io::Error::other)?;
-    let pings = connection.ping_pong().filter(|_| program == Program::Quorate);
+    let pings = if program == Program::Quorate { connection.ping_pong() } else { None };
     let (grpc_service, message) = program.request(service)?;
     let request = hyper::Request::post(format!("http://server/{grpc_service}/Subscribe"));
     let request = request.header("content-type", "application/grpc").body(()).map_err(io::Error::other)?;

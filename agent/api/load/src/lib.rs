@@ -239,7 +239,9 @@ impl Swarm {
             let moments = of(&seen);
             let wanted = wanted as usize;
             let last = moments.values().max().filter(|last| clock::now().since(**last) > QUIET);
-            if let Some(last) = last.filter(|_| moments.len() >= wanted) {
+            if moments.len() >= wanted
+                && let Some(last) = last
+            {
                 return Ok(StepResult { last: last.since(self.began), failures: seen.failures });
             }
             let limit = self.shared.step_time_max;

@@ -158,7 +158,9 @@ impl PreparedQueries {
         let Reply { answer: mut instances, known_leader, last_contact_ms, is_filtered, .. } =
             backend.call(ServiceHealth::of(&query.service.service), options).await?;
         select(&query.service, &mut instances);
-        instances.retain(|_| !query.service.connect);
+        if query.service.connect {
+            instances.clear();
+        }
         instances.shuffle(&mut SmallRng::from_os_rng());
         let service = query.service.service;
         let dns_ttl = query.dns.ttl;

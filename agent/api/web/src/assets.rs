@@ -8,7 +8,7 @@ use axum::http::HeaderValue;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::Response;
 
-/// The folder of the assets below the path of the web view.
+/// The folder of the assets below the path of the web UI.
 pub(super) const FOLDER: &str = "assets";
 
 /// Name, media type and content.
@@ -26,7 +26,7 @@ static HASH: LazyLock<String> = LazyLock::new(|| {
     format!("{:016x}", hasher.finish())
 });
 
-/// The path of an asset below the path of the web view.
+/// The path of an asset below the path of the web UI.
 pub(super) fn path(name: &str) -> String {
     format!("{FOLDER}/{}/{name}", *HASH)
 }

@@ -81,7 +81,7 @@ impl Cluster {
     }
 
     /// How long no write succeeded at the last change of the leader.
-    pub(super) fn last_gap_ms(&self) -> Option<u64> {
+    pub(super) fn last_outage_ms(&self) -> Option<u64> {
         let outage = self.elections.newest().find(|it| it.outcome == Outcome::Won)?.outage;
         if let Some(OutageDuration::Millis(ms)) = outage { Some(ms) } else { None }
     }
@@ -216,8 +216,9 @@ impl Observer<'_> {
                 self.raft.record_progress(event.time, progress);
             }
             Body::Election(ElectionEvent::Past(record)) => {
-                let outage = record.no_writes_ms.map(OutageDuration::Millis);
-                self.elections.record(record, outage.filter(|_| record.term > FIRST_TERM));
+                let outage =
+                    if record.term > FIRST_TERM { record.no_writes_ms.map(OutageDuration::Millis) } else { None };
+                self.elections.record(record, outage);
             }
             _ => {}
         }

@@ -48,7 +48,9 @@ fn of_texts(before: &str, after: &str) -> Markup {
         div .diff {
             @for hunk in &hunks {
                 @let lines = html! { (removed.draw(&hunk.removed)) (added.draw(&hunk.added)) };
-                @if let Some(separator) = hunk.separator().filter(|_| !lines.0.is_empty()) { (note(&separator)) }
+                @if !lines.0.is_empty() {
+                    @if let Some(separator) = hunk.separator() { (note(&separator)) }
+                }
                 (lines)
             }
         }

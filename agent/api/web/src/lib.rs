@@ -1,4 +1,4 @@
-//! The web view: pages about the cluster that the agent draws itself, on the HTTP port below `ui_content_path`.
+//! The web UI: pages about the cluster that the agent draws itself, on the HTTP port below `ui_content_path`.
 //!
 //! [`pages`] is the table of pages and says how to add one. A page reads state through the backend, gossip and the
 //! event bus, and is drawn by a pure function. Changes go through the endpoints of the HTTP API, with the permissions of the
@@ -46,7 +46,7 @@ pub struct Context {
     pub port: u16,
     /// Whether that port has TLS.
     pub is_https: bool,
-    /// The path of the web view, with a slash at both ends.
+    /// The path of the web UI, with a slash at both ends.
     pub path: String,
 }
 

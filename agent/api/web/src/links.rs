@@ -10,7 +10,7 @@ pub(super) const ROWS: u32 = 100;
 /// Makes the links of the pages of one datacenter.
 #[derive(Clone, Debug)]
 pub(super) struct Links {
-    /// The path of the web view, with a slash at both ends.
+    /// The path of the web UI, with a slash at both ends.
     pub(super) root: String,
     pub(super) datacenter: String,
 }

@@ -1,4 +1,4 @@
-//! The routes of the web view: finds the page of an address, checks the origin of forms, and adds the headers that protect the pages.
+//! The routes of the web UI: finds the page of an address, checks the origin of forms, and adds the headers that protect the pages.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -204,7 +204,7 @@ fn stale_form_text(other_agent: Option<&str>, own: &str) -> String {
     }
 }
 
-/// The decoded segments of a path below the web view's own.
+/// The decoded segments of a path below the web UI's own.
 fn segments(root: &str, path: &str) -> Option<Vec<String>> {
     let rest = path.strip_prefix(root)?;
     rest.split('/').map(|part| percent_decode_str(part).decode_utf8().ok().map(Into::into)).collect()

@@ -94,7 +94,9 @@ impl Duties {
                 }
             }
             let leader = state.leader_id.as_ref().map(|id| (state.term, id.clone()));
-            if let Some((_, id)) = leader.as_ref().filter(|_| leader != announced) {
+            if leader != announced
+                && let Some((_, id)) = &leader
+            {
                 info!(target: "agent.server", payload = %self.name_of(&state, id), "New leader elected");
                 announced = leader;
             }

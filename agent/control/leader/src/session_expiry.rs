@@ -34,9 +34,9 @@ pub(super) async fn expire_sessions(backend: &Backend, timers: &SessionTimers) {
     let throttle = LogThrottle::new();
     loop {
         let ids = timers.expired().await;
-        let sample = match ids.first().filter(|_| throttle.admits()) {
-            Some(&id) => read(backend, SessionGet { id }).await,
-            None => None,
+        let sample = match ids.first() {
+            Some(&id) if throttle.admits() => read(backend, SessionGet { id }).await,
+            _ => None,
         };
         let start = clock::now();
         let command = Command::Session(SessionCommand::Expire { ids: ids.clone() });

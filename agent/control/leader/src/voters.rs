@@ -284,7 +284,10 @@ impl VoterPlanner {
             if duplicate_of.is_some() || is_copy {
                 duplicates.insert(address.clone(), since.unwrap_or(now));
             }
-            let Some(first) = duplicate_of.filter(|_| is_copy) else { continue };
+            if !is_copy {
+                continue;
+            }
+            let Some(first) = duplicate_of else { continue };
             let text = format!(
                 "{name} at {address} has the node ID {id} of {first}, which is alive and keeps its place: the data \
                  directory of {name} is a copy. Stop {name}, move its data directory aside and start it \

@@ -114,7 +114,9 @@ impl Logins {
 
     async fn complete_method(server: &LocalServer, mut method: AuthMethod) -> Result<AuthMethod, AttemptError> {
         let old = server.store().auth_method(&method.name);
-        if let Some(old) = old.as_ref().filter(|_| method.kind.is_empty()) {
+        if method.kind.is_empty()
+            && let Some(old) = &old
+        {
             method.kind.clone_from(&old.kind);
         }
         // The state refuses the others, with Consul's text for the first fault.

@@ -87,7 +87,7 @@ impl KeySet {
         let get = |url: Url| fetch::json(self.provider.client.get(url));
         let mut document = get(self.url.clone()).await?;
         if let Some(issuer) = &self.issuer {
-            let url = document["jwks_uri"].as_str().filter(|_| document["issuer"] == **issuer);
+            let url = if document["issuer"] == **issuer { document["jwks_uri"].as_str() } else { None };
             let url = url.ok_or(FetchError::Unexpected("OIDC configuration with exactly this URL as its issuer"))?;
             document = get(fetch::jwks_url(&self.url, url)?).await.map_err(|error| error.of("GET its jwks_uri"))?;
         }

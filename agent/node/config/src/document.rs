@@ -186,7 +186,10 @@ fn json_error(text: &str, error: &serde_json::Error) -> String {
 
 /// Returns the character that Go expects after an incomplete `true`, `false` or `null`.
 fn expected_in_literal(line: &str, error: &serde_json::Error, message: &str) -> Option<String> {
-    let upto = line.get(..error.column().saturating_sub(1)).filter(|_| message == "expected ident")?;
+    if message != "expected ident" {
+        return None;
+    }
+    let upto = line.get(..error.column().saturating_sub(1))?;
     let begun = &upto[upto.trim_end_matches(|c: char| c.is_ascii_alphabetic()).len()..];
     let word = ["true", "false", "null"].into_iter().find(|word| !begun.is_empty() && word.starts_with(begun))?;
     let next = word[begun.len()..].chars().next()?;

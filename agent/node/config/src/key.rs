@@ -87,7 +87,7 @@ impl Key {
 
     /// The default value; empty when it is unset or computed.
     pub(super) fn default_value(&self, is_dev: bool) -> &'static str {
-        let default = self.dev_default.filter(|_| is_dev).unwrap_or(self.default);
+        let default = if is_dev { self.dev_default.unwrap_or(self.default) } else { self.default };
         if default.starts_with('(') { "" } else { default }
     }
 }

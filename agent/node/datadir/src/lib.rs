@@ -93,7 +93,7 @@ impl DataDir {
         let is_recorded = recorded.as_ref() == Some(&config.datacenter);
         let found = recorded.or_else(|| datacenter_in_wan_pool(&path, config));
         let previous_datacenter = found.filter(|found| *found != config.datacenter);
-        if let Some(found) = previous_datacenter.clone().filter(|_| owns_raft_data) {
+        if owns_raft_data && let Some(found) = previous_datacenter {
             return Err(Error::OtherDatacenter { path, found, configured: config.datacenter.clone() });
         }
         let restored = origin.snapshot().and_then(|snapshot| snapshot.node_id);

@@ -129,7 +129,10 @@ fn replace_data(raft: &RaftDir, archive: &Archive, handback: &Handback, is_resum
 
 fn rejoin_through_clients(data_dir: &Path, own: Uuid, archive: &Archive, store: &Store) -> io::Result<()> {
     let path = data_dir.join("serf/local.snapshot");
-    let Some(own) = store.node_name_by_id(&own.to_string()).filter(|_| path.exists()) else { return Ok(()) };
+    if !path.exists() {
+        return Ok(());
+    }
+    let Some(own) = store.node_name_by_id(&own.to_string()) else { return Ok(()) };
     let servers = archive.metadata.configuration.servers.iter();
     let servers: Vec<&str> = servers.filter_map(|server| store.node_name_by_id(&server.id)).collect();
     prefer_clients(&fs::read(&path)?, own, &servers).map_or(Ok(()), |edited| atomic_file::replace(&path, &edited))
@@ -144,8 +147,10 @@ fn for_owner(data_dir: &Path, work: impl FnOnce() -> io::Result<()>) -> io::Resu
 fn give_to_owner(data_dir: &Path) -> io::Result<()> {
     // A volume may belong to root while the agent runs as another user.
     let candidates = [data_dir.metadata()?, data_dir.join(NODE_ID).metadata()?];
-    let owner = candidates.iter().find(|candidate| candidate.uid() != 0);
-    let Some(owner) = owner.filter(|_| rustix::process::geteuid().is_root()) else { return Ok(()) };
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    let Some(owner) = candidates.iter().find(|candidate| candidate.uid() != 0) else { return Ok(()) };
     let mut pending: Vec<PathBuf> = OWNED.iter().map(|name| data_dir.join(name)).filter(|path| path.exists()).collect();
     while let Some(path) = pending.pop() {
         let found = path.symlink_metadata()?;

@@ -29,14 +29,14 @@ impl JoinReport {
     pub(super) async fn pause(&mut self, pause: Duration, attempt: &JoinOutcome, gossip: &Gossip) {
         let reviewing = async {
             loop {
-                self.publish(self.trouble(attempt, gossip.has_live_peers()));
+                self.publish(self.condition(attempt, gossip.has_live_peers()));
                 sleep(REVIEW_INTERVAL).await;
             }
         };
         let _ = timeout(pause, reviewing).await;
     }
 
-    fn trouble(&self, attempt: &JoinOutcome, has_peers: bool) -> Option<(Kind, String)> {
+    fn condition(&self, attempt: &JoinOutcome, has_peers: bool) -> Option<(Kind, String)> {
         // The peers in the WAN pool may all be of this datacenter.
         if has_peers && self.pool == Pool::Lan {
             return None;
@@ -54,13 +54,13 @@ impl JoinReport {
         Some((Kind::JoinFailed, evidence))
     }
 
-    fn publish(&mut self, trouble: Option<(Kind, String)>) {
-        let kind = trouble.as_ref().map(|(kind, _)| *kind);
+    fn publish(&mut self, condition: Option<(Kind, String)>) {
+        let kind = condition.as_ref().map(|(kind, _)| *kind);
         if let Some(old) = self.kind.filter(|old| Some(*old) != kind) {
             conditions::clear(old, self.subject(old));
         }
         self.kind = kind;
-        if let Some((kind, evidence)) = trouble {
+        if let Some((kind, evidence)) = condition {
             conditions::set(kind, self.subject(kind), || evidence.clone());
         }
     }

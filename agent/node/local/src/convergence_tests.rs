@@ -204,7 +204,10 @@ impl World {
     }
 
     fn compare(&mut self, is_stale: bool) {
-        let store = self.stale.as_ref().filter(|_| is_stale).unwrap_or(&self.store);
+        let store = match &self.stale {
+            Some(stale) if is_stale => stale,
+            _ => &self.store,
+        };
         compare(&mut self.local.0.shared.lock(), node_in(store).as_ref());
         // A new sync begins.
         self.listed.clear();

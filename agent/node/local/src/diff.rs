@@ -31,7 +31,9 @@ pub fn compare(state: &mut LocalState, catalog: Option<&NodeHealth>) {
     let services: Vec<_> = state.services().values().cloned().collect();
     for mut service in services {
         let remote = catalog.services.get(&catalog_key(&service.id));
-        if let Some(remote) = remote.filter(|_| service.options.enable_tag_override) {
+        if service.options.enable_tag_override
+            && let Some(remote) = remote
+        {
             state.adopt_tags(&service.id, remote);
             service.tags.clone_from(&remote.tags);
             service.has_empty_tags = remote.has_empty_tags;

@@ -151,7 +151,10 @@ impl Journal {
 
     /// Preallocates up to `end` and beyond. An error leaves zeros at most.
     fn reserve(&mut self, end: u64) -> io::Result<()> {
-        let Some(file) = self.file.as_ref().filter(|_| end > self.size) else { return Ok(()) };
+        if end <= self.size {
+            return Ok(());
+        }
+        let Some(file) = &self.file else { return Ok(()) };
         let size = end + PREALLOCATED_BYTES as u64;
         write_zeros(file, self.size, size)?;
         self.size = size;

@@ -335,7 +335,9 @@ impl Registry {
             }
             let info = check_info(&check, source);
             // A TTL check has its last report on disk, with the time at which that expires.
-            if let Some(inherited) = self.inherited.get(&id).filter(|_| info.ttl.is_none()) {
+            if info.ttl.is_none()
+                && let Some(inherited) = self.inherited.get(&id)
+            {
                 fields.status = inherited.status;
                 fields.output.clone_from(&inherited.output);
             }

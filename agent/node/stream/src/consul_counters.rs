@@ -96,8 +96,10 @@ impl ConsulCounters {
                 self.candidate_since = Some(at);
             }
             ElectionEvent::Ended(record) if record.candidate == self.node_name => {
-                let started = self.candidate_since.take().filter(|_| record.result == ElectionResult::Won);
-                if let Some(started) = started {
+                let started = self.candidate_since.take();
+                if record.result == ElectionResult::Won
+                    && let Some(started) = started
+                {
                     histogram!("consul.raft.candidate.electSelf").record(since(started, at).as_secs_f64() * 1_000.0);
                 }
             }

@@ -107,7 +107,9 @@ async fn answer(bus: &Bus, request: EventsRequest, is_readable: impl Fn(&Bytes) 
         Refusal::new(RefusalCode::Malformed, text)
     })?;
     let mut kinds = BTreeSet::from(RELAYED_KINDS);
-    kinds.extend(FREQUENT_KINDS.into_iter().filter(|_| request.replication));
+    if request.replication {
+        kinds.extend(FREQUENT_KINDS);
+    }
     let filter = Filter { kinds, level: Level::Error, node: None, own_only: request.own_only };
     let subscription =
         bus.subscribe(filter, since.as_ref()).map_err(|full| Refusal::new(RefusalCode::Busy, full.to_string()))?;

@@ -439,7 +439,7 @@ impl Intervals {
 
     fn of(&self, wanted: u64) -> Option<Summary> {
         let chosen = if wanted == self.running { &self.now } else { &self.last };
-        let buckets = chosen.buckets.as_ref().filter(|_| chosen.summary.count > 0);
+        let buckets = if chosen.summary.count > 0 { chosen.buckets.as_ref() } else { None };
         let quantiles = buckets.map(|buckets| QUANTILES.map(|quantile| buckets.quantile(quantile, &chosen.summary)));
         let total_count = self.total_count;
         let total_sum = self.total_sum;

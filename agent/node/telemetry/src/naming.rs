@@ -41,7 +41,8 @@ impl Naming {
 
     /// The name of a metric; none if the filter drops it.
     pub(super) fn name(&self, name: &str, kind: Kind) -> Option<String> {
-        let name = self.join(name, self.host.as_deref().filter(|_| kind == Kind::Gauge));
+        let host = if kind == Kind::Gauge { self.host.as_deref() } else { None };
+        let name = self.join(name, host);
         self.keeps(&name).then_some(name)
     }
 

@@ -128,7 +128,7 @@ fn views(cluster: &Cluster) -> String {
     let view = |agent: &Agent| {
         let body = |path: &str| {
             let answer = agent.ask(&format!("GET {path}"), "", ANSWER_WITHIN);
-            answer.map_or_else(|trouble| format!("{trouble:?}"), |answer| answer.body)
+            answer.map_or_else(|error| format!("{error:?}"), |answer| answer.body)
         };
         let raft = body("/v1/operator/raft/configuration?stale");
         format!("\n{}: {raft}\n    {}", agent.name, body("/v1/agent/members"))

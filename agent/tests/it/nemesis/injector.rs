@@ -216,7 +216,7 @@ impl<'a> Nemesis<'a> {
         let answer = self.cluster.servers()[target].ask(line, "", ORDER_WITHIN);
         let said = match &answer {
             Ok(answer) => format!("{} {}", answer.status, answer.body.trim()),
-            Err(trouble) => format!("{trouble:?}"),
+            Err(error) => format!("{error:?}"),
         };
         self.note(&format!("server {target} answers {line} with {said}"));
         answer.is_ok_and(|answer| answer.status == 200)

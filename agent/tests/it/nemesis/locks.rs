@@ -63,11 +63,11 @@ impl<'a> Locker<'a> {
         let key = format!("locks/{}", self.rng.random_range(0..LOCKS));
         for _ in 0..TRIES {
             let acquired = self.send(&format!("PUT /v1/kv/{key}?acquire={session}"), "x");
-            self.look(&key);
+            self.read_lock(&key);
             if acquired.is_some_and(|answer| answer == true) {
                 self.results.acquired += 1;
                 std::thread::sleep(Duration::from_millis(self.rng.random_range(0..HELD_MS_MAX)));
-                self.look(&key);
+                self.read_lock(&key);
                 break;
             }
             std::thread::sleep(AGAIN);
@@ -77,10 +77,10 @@ impl<'a> Locker<'a> {
             6..9 => drop(self.send(&format!("PUT /v1/session/destroy/{session}"), "")),
             _ => {}
         }
-        self.look(&key);
+        self.read_lock(&key);
     }
 
-    fn look(&mut self, key: &str) {
+    fn read_lock(&mut self, key: &str) {
         let mode = if self.rng.random() { "stale" } else { "consistent" };
         let Some(answer) = self.send(&format!("GET /v1/kv/{key}?{mode}"), "") else { return };
         let pair = &answer[0];

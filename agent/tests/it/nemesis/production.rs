@@ -66,14 +66,14 @@ pub(super) fn issue_tokens(cluster: &Cluster) {
 }
 
 /// Where a console runs, and what it connects to.
-pub(super) struct Vantage {
+pub(super) struct ConsoleSetup {
     pub(super) name: &'static str,
     pub(super) host: Arc<Host>,
     pub(super) target: Target,
     _proxies: Vec<Proxy>,
 }
 
-impl Vantage {
+impl ConsoleSetup {
     pub(super) fn client(cluster: &Cluster) -> Self {
         Self::one_address("at a client", &cluster.lan.hosts[cluster.servers().len()], LOOPBACK, Vec::new())
     }

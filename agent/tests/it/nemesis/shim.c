@@ -26,7 +26,7 @@ struct page {
 static volatile struct page quiet;
 static volatile struct page *page = &quiet;
 
-__attribute__((constructor)) static void look(void) {
+__attribute__((constructor)) static void initialize(void) {
     const char *path = getenv("NEMESIS_PAGE");
     int fd = path ? open(path, O_RDWR | O_CLOEXEC) : -1;
     if (fd < 0)

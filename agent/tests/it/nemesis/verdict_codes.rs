@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use console_config::options::Options;
 use console_verbs::{status, wait};
 
-use super::production::Vantage;
+use super::production::ConsoleSetup;
 use super::verdict_judge::{Claim, Truth};
 
 #[derive(Debug)]
 pub(super) struct Codes {
-    pub(super) vantage: &'static str,
+    pub(super) setup: &'static str,
     pub(super) wait: u8,
     pub(super) status: u8,
     waited: Range<Duration>,
@@ -20,14 +20,14 @@ pub(super) struct Codes {
 
 impl Codes {
     /// Waits for the spare voters of a cluster that has all its servers, and then asks for the status.
-    pub(super) fn ask(vantage: &Vantage, servers: usize, timeout: Duration, run_began: Instant) -> Self {
+    pub(super) fn ask(setup: &ConsoleSetup, servers: usize, timeout: Duration, run_began: Instant) -> Self {
         let options = Options { can_lose: Some(servers / 2), timeout: Some(timeout), ..Options::default() };
-        vantage.host.within(|| {
+        setup.host.within(|| {
             let asked = run_began.elapsed();
-            let wait = wait::report(&vantage.target, &options).map_or(1, |report| report.code);
+            let wait = wait::report(&setup.target, &options).map_or(1, |report| report.code);
             let waited = asked..run_began.elapsed();
-            let status = status::report(&vantage.target, false).map_or(1, |report| report.code);
-            Self { vantage: vantage.name, wait, status, waited, status_at: run_began.elapsed() }
+            let status = status::report(&setup.target, false).map_or(1, |report| report.code);
+            Self { setup: setup.name, wait, status, waited, status_at: run_began.elapsed() }
         })
     }
 
@@ -49,7 +49,7 @@ fn success_of_a_wait_needs_evidence_after_the_question() {
     let truth = super::verdict_judge::two_leaders();
     let are_true = |second, wait, status| {
         let at = Duration::from_secs(second);
-        Codes { vantage: "", wait, status, waited: at..at, status_at: at }.are_true(&truth)
+        Codes { setup: "", wait, status, waited: at..at, status_at: at }.are_true(&truth)
     };
     assert!(are_true(10, 0, 0));
     assert!(are_true(21, 2, 0));

@@ -14,7 +14,7 @@ use shared_cluster::quorum::Verdict;
 
 use super::cluster::{Agent, Cluster, LIMIT, Setup};
 use super::now;
-use super::production::Vantage;
+use super::production::ConsoleSetup;
 use super::verdict_codes::Codes;
 use super::verdict_judge::{Claim, LATE_MAX, Truth};
 use crate::support::{reserve_cores, within};
@@ -74,12 +74,12 @@ fn run(count: usize) {
         || cluster.agents[0].ask("PUT /v1/operator/autopilot/configuration", rules, LIMIT).map(|it| it.status).ok();
     within(LIMIT, "autopilot keeps dead servers", set, |status| *status == Some(200));
     let consoles = [
-        Vantage::servers(&cluster, "one server", 1, Discover::Off),
-        Vantage::servers(&cluster, "two servers", 2, Discover::Off),
-        Vantage::servers(&cluster, "all servers", 1, Discover::WithToken),
-        Vantage::client(&cluster),
-        Vantage::balancer(&cluster),
-        Vantage::tunnel(&cluster),
+        ConsoleSetup::servers(&cluster, "one server", 1, Discover::Off),
+        ConsoleSetup::servers(&cluster, "two servers", 2, Discover::Off),
+        ConsoleSetup::servers(&cluster, "all servers", 1, Discover::WithToken),
+        ConsoleSetup::client(&cluster),
+        ConsoleSetup::balancer(&cluster),
+        ConsoleSetup::tunnel(&cluster),
     ];
     let run = Run {
         cluster: &cluster,
@@ -94,14 +94,14 @@ fn run(count: usize) {
     let mut text = format!("verdicts about {count} servers\n");
     let mut is_right = true;
     for (fault, codes) in &faults {
-        let pairs: Vec<_> = codes.iter().map(|it| format!("{} and {} {}", it.wait, it.status, it.vantage)).collect();
+        let pairs: Vec<_> = codes.iter().map(|it| format!("{} and {} {}", it.wait, it.status, it.setup)).collect();
         text += &format!("  {fault}: wait and status exit with {}\n", pairs.join(", "));
         for wrong in codes.iter().filter(|codes| !codes.are_true(&truth)) {
             text += &format!("    wrong: {wrong:?}\n");
             is_right = false;
         }
     }
-    for (Vantage { name, target, .. }, readings) in consoles.iter().zip(&readings) {
+    for (ConsoleSetup { name, target, .. }, readings) in consoles.iter().zip(&readings) {
         let judgement = truth.judge(readings);
         text += &format!("  {name}: {judgement}\n");
         judgement.wrong.iter().take(3).for_each(|claim| text += &format!("    wrong: {claim:?}\n"));
@@ -122,7 +122,7 @@ fn run(count: usize) {
 
 struct Run<'a> {
     cluster: &'a Cluster,
-    consoles: &'a [Vantage],
+    consoles: &'a [ConsoleSetup],
     began: Instant,
     is_watching: AtomicBool,
     is_writing: AtomicBool,
@@ -263,7 +263,7 @@ impl Run<'_> {
             return Claim { at, ..Claim::default() };
         }
         let verdict = model.cluster.verdict();
-        let named = model.cluster.raft.leader_id().filter(|_| model.cluster.raft.has_leader());
+        let named = if model.cluster.raft.has_leader() { model.cluster.raft.leader_id() } else { None };
         let leader = named.map(|id| self.cluster.ids.iter().position(|known| known == id).expect("a server's ID"));
         let spare = match verdict {
             // A server that is not seen, or is behind, may count.

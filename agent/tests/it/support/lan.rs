@@ -309,7 +309,10 @@ impl Wire {
 /// Returns the host to which an IPv4 packet is addressed.
 fn destination(packet: &[u8]) -> Option<usize> {
     let is_ours = packet.first()? >> 4 == 4 && *packet.get(16..19)? == NETWORK;
-    packet[19..].first().filter(|_| is_ours)?.checked_sub(FIRST).map(usize::from)
+    if !is_ours {
+        return None;
+    }
+    packet.get(19)?.checked_sub(FIRST).map(usize::from)
 }
 
 #[expect(clippy::disallowed_methods, reason = "a wire takes time")]

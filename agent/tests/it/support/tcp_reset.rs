@@ -54,7 +54,8 @@ pub(super) fn resets(packet: &[u8]) -> Option<Resets> {
 }
 
 fn tcp_flags(packet: &[u8]) -> Option<u8> {
-    packet.get(IP_HEADER_BYTES + 13).copied().filter(|_| packet[9] == TCP)
+    let flags = *packet.get(IP_HEADER_BYTES + 13)?;
+    (packet[9] == TCP).then_some(flags)
 }
 
 struct Endpoint<'a> {

@@ -189,10 +189,10 @@ impl Browser {
         self.command("POST", "/goog/cdp/execute", &json!({ "cmd": command, "params": params }))
     }
 
-    /// A picture of the visible part of the page: WebP in Base64.
+    /// A screenshot of the visible part of the page: WebP in Base64.
     pub(crate) fn screenshot(&self) -> String {
-        let picture = self.devtools("Page.captureScreenshot", &json!({ "format": "webp", "quality": 80 }));
-        picture["data"].as_str().expect("a picture").to_owned()
+        let screenshot = self.devtools("Page.captureScreenshot", &json!({ "format": "webp", "quality": 80 }));
+        screenshot["data"].as_str().expect("a screenshot").to_owned()
     }
 }
 

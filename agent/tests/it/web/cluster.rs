@@ -58,7 +58,7 @@ impl Cluster {
         eventually("a leader", leader, |leader| leader.contains(":8300"));
     }
 
-    /// Starts a client with a web view.
+    /// Starts a client with a web UI.
     #[track_caller]
     pub(super) fn client(&self, name: &str) -> (Agent, TempDir) {
         let dir = scratch();

@@ -1,4 +1,4 @@
-//! The web view in a real browser: every page, every change, no leader and a killed agent.
+//! The web UI in a real browser: every page, every change, no leader and a killed agent.
 
 mod access_control;
 mod accessibility;

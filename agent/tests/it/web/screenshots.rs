@@ -35,17 +35,17 @@ fn pages_fit_the_screen_in_both_colour_schemes() {
                 eventually("known values", || browser.text(), |text| !text.contains("\t?"));
                 let wide = browser.run("return document.documentElement.scrollWidth");
                 assert!(wide.as_u64() <= Some(u64::from(*width)), "{name} is {wide} wide on a screen of {width}");
-                let picture = BASE64_STANDARD.decode(browser.screenshot()).expect("Base64");
-                assert!(picture.len() > 5_000, "{name} is empty");
-                keep(&format!("{name}-{scheme}-{width}.webp"), &picture);
+                let screenshot = BASE64_STANDARD.decode(browser.screenshot()).expect("Base64");
+                assert!(screenshot.len() > 5_000, "{name} is empty");
+                keep(&format!("{name}-{scheme}-{width}.webp"), &screenshot);
             }
         }
     }
 }
 
-fn keep(name: &str, picture: &[u8]) {
+fn keep(name: &str, screenshot: &[u8]) {
     if let Some(folder) = std::env::var_os("WEB_SCREENSHOTS") {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        std::fs::write(root.join(folder).join(name), picture).expect("written");
+        std::fs::write(root.join(folder).join(name), screenshot).expect("written");
     }
 }

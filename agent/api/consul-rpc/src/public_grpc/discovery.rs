@@ -105,7 +105,10 @@ impl ServerWatch {
     }
 
     fn requested_wan_address(&self, node: &str) -> Option<String> {
-        let server = self.backend.local_server().filter(|_| self.request.wan)?;
+        if !self.request.wan {
+            return None;
+        }
+        let server = self.backend.local_server()?;
         Backend::wan_address(&server.store().node_health(node)?.node).map(str::to_owned)
     }
 }

@@ -28,7 +28,10 @@ pub(crate) async fn token_read(_: &Context, mut incoming: Incoming) -> Answered 
     // Consul: a token that does not exist is no error before 1.15, and later clients still understand that.
     let out = meta.write().field("Token", &token.as_ref().map(Token::from)).field("Redacted", &false);
     let out = out.field("SourceDatacenter", incoming.backend.datacenter());
-    let Some(token) = token.filter(|_| expanded) else { return Ok(out.finish()) };
+    let token = match token {
+        Some(token) if expanded => token,
+        _ => return Ok(out.finish()),
+    };
     let it = incoming.backend.expand(&token, incoming.args.without_blocking()).await?;
     let out = out.field("ExpandedPolicies", &it.expanded_policies).field("ExpandedRoles", &it.expanded_roles);
     let out = out.field("AgentACLDefaultPolicy", &it.default_policy).field("AgentACLDownPolicy", &it.down_policy);

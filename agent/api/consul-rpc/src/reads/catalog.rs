@@ -96,7 +96,8 @@ pub(crate) async fn node_service_list(_: &Context, mut incoming: Incoming) -> An
     let filter = incoming.filter(&SERVICE)?;
     let (meta, mut found) = read_node(&mut incoming).await?;
     // Anti-entropy gets the node as our own does, so that it registers a restored one again.
-    if let Some(found) = found.as_mut().filter(|_| incoming.args.max_stale_duration == SYNC_STALE_NS)
+    if incoming.args.max_stale_duration == SYNC_STALE_NS
+        && let Some(found) = found.as_mut()
         && let Some(info) = incoming.read_as_agent(NodeInfo { node: found.node.fields.name.clone() }).await?
     {
         found.node = info.node;

@@ -104,7 +104,7 @@ async fn publish(backend: &Backend, query: &HealthQuery, states: &watch::Sender<
         let min_index = last.as_deref().map_or(0, State::index);
         let options = ReadOptions { min_index, wait: WAIT, ..ReadOptions::STALE };
         // Subscribers notice only at a publication that they have to leave this server's state.
-        let known = last.as_deref().filter(|_| !backend.defers_to_leader());
+        let known = if backend.defers_to_leader() { None } else { last.as_deref() };
         let Some(result) = read_changed(backend, query, options, known).await.transpose() else { continue };
         states.send_replace(Some(result.clone()));
         let Ok(state) = result else { return };

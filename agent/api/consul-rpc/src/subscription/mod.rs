@@ -95,7 +95,7 @@ impl Subscription {
 
     /// Admits the subscriber. Its stream must end when its permissions change.
     pub(super) async fn start(&mut self, feeds: &Feeds) -> Result<PermissionWatch, Status> {
-        self.check_standing()?;
+        self.refuse_if_outdated()?;
         let permissions = PermissionWatch::new(&self.backend).await;
         if !self.backend.is_remote() {
             // The feed reads as the agent. This read of no service applies the rate limit, and refuses a bad token.
@@ -108,9 +108,9 @@ impl Subscription {
 
     /// Waits for the frames of the next events, which may be none.
     pub(super) async fn next(&mut self) -> Result<Bytes, Status> {
-        self.check_standing()?;
+        self.refuse_if_outdated()?;
         let read = self.read().await;
-        self.check_standing()?;
+        self.refuse_if_outdated()?;
         if self.feed.is_some() && self.backend.defers_to_leader() {
             // The next read goes to the leader.
             return Ok(Bytes::new());
@@ -132,7 +132,7 @@ impl Subscription {
     }
 
     /// Sends one of our clients to another server. HashiCorp's may have no choice, and get the leader's state instead.
-    fn check_standing(&self) -> Result<(), Status> {
+    fn refuse_if_outdated(&self) -> Result<(), Status> {
         if self.encoding == Encoding::View && self.backend.defers_to_leader() { Err(Status::Outdated) } else { Ok(()) }
     }
 

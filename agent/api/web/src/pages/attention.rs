@@ -36,7 +36,7 @@ pub(super) async fn conditions(reader: &Reader) -> Option<Conditions> {
 }
 
 /// The services that these checks concern, with the instances that they concern. A service that is down has no others.
-pub(super) async fn troubled_services(reader: &Reader, failing: &[Arc<Check>]) -> BTreeMap<String, Instances> {
+pub(super) async fn affected_services(reader: &Reader, failing: &[Arc<Check>]) -> BTreeMap<String, Instances> {
     let mut services = BTreeMap::<String, Instances>::new();
     if failing.is_empty() {
         return services;

@@ -90,8 +90,10 @@ pub(super) async fn page(request: PageRequest, node: Node, change: &'static Chan
     }
     if let Some(disruption) = dialog.disruption() {
         let impact = service_impact::of_node(&request, disruption).await;
-        let words =
-            dialog.service.as_ref().filter(|_| change.kind == OperationKind::Maintain).unwrap_or(&dialog.node.name);
+        let words = match &dialog.service {
+            Some(service) if change.kind == OperationKind::Maintain => service,
+            _ => &dialog.node.name,
+        };
         dialog.confirmation = impact.confirmation(dialog.confirmation, words);
         dialog.service_impact = Some(impact);
     }
@@ -141,7 +143,7 @@ impl Dialog {
             change.kind,
             OperationKind::Leave | OperationKind::ForceLeave | OperationKind::Prune | OperationKind::RemovePeer
         );
-        let impact = costs.then(|| impact::leaving(&cluster.servers, &node.name, is_forced)).flatten();
+        let impact = if costs { impact::leaving(&cluster.servers, &node.name, is_forced) } else { None };
         let target = Target {
             name: &node.name,
             is_server: node.member.as_ref().is_some_and(is_server),
@@ -283,7 +285,7 @@ impl Dialog {
             }
             OperationKind::Transfer => consequences::successor(server)
                 .into_iter()
-                .chain([consequences::transfer(cluster.last_gap_ms())])
+                .chain([consequences::transfer(cluster.last_outage_ms())])
                 .collect(),
             _ => consequences::maintenance(name, self.service.as_deref(), self.enables),
         }
@@ -291,7 +293,7 @@ impl Dialog {
 
     /// The address of the agent that makes the change, with the port of this one, and with `https://` where that has TLS.
     fn address(&self, scene: &Scene<'_>) -> String {
-        let member = self.node.member.as_ref().filter(|_| self.is_of_own_agent());
+        let member = if self.is_of_own_agent() { self.node.member.as_ref() } else { None };
         let own = scene.cluster.member(&scene.cluster.node_name);
         let host = member.or(own).map_or("127.0.0.1", |member| &member.address);
         let address = shared_go::addr::host_port(host, scene.port);

@@ -45,7 +45,7 @@ pub(crate) async fn page(request: PageRequest) -> PageResult {
     let (checks, conditions) = join(request.reader.rows(rows), attention::conditions(&request.reader)).await;
     let checks = checks.ok();
     let failing = checks.as_ref().map(|page| page.rows.problems()).unwrap_or_default();
-    let services = Some(attention::troubled_services(&request.reader, failing).boxed().await);
+    let services = Some(attention::affected_services(&request.reader, failing).boxed().await);
     let survey = Survey { conditions, services, ..Survey::default() };
     let members = changed_members(&request);
     let unregistered = unregistered(&request).await;

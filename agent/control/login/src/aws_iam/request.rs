@@ -111,7 +111,7 @@ impl SignedRequest {
     /// Drops the unknown headers that mean nothing to AWS, and refuses the others.
     pub(super) fn forwarded_headers(&self, rules: &HeaderRules) -> Result<HeaderMap, AwsError> {
         let signed = self.signed_headers().ok_or(AwsError::Malformed)?;
-        let server_id = self.header(SERVER_ID).filter(|_| signed.contains(&SERVER_ID));
+        let server_id = if signed.contains(&SERVER_ID) { self.header(SERVER_ID) } else { None };
         if rules.server_id.is_some() && server_id != rules.server_id.as_deref() {
             return Err(AwsError::ServerId);
         }

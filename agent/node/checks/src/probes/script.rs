@@ -43,8 +43,8 @@ pub(super) fn status(code: Option<i32>) -> CheckStatus {
 pub(super) fn timed_out(id: &str, limit: Duration, output: &str) -> (CheckStatus, String) {
     let span = shared_go::duration::format(limit);
     warn!(target: "agent", check = %id, timeout = %span, "Timed out running check");
-    let gap = if output.is_empty() { "" } else { "\n\n" };
-    (CheckStatus::Critical, format!("Timed out ({span}) running check{gap}{output}"))
+    let separator = if output.is_empty() { "" } else { "\n\n" };
+    (CheckStatus::Critical, format!("Timed out ({span}) running check{separator}{output}"))
 }
 
 #[cfg(test)]

@@ -255,7 +255,7 @@ pub(super) fn math(one: &mut Interface, operation: &str, value: &str) -> Result<
     let hosts = bits.host_mask(one.prefix);
     let by = || {
         let is_signed = value.starts_with(['+', '-']);
-        let number = value.parse::<i64>().ok().filter(|_| is_signed);
+        let number = if is_signed { value.parse::<i64>().ok() } else { None };
         number.ok_or_else(|| FunctionError::NotSigned { operation: operation.to_owned(), value: value.to_owned() })
     };
     one.addr = match operation {

@@ -31,7 +31,9 @@ pub(super) fn tail(dir: &Path, index: u64) -> io::Result<Tail> {
     }
     let mut tail = Tail { writes: 0, modified: UNIX_EPOCH };
     let mut wanted = index + 1..u64::MAX;
-    while let Some((first, path)) = segments.pop_last().filter(|_| !wanted.is_empty()) {
+    while !wanted.is_empty()
+        && let Some((first, path)) = segments.pop_last()
+    {
         let file = File::open(path)?;
         tail.writes += writes_in(&file, &wanted)?;
         tail.modified = tail.modified.max(file.metadata()?.modified()?);

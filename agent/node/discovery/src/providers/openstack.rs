@@ -12,9 +12,11 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
     let is_insecure = context.get("insecure").is_some_and(|text| shared_go::strconv::to_bool(text) != Some(false));
     let context = &context.with_tls(Tls { is_insecure, ..Tls::default() });
     // An argument comes before a variable.
-    let id = context
-        .written("project_id")
-        .or(context.get("project_id").filter(|_| context.written("project_name").is_none()));
+    let id = if context.written("project_name").is_some() {
+        context.written("project_id")
+    } else {
+        context.written("project_id").or(context.get("project_id"))
+    };
     let project = match (id, context.get("project_name")) {
         (Some(id), _) => json!({ "id": id }),
         (None, Some(name)) => json!({ "name": name, "domain": domain(context) }),
@@ -93,6 +95,6 @@ fn read_servers(json: &Value, key: &str, value: &str) -> (Vec<String>, Option<St
     let addresses = networks.filter_map(Value::as_array).flatten();
     let fixed = addresses.filter(|address| address["OS-EXT-IPS:type"] == "fixed");
     let has_more = items(json, "/servers_links").iter().any(|link| link["rel"] == "next");
-    let last = servers.last().filter(|_| has_more).and_then(|server| string(server, "/id"));
+    let last = if has_more { servers.last().and_then(|server| string(server, "/id")) } else { None };
     (fixed.filter_map(|address| string(address, "/addr")).collect(), last)
 }

@@ -32,8 +32,11 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<String>, Error> {
         Some(text) => (vec![server(text).ok_or(Error::SrvInvalidNameServer)?], Vec::new()),
         None => parse_resolv_conf(&file::read(RESOLV_CONF).await?),
     };
-    let searched = suffixes.iter().filter(|_| !name.ends_with('.')).map(|suffix| format!("{name}.{suffix}"));
-    for full in std::iter::once(name.clone()).chain(searched).collect::<Vec<_>>() {
+    let mut candidates = vec![name.clone()];
+    if !name.ends_with('.') {
+        candidates.extend(suffixes.iter().map(|suffix| format!("{name}.{suffix}")));
+    }
+    for full in candidates {
         let found = look_up(&full, &servers).await.map_err(|source| Error::SrvLookup { name: full, source })?;
         if !found.is_empty() {
             return Ok(found);
@@ -147,7 +150,8 @@ mod tests {
         assert_eq!(name.to_ascii(), "_serf._tcp.example.com.");
         let mut response = Message::response(query.metadata.id, query.metadata.op_code);
         response.metadata.truncation = is_truncated;
-        for host in ["a.example.com.", "b.example.com.", "."].into_iter().filter(|_| !is_truncated) {
+        let hosts: &[&str] = if is_truncated { &[] } else { &["a.example.com.", "b.example.com.", "."] };
+        for host in hosts {
             let srv = SRV::new(1, 1, 8301, Name::from_ascii(host).expect("a name"));
             response.add_answer(Record::from_rdata(name.clone(), 0, RData::SRV(srv)));
         }

@@ -151,7 +151,10 @@ fn rotation_time(digits: &str) -> Option<i64> {
 
 /// The open descriptor that a link such as `/dev/stdout` leads to. A socket or another user's pipe cannot be opened again.
 fn standard_stream(path: &Path) -> Option<File> {
-    let target = path.metadata().ok().filter(|_| path.is_symlink())?;
+    if !path.is_symlink() {
+        return None;
+    }
+    let target = path.metadata().ok()?;
     let is_target = |file: &File| file.metadata().is_ok_and(|it| (it.dev(), it.ino()) == (target.dev(), target.ino()));
     let streams = [io::stdout().as_fd().try_clone_to_owned(), io::stderr().as_fd().try_clone_to_owned()];
     streams.into_iter().flatten().map(File::from).find(is_target)

@@ -158,7 +158,7 @@ async fn read_headers<R: AsyncBufRead + Unpin>(lines: &mut Lines<'_, R>, head: &
         }
         is_first = false;
         if is_folded {
-            if let Some((_, value)) = head.headers.last_mut().filter(|_| was_kept) {
+            if was_kept && let Some((_, value)) = head.headers.last_mut() {
                 let more = line.trim();
                 if !value.is_empty() && !more.is_empty() {
                     value.push(' ');

@@ -1,4 +1,4 @@
-//! Creates the web view, if the configuration has one.
+//! Creates the web UI, if the configuration has one.
 
 use agent_backend::Backend;
 use agent_config::{Config, Listen};
