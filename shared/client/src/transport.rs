@@ -69,7 +69,9 @@ impl Transport {
             Some(peer) => Some((name.unwrap_or_else(|| host.clone()), vec![peer])),
             None => name.map(|name| (name, resolve(&host, port))),
         };
-        if let Some(path) = settings.unix_socket().filter(|_| cfg!(not(unix))) {
+        if cfg!(not(unix))
+            && let Some(path) = settings.unix_socket()
+        {
             return Err(Error::Settings(format!("cannot use the Unix socket {path} on this system: give host:port")));
         }
         let tunnel = settings.ssh()?.map(Tunnel::to).transpose()?;
@@ -243,7 +245,10 @@ fn trust(settings: &Settings, is_tls: bool) -> Result<Verifier, Error> {
 }
 
 fn client_key(settings: &Settings, is_tls: bool) -> Result<Option<Arc<CertifiedKey>>, Error> {
-    let Some(pem) = settings.identity()?.filter(|_| is_tls) else { return Ok(None) };
+    let Some(pem) = settings.identity()? else { return Ok(None) };
+    if !is_tls {
+        return Ok(None);
+    }
     let identity = identity::load(&pem, &pem).map_err(|error| {
         let [key, certificate] =
             [&settings.client_key, &settings.client_cert].map(|file| file.clone().unwrap_or_default());

@@ -130,7 +130,7 @@ impl ChangeRequest {
                 (path, std::iter::once(("enable", enable.to_string())).chain(reason).collect())
             }
             Self::WriteKey { key, flags, index, .. } => {
-                let flags = Some(("flags", flags.to_string())).filter(|_| *flags != 0);
+                let flags = (*flags != 0).then(|| ("flags", flags.to_string()));
                 (format!("/v1/kv/{key}"), std::iter::once(("cas", index.to_string())).chain(flags).collect())
             }
             Self::DeleteKey { key, index } => (format!("/v1/kv/{key}"), vec![("cas", index.to_string())]),

@@ -153,8 +153,12 @@ pub fn leaving_all(servers: &[ServerRow], nodes: &[String], forced: bool) -> Opt
     } else {
         let down = servers.iter().find(|row| row.vote == Some(true) && row.up == Some(false) && !is_removed(row));
         let with = Quorum { up: after.up + 1, ..after };
-        down.filter(|_| is_lost && decides(with))
-            .map(|row| (Alternative::AfterRecovery { first: row.name().to_owned() }, with))
+        match down {
+            Some(row) if is_lost && decides(with) => {
+                Some((Alternative::AfterRecovery { first: row.name().to_owned() }, with))
+            }
+            _ => None,
+        }
     };
     let leads = removed.iter().any(|row| row.role == ServerRole::Leader);
     Some(QuorumImpact { now, after, later, is_lost, is_hidden, leads })

@@ -267,7 +267,8 @@ impl ObservedRaft {
     /// The peer at this `host:port`; `None` if several peers share the address (hashicorp/consul #9539).
     pub fn peer_at(&self, address: &str) -> Option<&Peer> {
         let mut found = self.peers.iter().filter(|peer| peer.address == address);
-        found.next().filter(|_| found.next().is_none())
+        let first = found.next()?;
+        found.next().is_none().then_some(first)
     }
 
     pub fn leader_id(&self) -> Option<&str> {
@@ -309,7 +310,10 @@ impl ObservedRaft {
     /// The leader that an agent has contact with, completed from the configuration.
     pub fn leader_of(&self, report: &Report) -> Option<LeaderInfo> {
         let is_silent = report.contact_ms.is_some_and(|ms| ms > self.election_timeout_ms());
-        Some(self.completed(report.leader.clone().filter(|_| !is_silent)?))
+        if is_silent {
+            return None;
+        }
+        Some(self.completed(report.leader.clone()?))
     }
 
     /// Whether an agent has contact with the leader of the cluster, or is that leader.

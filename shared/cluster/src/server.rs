@@ -161,8 +161,9 @@ fn row(raft: &ObservedRaft, elections: &ElectionLog, peer: &Peer, members: &[Lan
     };
     let status = member.map(|member| member.state.status);
     let status = status.filter(|status| !raft.is_view_partial() || *status == MemberStatus::Left);
-    let is_alive = status.map(is_up).or(progress.serf_alive.filter(|_| !raft.is_view_partial()));
-    let failed_at = member.and_then(|member| member.since).filter(|_| is_alive == Some(false));
+    let serf_alive = if raft.is_view_partial() { None } else { progress.serf_alive };
+    let is_alive = status.map(is_up).or(serf_alive);
+    let failed_at = if is_alive == Some(false) { member.and_then(|member| member.since) } else { None };
     let server = Observations { raft, peer, report, progress: &progress, is_alive, failed_at };
     let (role, evidence) = if raft.has_leader() {
         server.role_with_leader()
@@ -175,9 +176,9 @@ fn row(raft: &ObservedRaft, elections: &ElectionLog, peer: &Peer, members: &[Lan
         _ => Some(true),
     };
     // A server that answers is not reported each time.
-    let answered_at = progress.answered_at.filter(|_| progress.contact_ms > Some(SILENCE_MS));
+    let answered_at = if progress.contact_ms > Some(SILENCE_MS) { progress.answered_at } else { None };
     let signs = [answered_at, failed_at, raft.stopped.get(&peer.id).copied(), report.map(|it| it.changed_at)];
-    let down_since = signs.into_iter().flatten().next().filter(|_| up == Some(false));
+    let down_since = if up == Some(false) { signs.into_iter().flatten().next() } else { None };
     if role == ServerRole::CutOff || !raft.has_leader() {
         // A short time is the last one that a leader reported, long ago.
         progress.contact_ms = report.and_then(|it| it.contact_ms).or(progress.contact_ms.filter(|ms| *ms > SILENCE_MS));

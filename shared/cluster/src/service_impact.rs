@@ -272,7 +272,7 @@ impl ServiceImpact {
             ));
         }
         lines.extend(self.lock_lines(named_max));
-        lines.extend(self.gap().map(|text| (Mark::Unknown, text)));
+        lines.extend(self.visibility_note().map(|text| (Mark::Unknown, text)));
         if !mild.is_empty() {
             let share = |it: &&ServiceLoss| format!("{} {}/{}", it.service, it.healthy_after, it.healthy);
             let shares: Vec<String> = mild.iter().map(share).collect();
@@ -296,7 +296,7 @@ impl ServiceImpact {
         named.chain(locks.get(named_max).map(more)).collect()
     }
 
-    fn gap(&self) -> Option<String> {
+    fn visibility_note(&self) -> Option<String> {
         Some(match &self.visibility {
             Visibility::Complete => return None,
             Visibility::MayBeFiltered => t!("ACLs may hide rows: more services or locks may be affected").to_owned(),

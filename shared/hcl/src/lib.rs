@@ -313,8 +313,8 @@ impl Parser<'_> {
             _ => return self.fail(at + 1, "illegal char escape"),
         };
         let hex: String = self.rest().chars().take(digits).collect();
-        let Some(c) = u32::from_str_radix(&hex, 16).ok().filter(|_| hex.len() == digits).and_then(char::from_u32)
-        else {
+        let code = if hex.len() == digits { u32::from_str_radix(&hex, 16).ok() } else { None };
+        let Some(c) = code.and_then(char::from_u32) else {
             return self.fail(at, "illegal char in escape sequence");
         };
         self.at += hex.len();

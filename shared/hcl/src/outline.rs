@@ -46,7 +46,8 @@ impl Outline {
         let index = rest.strip_prefix('[').and_then(|rest| rest.split_once(']'));
         let inner = match index.and_then(|(index, rest)| Some((index.parse::<usize>().ok()?, rest))) {
             Some((index, rest)) => found.iter().flat_map(|key| key.entries()).nth(index).zip(Some(rest)),
-            None => found.last().copied().zip(Some(rest)).filter(|_| !rest.is_empty()),
+            None if rest.is_empty() => None,
+            None => found.last().copied().zip(Some(rest)),
         };
         inner.map_or(found, |(key, rest)| key.find(rest))
     }
@@ -94,7 +95,11 @@ impl Scanner<'_> {
     }
 
     fn key(&mut self, block: &mut Outline, depth: usize) -> Option<()> {
-        let name = match self.next().filter(|_| depth <= DEPTH_MAX)? {
+        let next = self.next()?;
+        if depth > DEPTH_MAX {
+            return None;
+        }
+        let name = match next {
             '"' => self.string()?,
             first if is_name_start(first) => self.parser.name(),
             _ => return None,
@@ -107,7 +112,11 @@ impl Scanner<'_> {
     }
 
     fn value(&mut self, key: &mut Outline, depth: usize) -> Option<()> {
-        match self.next().filter(|_| depth <= DEPTH_MAX)? {
+        let next = self.next()?;
+        if depth > DEPTH_MAX {
+            return None;
+        }
+        match next {
             '{' => {
                 self.parser.bump();
                 self.keys(key, depth)

@@ -238,7 +238,10 @@ fn decrypt(ring: &[Key], bytes: &[u8], additional: &[u8]) -> Option<Vec<u8>> {
     let mut plain = ring.iter().find_map(|key| key.decrypt(nonce, body, additional))?;
     if version == VERSION_PADDED {
         let padding = usize::from(*plain.last()?);
-        let length = plain.len().checked_sub(padding).filter(|_| (1..=16).contains(&padding))?;
+        if !(1..=16).contains(&padding) {
+            return None;
+        }
+        let length = plain.len().checked_sub(padding)?;
         plain.truncate(length);
     }
     Some(plain)

@@ -119,8 +119,10 @@ async fn watch_quorum(raft: &Reconfiguration, stall: &watch::Sender<Option<Arc<s
             reported_since = cause.as_ref().map(|_| reported_since.unwrap_or_else(clock::now));
             // A follower reports its disk as soon as that is slow. Writes fail only when it hangs.
             let is_lasting = reported_since.is_some_and(|since| SLOW_AFTER + clock::now().since(since) >= SYNC_MAX);
-            let cause = cause.filter(|_| is_lasting);
-            if let Some(cause) = cause.as_ref().filter(|_| stall.borrow().is_none()) {
+            let cause = if is_lasting { cause } else { None };
+            if let Some(cause) = &cause
+                && stall.borrow().is_none()
+            {
                 tracing::error!(target: "agent.server.raft", "{cause}");
             }
             stall.send_replace(cause);

@@ -34,7 +34,10 @@ impl ProgressReporter {
         self.matched.retain(|id| progress.iter().any(|p| p.server_id == *id));
         for new in progress {
             let peer = peers.iter().find(|peer| peer.id == new.server_id);
-            if let Some(peer) = peer.filter(|_| new.matched > 0 && self.matched.insert(new.server_id.clone())) {
+            if let Some(peer) = peer
+                && new.matched > 0
+                && self.matched.insert(new.server_id.clone())
+            {
                 out.push(FollowerChange::Matched(peer.clone()));
             }
             let is_due = match self.reported.get(&new.server_id) {

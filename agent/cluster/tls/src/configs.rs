@@ -56,7 +56,10 @@ impl Interface {
 
     /// Verifies the certificate as another agent with these rules would.
     pub(super) fn check_own(&self, server_name: &ServerName<'_>, is_server: bool) -> Option<OwnCertificateError> {
-        let identity = self.identity.as_ref().filter(|_| self.rules.verify_incoming || self.rules.verify_outgoing)?;
+        if !self.rules.verify_incoming && !self.rules.verify_outgoing {
+            return None;
+        }
+        let identity = self.identity.as_ref()?;
         let (certificate, intermediates) = identity.key.cert.split_first()?;
         let verifier = Verifier::with_roots(self.cas.iter().cloned());
         let verifier = if is_server && self.rules.verify_server_hostname { verifier } else { verifier.for_any_name() };

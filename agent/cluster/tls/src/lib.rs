@@ -320,7 +320,7 @@ impl Set {
             expiries,
             paths: paths.flatten().cloned().collect(),
             own_errors,
-            server_name: server_name.filter(|_| demands_name),
+            server_name: if demands_name { server_name } else { None },
             servers: configs::Servers::new(&rpc, &https, grpc.as_ref(), &automatic.roots)?,
             checks: settings.is_for_checks.then(|| CheckClients::new(&rpc)).transpose()?,
             outgoing: Outgoing::new(&rpc, &settings.server_name, is_waiting)?,

@@ -233,7 +233,7 @@ pub(super) fn key_pem(key: &KeyPair) -> String {
     let pkcs8 = key.serialized_der();
     let number = pkcs8.windows(NUMBER.len()).position(|window| window == NUMBER);
     let number = number.and_then(|at| pkcs8.get(at..at + NUMBER.len() + 32));
-    let Some(number) = number.filter(|_| key.public_key_raw().len() == 65) else { return key.serialize_pem() };
+    let (Some(number), 65) = (number, key.public_key_raw().len()) else { return key.serialize_pem() };
     pem("EC PRIVATE KEY", &encode::sequence(&[number, CURVE, POINT, key.public_key_raw()]))
 }
 

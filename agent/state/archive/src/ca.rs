@@ -21,8 +21,11 @@ pub fn restored_authority(view: &Store) -> Option<Authority> {
     let mut authority = Authority { config: config?, roots, ..Authority::default() };
     let active = authority.active_root()?.root_cert.trim();
     let key = keys.into_iter().find(|key| key.root_cert.trim() == active && key.intermediate_cert.is_empty());
-    authority.key =
-        key.filter(|_| authority.config.provider == BUILT_IN).map(|key| key.private_key).unwrap_or_default();
+    if authority.config.provider == BUILT_IN
+        && let Some(key) = key
+    {
+        authority.key = key.private_key;
+    }
     Some(authority)
 }
 

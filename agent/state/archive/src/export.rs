@@ -142,9 +142,14 @@ impl Export {
             out.write(&record)?;
         }
         let has_acls = !self.acl_policies.is_empty() || !self.acl_tokens.is_empty();
-        let of_acls = ACL_TABLES.into_iter().filter(|_| has_acls);
-        let of_ca = CA_TABLES.into_iter().filter(|_| self.authority.is_some());
-        for table in TABLES.into_iter().chain(of_acls).chain(of_ca) {
+        let mut tables = TABLES.to_vec();
+        if has_acls {
+            tables.extend(ACL_TABLES);
+        }
+        if self.authority.is_some() {
+            tables.extend(CA_TABLES);
+        }
+        for table in tables {
             out.write(&Record::TableIndex(TableIndex { key: table.to_owned(), value: self.last_index }))?;
         }
         if self.acl_bootstrap_index > 0 {

@@ -163,7 +163,10 @@ impl Import<'_> {
             Record::Key(entry) => self.add_key(entry, value)?,
             Record::History(encoded) => {
                 let record: HistoryRecord = agent_codec::decode(&encoded)?;
-                let record = record.without_timeline().filter(|_| !self.use_format(TIMELINE_FORMAT)).unwrap_or(record);
+                let record = match record.without_timeline() {
+                    Some(older) if !self.use_format(TIMELINE_FORMAT) => older,
+                    _ => record,
+                };
                 // Otherwise the history is dropped: kept for later, it would lack the writes in between.
                 if self.use_format(HISTORY_FORMAT) {
                     self.pieces.history(record);
@@ -283,7 +286,9 @@ impl Import<'_> {
         }
         if self.nodes.insert(name.to_lowercase()) {
             let mut node = Node::from(registration.to_node());
-            node.fields.locality.take_if(|_| !self.use_format(5));
+            if node.fields.locality.is_some() && !self.use_format(5) {
+                node.fields.locality = None;
+            }
             self.pieces.node(&node);
         }
         if let Some(service) = registration.service {

@@ -267,7 +267,10 @@ impl<'a> Translator<'a> {
         let digits = &self.rest()[..self.rest().bytes().take(limit).take_while(u8::is_ascii_hexdigit).count()];
         self.at += digits.len();
         let is_complete = if limit == 2 { digits.len() == 2 } else { self.accept("}") };
-        u32::from_str_radix(digits, 16).ok().and_then(char::from_u32).filter(|_| is_complete)
+        if !is_complete {
+            return None;
+        }
+        u32::from_str_radix(digits, 16).ok().and_then(char::from_u32)
     }
 
     /// Reads what follows `[`.
@@ -286,8 +289,10 @@ impl<'a> Translator<'a> {
 
     fn class_item(&mut self, class_start: usize) -> Result<(), Error> {
         let start = self.at;
-        let named = self.rest().strip_prefix("[:").filter(|_| Some(start) < self.last_ascii_class_end);
-        if let Some((name, _)) = named.and_then(|rest| rest.split_once(":]")) {
+        if Some(start) < self.last_ascii_class_end
+            && let Some(rest) = self.rest().strip_prefix("[:")
+            && let Some((name, _)) = rest.split_once(":]")
+        {
             self.at += name.len() + 4;
             self.out.push_str(&self.pattern[start..self.at]);
             let is_known = ASCII_CLASSES.contains(&name.strip_prefix('^').unwrap_or(name));

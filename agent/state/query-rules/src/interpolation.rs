@@ -192,14 +192,19 @@ fn is_digits(text: &str) -> bool {
 /// A leading zero makes the number octal, unlike in Consul 1.21. A plus sign is no part of one.
 fn integer(word: &str) -> Option<i64> {
     let (sign, digits) = word.strip_prefix('-').map_or((1, word), |digits| (-1, digits));
+    if !is_digits(digits) {
+        return None;
+    }
     let radix = if digits.starts_with('0') { 8 } else { 10 };
-    i64::from_str_radix(digits, radix).ok().filter(|_| is_digits(digits)).map(|number| sign * number)
+    i64::from_str_radix(digits, radix).ok().map(|number| sign * number)
 }
 
 fn fraction(word: &str) -> Option<f64> {
     let (whole, rest) = word.strip_prefix('-').unwrap_or(word).split_once('.')?;
-    let number = word.parse().ok().filter(|number: &f64| number.is_finite());
-    number.filter(|_| !whole.is_empty() && is_digits(whole) && is_digits(rest))
+    if whole.is_empty() || !is_digits(whole) || !is_digits(rest) {
+        return None;
+    }
+    word.parse().ok().filter(|number: &f64| number.is_finite())
 }
 
 #[cfg(test)]

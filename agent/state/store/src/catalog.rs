@@ -201,7 +201,7 @@ impl WriteTxn<'_> {
         let changes_service_names =
             old.as_ref().is_none_or(|old| old.fields.tags != fields.tags || old.fields.name != fields.name);
         let is_renamed = old.as_ref().is_some_and(|old| *fold(&old.fields.name) != *service);
-        if let Some(old) = old.as_ref().filter(|_| is_renamed) {
+        if is_renamed && let Some(old) = &old {
             self.remove_instance(&fold(&old.fields.name).into(), node, &id);
         }
         let old_ip = old.as_ref().and_then(|old| old.ip());

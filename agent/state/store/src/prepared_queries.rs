@@ -127,7 +127,7 @@ impl PreparedQueries {
 
     /// The query to execute for an ID or a name.
     pub(super) fn resolve(&self, id_or_name: &str) -> Option<&Arc<PreparedQuery>> {
-        let id = Uuid::try_parse(id_or_name).ok().filter(|_| id_or_name.len() == 36);
+        let id = if id_or_name.len() == 36 { Uuid::try_parse(id_or_name).ok() } else { None };
         if let Some(query) = id.and_then(|id| self.queries.get(&id)) {
             return Some(query);
         }

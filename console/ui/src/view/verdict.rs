@@ -104,7 +104,7 @@ fn verdict_pieces<'a>(scene: Scene<'a>, form: Form) -> Vec<Piece<'a>> {
     for phrase in line.phrases {
         let join = match phrase.join {
             Join::Blank => " ".to_owned(),
-            Join::Gap => "  ".to_owned(),
+            Join::Spaces => "  ".to_owned(),
             Join::Dot => format!(" {} ", scene.dot()),
         };
         let style = if phrase.is_warning { theme.mark(Mark::Warning) } else { text };

@@ -76,7 +76,7 @@ pub(super) fn node_not_synced(facts: &Facts<'_>) -> Vec<Finding> {
     } else {
         t!("open port 8300 from them to the servers, and compare their TLS settings").to_owned()
     };
-    let only = unregistered.names.first().filter(|_| unregistered.count == 1);
+    let only = if unregistered.count == 1 { unregistered.names.first() } else { None };
     let finding =
         Finding::new(Warning, only.map_or("clients", String::as_str), unregistered.sentence(), fix).listed("catalog");
     vec![finding.about(only.map_or("", String::as_str))]
@@ -87,7 +87,10 @@ pub(super) fn deregister(body: &serde_json::Value) -> String {
 }
 
 pub(super) fn orphans(facts: &Facts<'_>) -> Vec<Finding> {
-    let Some(catalog) = facts.survey.catalog.as_ref().filter(|_| facts.is_view_current()) else { return Vec::new() };
+    if !facts.is_view_current() {
+        return Vec::new();
+    }
+    let Some(catalog) = &facts.survey.catalog else { return Vec::new() };
     let status: HashMap<&str, MemberStatus> =
         facts.members.iter().map(|it| (it.state.name.as_str(), it.state.status)).collect();
     // An agent that is no member may run without servers.

@@ -140,16 +140,17 @@ fn finding<'a>(facts: &Facts<'_>, pool: &Pool<'a>, culprit: &str, all: &[&'a Con
     if !sample.evidence.is_empty() {
         reason.extend([": ", &sample.evidence]);
     }
-    let witnesses: BTreeSet<&str> = all.iter().map(|it| it.node.as_str()).filter(|node| *node != culprit).collect();
-    let only_witness = witnesses.first().copied().filter(|_| kind == Kind::RepeatedError && witnesses.len() == 1);
+    let reporters: BTreeSet<&str> = all.iter().map(|it| it.node.as_str()).filter(|node| *node != culprit).collect();
+    let only_reporter =
+        if kind == Kind::RepeatedError && reporters.len() == 1 { reporters.first().copied() } else { None };
     let evidence = joined([
         Some(reason),
         if LOOKUPS.contains(&kind) { similar_service(facts, &sample.subject) } else { None },
-        (!witnesses.is_empty()).then(|| t!("seen by {agents}", agents = names(witnesses))),
+        (!reporters.is_empty()).then(|| t!("seen by {agents}", agents = names(reporters))),
         is_withheld.then(|| t!("see its log: your token lacks agent:read, or its calls to servers fail").to_owned()),
     ]);
     let since = all.iter().map(|it| it.since).filter(|since| *since != WallTime::default()).min();
-    let member = pool.find(only_witness.unwrap_or(culprit)).map_or("", |state| &state.name);
+    let member = pool.find(only_reporter.unwrap_or(culprit)).map_or("", |state| &state.name);
     let finding = Finding::new(severity(facts, sample), culprit, evidence, fix(facts, kind)).since(since).about(member);
     Some(Finding { id: Rule::of(kind), condition: Some(kind), ..finding.listed("agent") })
 }

@@ -42,9 +42,9 @@ pub(super) fn failed_servers(facts: &Facts<'_>) -> Vec<Finding> {
     let failed = facts.survey.agents.iter().flat_map(|agent| &agent.gossip.failed_in_wan).map(String::as_str);
     let failed: BTreeSet<&str> = failed.filter(|member| !is_explained(member)).collect();
     let finding = |member: &&str| {
-        let witnesses =
+        let reporters =
             facts.survey.agents.iter().filter(|it| it.gossip.failed_in_wan.iter().any(|failed| failed == member));
-        let servers = names(witnesses.map(|agent| agent.node.as_str()));
+        let servers = names(reporters.map(|agent| agent.node.as_str()));
         let evidence = t!("it has failed in the WAN pool of {servers}", servers);
         let fix = t!(
             "start it, or open port 8302 for TCP and UDP; if it is gone for good: `{program} force-leave -wan {name}`",

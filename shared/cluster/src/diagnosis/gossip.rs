@@ -101,7 +101,10 @@ fn against_catalog(facts: &Facts<'_>) -> Vec<Finding> {
 /// Agents that only the catalog knows, as after a restore or a change of all servers. They may well run.
 fn outside_pool(facts: &Facts<'_>) -> Option<Finding> {
     let members: HashSet<&str> = facts.members.iter().map(|it| it.state.name.as_str()).collect();
-    let nodes = facts.survey.catalog.as_ref().filter(|_| !members.is_empty())?.iter();
+    if members.is_empty() {
+        return None;
+    }
+    let nodes = facts.survey.catalog.as_ref()?.iter();
     let outside = nodes.filter(|node| node.has_agent() && !members.contains(node.name.as_str()));
     let outside = names(outside.map(|node| node.name.as_str()));
     let evidence = t!("in the catalog and not in the gossip pool: the agent may run without servers");

@@ -155,7 +155,10 @@ fn of_sessions(events: &[&Event]) -> Vec<Interruption> {
 
 /// A quick restart is no failure for the pool. At a first start, the servers list the creation of the node.
 fn restart(facts: &Facts<'_>, agent: &AgentFacts) -> Option<Interruption> {
-    let started = agent.process.started.filter(|_| facts.member(&agent.node).is_some_and(|it| is_quorate(&it.tags)))?;
+    let started = agent.process.started?;
+    if !is_quorate(&facts.member(&agent.node)?.tags) {
+        return None;
+    }
     let covers_start = |it: &&RecentChanges| it.since < started && it.dropped_until < Some(started);
     let is_new = facts.survey.recent.as_ref().filter(covers_start)?.changes.iter().any(|change| {
         let is_own = change.object.kind == Kind::Node && change.object.id == agent.node;

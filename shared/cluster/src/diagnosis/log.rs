@@ -86,7 +86,9 @@ impl Log {
 
     /// Takes the increase of a counter in the interval of the metrics that began `at`.
     pub fn read_counter(&mut self, at: WallTime, name: &str, increase: f64) {
-        if let Some(kind) = symptoms::of_counter(name).filter(|_| increase > 0.0) {
+        if let Some(kind) = symptoms::of_counter(name)
+            && increase > 0.0
+        {
             self.add_symptom(kind, "", at, &format!("{name} +{increase}"));
         }
     }

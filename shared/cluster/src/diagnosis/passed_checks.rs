@@ -26,7 +26,8 @@ const OUTDATE_CHECKS: [Rule; 8] = [
 /// A few lines about what was checked and found well.
 pub fn passed_checks(facts: &Facts<'_>, findings: &[Finding]) -> Vec<String> {
     let all = || findings.iter().flat_map(|finding| finding.effects.iter().chain([finding]));
-    let unless = |ids: &[Rule], line: Option<String>| line.filter(|_| !all().any(|it| ids.contains(&it.id)));
+    let has_finding = |ids: &[Rule]| all().any(|it| ids.contains(&it.id));
+    let unless = |ids: &[Rule], line: Option<String>| if has_finding(ids) { None } else { line };
     let at = |is_checked: &dyn Fn(&AgentFacts) -> bool| {
         let agents = facts.survey.agents.iter().filter(|agent| is_checked(agent));
         let well = agents.filter(|agent| all().all(|it| it.subject != agent.node));

@@ -142,7 +142,7 @@ fn failed_path(facts: &Facts<'_>, subject: &str, failures: &[(&str, &Probe)]) ->
     } else {
         t!("{path} from {from} to {to}: {error}", path, from, to = names(targets.iter().map(String::as_str)), error)
     };
-    let last_sync = sample.milliseconds.filter(|_| sample.path == Path::CatalogSync);
+    let last_sync = if sample.path == Path::CatalogSync { sample.milliseconds } else { None };
     let last_sync =
         last_sync.map(|ms| t!("the last success was {age} ago", age = format::age_whole(ms.saturating_mul(1_000))));
     let member = facts.member(subject).map_or("", |member| member.name.as_str());
@@ -242,7 +242,10 @@ fn wrong_answer(at_agents: &[(&str, &DnsMismatch, Severity)]) -> Option<Finding>
         at_agents.iter().min_by_key(|(.., severity)| severity)?;
     let agents = names(at_agents.iter().map(|(agent, ..)| *agent));
     let service = &answer.service;
-    if let Some(alias) = answer.aliases.first().filter(|_| answer.addresses == 0 && *healthy > 0) {
+    if let Some(alias) = answer.aliases.first()
+        && answer.addresses == 0
+        && *healthy > 0
+    {
         let evidence = t!("DNS at {agents} answers with the alias {alias} and no address", agents, alias);
         return Some(Finding::new(*severity, service, evidence, t!("register an IP address, or set `recursors`")));
     }

@@ -192,9 +192,10 @@ pub(super) fn frequent_elections(facts: &Facts<'_>) -> Vec<Finding> {
     // The first leader replaces none.
     let won: Vec<&Election> = facts.elections.newest().filter(is_recent).filter(|it| it.term > 1).collect();
     let losses = won.iter().filter(|election| !election.is_transfer()).count();
-    let Some(last) = won.first().filter(|_| losses >= LOSSES_MIN || won.len() >= ELECTIONS_MIN) else {
+    if losses < LOSSES_MIN && won.len() < ELECTIONS_MIN {
         return Vec::new();
-    };
+    }
+    let Some(last) = won.first() else { return Vec::new() };
     let slow = names(facts.raft.reports.iter().filter(|report| report.is_disk_slow).map(|report| report.node.as_str()));
     let has_ended = |election: &&&Election| ["is gone", "died", "left"].iter().any(|it| election.cause.contains(it));
     let (cause, fix) = if !slow.is_empty() {

@@ -15,7 +15,10 @@ use crate::server::{ServerRole, ServerRow};
 pub(super) fn no_known_servers(facts: &Facts<'_>) -> Vec<Finding> {
     let is_led = facts.raft.has_leader() || facts.followers().next().is_some();
     let finding = |agent: &AgentFacts| {
-        let error = agent.raft.leader.as_ref()?.as_ref().err().filter(|_| agent.is_server != Some(true))?;
+        if agent.is_server == Some(true) {
+            return None;
+        }
+        let error = agent.raft.leader.as_ref()?.as_ref().err()?;
         let has_joined = facts.servers.iter().any(|row| row.status.is_some_and(is_up));
         let fix = if has_joined {
             t!("open port 8300 from it to the servers, and compare its TLS settings with theirs").to_owned()
@@ -157,6 +160,9 @@ fn removed(facts: &Facts<'_>) -> Vec<Finding> {
     let count = facts.servers.iter().filter(|row| row.in_raft).count();
     let expects = |it: &MemberReport<'_>| it.state.tags.get("expect")?.parse::<usize>().ok();
     let expected = facts.members.iter().filter_map(expects).min().unwrap_or(0);
+    if !(1..expected).contains(&count) {
+        return Vec::new();
+    }
     let is_removed = |state: &&MemberState| {
         let is_peer = facts.servers.iter().any(|row| row.in_raft && row.node == state.name);
         is_server(state) && state.status == MemberStatus::Left && !is_peer
@@ -168,17 +174,13 @@ fn removed(facts: &Facts<'_>) -> Vec<Finding> {
     );
     let fix = t!("start it again with `retry_join`, or add another server");
     let finding = |state: &MemberState| Finding::new(Warning, &state.name, evidence.clone(), fix);
-    facts
-        .members
-        .iter()
-        .map(|it| it.state)
-        .filter(|_| (1..expected).contains(&count))
-        .filter(is_removed)
-        .map(finding)
-        .collect()
+    facts.members.iter().map(|it| it.state).filter(is_removed).map(finding).collect()
 }
 
 pub(super) fn dead_peer(facts: &Facts<'_>) -> Vec<Finding> {
+    if !facts.is_view_current() {
+        return Vec::new();
+    }
     // With ACLs, a member may be hidden.
     let is_complete = facts.member(facts.here).is_some_and(|it| it.tags.get("acls").is_none_or(|mode| mode == "0"));
     let finding = |row: &ServerRow| {
@@ -199,7 +201,7 @@ pub(super) fn dead_peer(facts: &Facts<'_>) -> Vec<Finding> {
         Some(if row.status == Some(MemberStatus::Failed) { finding } else { finding.listed("raft") })
     };
     let is_dead = |row: &&ServerRow| row.in_raft && row.up != Some(true) && row.role != ServerRole::CutOff;
-    facts.servers.iter().filter(|_| facts.is_view_current()).filter(is_dead).filter_map(finding).collect()
+    facts.servers.iter().filter(is_dead).filter_map(finding).collect()
 }
 
 pub(super) fn lagging(facts: &Facts<'_>) -> Vec<Finding> {

@@ -71,7 +71,8 @@ fn compare_agents<'a>(facts: &Facts<'a>, differences: &mut Differences<'a>) {
     let mut by_setting: BTreeMap<_, Vec<Value<'a>>> = BTreeMap::new();
     for AgentFacts { node, settings, is_server, .. } in &facts.survey.agents {
         for (name, value) in settings {
-            let role = is_server.filter(|_| !COMMON.iter().any(|start| name.starts_with(start)));
+            let is_common = COMMON.iter().any(|start| name.starts_with(start));
+            let role = if is_common { None } else { *is_server };
             by_setting.entry((name.as_str(), settings.get("Version"), role)).or_default().push((node, value));
         }
     }

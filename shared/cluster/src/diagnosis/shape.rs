@@ -22,7 +22,9 @@ pub fn name_shape(name: &str) -> String {
             open_run = Some(shape.len());
             shape.push_str(&part[word.len()..]);
         } else {
-            open_run = open_run.filter(|_| word.is_empty());
+            if !word.is_empty() {
+                open_run = None;
+            }
             shape.push_str(part);
         }
     }

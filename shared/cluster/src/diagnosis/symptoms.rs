@@ -136,9 +136,11 @@ pub(super) fn without_logger(line: &str) -> &str {
 
 /// Shortens a message to one line. A failed join lists an error for each address: the first stands for all.
 fn excerpt(message: &str) -> String {
-    let text = match message.split("* ").nth(1).filter(|_| message.starts_with(OWN_JOIN)) {
-        Some(errors) => format!("{OWN_JOIN}: {}", errors.split(['\n', '\\']).next().unwrap_or_default()),
-        None => message.to_owned(),
+    let text = match message.split("* ").nth(1) {
+        Some(errors) if message.starts_with(OWN_JOIN) => {
+            format!("{OWN_JOIN}: {}", errors.split(['\n', '\\']).next().unwrap_or_default())
+        }
+        _ => message.to_owned(),
     };
     text.lines().next().unwrap_or_default().chars().take(TEXT_MAX).collect()
 }

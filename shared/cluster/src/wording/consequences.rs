@@ -156,15 +156,16 @@ pub fn successor(to: Option<&ServerRow>) -> Vec<Sentence> {
 
 /// The cost of a leadership transfer. `last_gap_ms` is how long no write succeeded at the last change of the
 /// leader.
-pub fn transfer(last_gap_ms: Option<u64>) -> Sentence {
-    let gap = last_gap_ms.map_or(String::new(), |ms| t!(" (last time: no writes for {gap})", gap = format::millis(ms)));
-    marked(Mark::Good, t!("writes wait for the new leader, none are lost{gap}", gap))
+pub fn transfer(last_outage_ms: Option<u64>) -> Sentence {
+    let outage = last_outage_ms
+        .map_or(String::new(), |ms| t!(" (last time: no writes for {outage})", outage = format::millis(ms)));
+    marked(Mark::Good, t!("writes wait for the new leader, none are lost{outage}", outage))
 }
 
 fn readiness(row: &ServerRow) -> Vec<Sentence> {
     let name = row.name();
     let is_silent = matches!(row.role, ServerRole::Leader | ServerRole::Unconfirmed | ServerRole::Down);
-    let contact = row.progress.contact_ms.filter(|_| !is_silent);
+    let contact = if is_silent { None } else { row.progress.contact_ms };
     let contact = contact.map_or(String::new(), |ms| t!(", last contact {age} ago", age = format::millis(ms)));
     let text = match row.behind {
         Some(0) => t!("{name} has all log entries{contact}", name, contact),

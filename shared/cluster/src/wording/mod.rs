@@ -178,8 +178,8 @@ pub fn contact(row: &ServerRow) -> Cow<'static, str> {
 }
 
 /// How long no write succeeded: `-` if there was no such time, `?` if its start was not seen.
-pub fn gap(gap: Option<OutageDuration>) -> Cow<'static, str> {
-    match gap {
+pub fn outage(duration: Option<OutageDuration>) -> Cow<'static, str> {
+    match duration {
         Some(OutageDuration::Millis(ms)) => format::millis(ms).into(),
         Some(OutageDuration::Unknown) => "?".into(),
         None => "-".into(),

@@ -57,7 +57,7 @@ pub struct Phrase {
 pub enum Join {
     Blank,
     /// A wider blank, before another subject.
-    Gap,
+    Spaces,
     /// A dot between blanks.
     Dot,
 }
@@ -77,12 +77,12 @@ pub fn verdict_line(facts: Facts<'_>, form: Form) -> VerdictLine<'_> {
     match facts.verdict {
         Verdict::Waiting => {
             let words = either(t!("the Raft configuration is still unknown"), t!("still unknown"));
-            let phrases = vec![phrase(Join::Gap, words)];
+            let phrases = vec![phrase(Join::Spaces, words)];
             VerdictLine { leader: leader(facts, form), ..line(Mark::Unknown, "QUORUM ?", phrases) }
         }
         Verdict::Unclear(quorum) => {
             let phrases = match quorum.voters {
-                0 => vec![phrase(Join::Gap, t!("the token has no permission to read the voters"))],
+                0 => vec![phrase(Join::Spaces, t!("the token has no permission to read the voters"))],
                 _ => arithmetic(form, quorum),
             };
             VerdictLine { leader: leader(facts, form), ..line(Mark::Unknown, "QUORUM ?", phrases) }
@@ -94,7 +94,7 @@ pub fn verdict_line(facts: Facts<'_>, form: Form) -> VerdictLine<'_> {
             VerdictLine { since, ..line(Mark::Failed, t!("NO QUORUM"), phrases) }
         }
         Verdict::Unconfirmed(quorum) => {
-            let mut phrases = vec![phrase(Join::Gap, unconfirmed_leader(facts.raft, form))];
+            let mut phrases = vec![phrase(Join::Spaces, unconfirmed_leader(facts.raft, form))];
             if !is_short {
                 phrases.extend(arithmetic(form, quorum));
             }
@@ -103,19 +103,19 @@ pub fn verdict_line(facts: Facts<'_>, form: Form) -> VerdictLine<'_> {
         }
         Verdict::Unseen { since } => VerdictLine { since, ..line(Mark::Warning, "LEADER ?", unseen(facts, form)) },
         Verdict::Forming { expected, here } => {
-            line(Mark::Warning, t!("NO LEADER"), vec![phrase(Join::Gap, wording::forming(expected, here))])
+            line(Mark::Warning, t!("NO LEADER"), vec![phrase(Join::Spaces, wording::forming(expected, here))])
         }
         Verdict::NotInRaft => line(Mark::Warning, t!("NOT IN RAFT"), not_in_raft(facts, form)),
         Verdict::NoLeader { quorum, since } => {
             let term = facts.raft.term.map(|term| t!("term {term}", term));
-            let mut phrases: Vec<Phrase> = term.map(|term| phrase(Join::Gap, term)).into_iter().collect();
+            let mut phrases: Vec<Phrase> = term.map(|term| phrase(Join::Spaces, term)).into_iter().collect();
             if quorum.voters > 0 {
                 phrases.extend(arithmetic(form, quorum));
             }
             if is_short && let Some(voters) = phrases.get_mut(1) {
                 voters.join = Join::Dot;
             }
-            phrases.push(phrase(Join::Gap, either(t!("only stale reads work, writes fail"), t!("writes fail"))));
+            phrases.push(phrase(Join::Spaces, either(t!("only stale reads work, writes fail"), t!("writes fail"))));
             VerdictLine { since, ..line(Mark::Warning, t!("NO LEADER"), phrases) }
         }
         Verdict::NoSpare(quorum) | Verdict::Ok(quorum) => {
@@ -147,12 +147,12 @@ fn arithmetic(form: Form, quorum: Quorum) -> Vec<Phrase> {
     let is_only_down_known = up == 0 && quorum.unseen > 0;
     let up = match form {
         _ if is_only_down_known => {
-            phrase(Join::Gap, t!("{down} of {voters} down{unseen}", down = quorum.down(), voters, unseen))
+            phrase(Join::Spaces, t!("{down} of {voters} down{unseen}", down = quorum.down(), voters, unseen))
         }
         Form::Short => phrase(Join::Blank, t!("{up}/{voters} up{unseen}", up, voters, unseen)),
         Form::Long => {
             let voters = wording::voters(voters);
-            phrase(Join::Gap, t!("{up} of {voters} up{unseen}", up, voters, unseen))
+            phrase(Join::Spaces, t!("{up} of {voters} up{unseen}", up, voters, unseen))
         }
     };
     vec![up, phrase(Join::Dot, t!("needs {need}", need = quorum.need()))]
@@ -189,7 +189,7 @@ pub fn cut_off(servers: &[ServerRow]) -> Option<String> {
 /// `srv-3 leads · can lose 0 · srv-1 is cut off`, then the details if there is room.
 fn partition(facts: Facts<'_>, form: Form, quorum: Quorum, cut_off: String) -> Vec<Phrase> {
     let name = facts.raft.leader_name().unwrap_or("?");
-    let mut phrases = vec![phrase(Join::Gap, format!("{name}{}", t!(" leads"))), spare(quorum), warning(cut_off)];
+    let mut phrases = vec![phrase(Join::Spaces, format!("{name}{}", t!(" leads"))), spare(quorum), warning(cut_off)];
     if form == Form::Long {
         phrases.extend(arithmetic(form, quorum));
         let term = facts.raft.leader_term().map(|term| match term_age(facts) {
@@ -221,7 +221,7 @@ fn unseen(facts: Facts<'_>, form: Form) -> Vec<Phrase> {
     } else {
         t!("{view}: no leader", view)
     };
-    let mut phrases = vec![phrase(Join::Gap, words)];
+    let mut phrases = vec![phrase(Join::Spaces, words)];
     if form == Form::Long {
         phrases.push(phrase(Join::Dot, t!("the others may have a leader")));
         phrases.extend(facts.advice.map(|advice| phrase(Join::Dot, advice)));
@@ -237,22 +237,22 @@ fn term_age(facts: Facts<'_>) -> Option<String> {
 fn not_in_raft(facts: Facts<'_>, form: Form) -> Vec<Phrase> {
     let here = facts.here;
     match form {
-        Form::Short => vec![phrase(Join::Gap, t!("{here} was removed from Raft, or not added yet", here))],
+        Form::Short => vec![phrase(Join::Spaces, t!("{here} was removed from Raft, or not added yet", here))],
         Form::Long => with_advice(facts, t!("{here} (in use) was removed from Raft, or not added yet", here)),
     }
 }
 
 fn with_advice(facts: Facts<'_>, words: String) -> Vec<Phrase> {
     let advice = facts.advice.map(|advice| phrase(Join::Dot, advice));
-    std::iter::once(phrase(Join::Gap, words)).chain(advice).collect()
+    std::iter::once(phrase(Join::Spaces, words)).chain(advice).collect()
 }
 
 /// `srv-1 leads term 2 without a quorum`
 fn unconfirmed_leader(raft: &ObservedRaft, form: Form) -> String {
     let name = raft.leader_name().unwrap_or_default();
-    match raft.leader_term().filter(|_| form == Form::Long) {
-        Some(term) => t!("{name} leads term {term} without a quorum", name, term),
-        None => t!("{name} leads without a quorum", name),
+    match raft.leader_term() {
+        Some(term) if form == Form::Long => t!("{name} leads term {term} without a quorum", name, term),
+        _ => t!("{name} leads without a quorum", name),
     }
 }
 
@@ -303,7 +303,7 @@ mod tests {
             for Phrase { join, text: words, is_warning } in &line.phrases {
                 text += match join {
                     Join::Blank => " ",
-                    Join::Gap => "  ",
+                    Join::Spaces => "  ",
                     Join::Dot => " · ",
                 };
                 text += &if *is_warning { format!("!{words}!") } else { words.clone() };

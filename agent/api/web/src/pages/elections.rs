@@ -9,7 +9,7 @@ use shared_cluster::wording::election_text;
 use shared_cluster::wording::{outcome_word, vote_answer_word};
 use shared_events::VoteAnswer;
 use shared_i18n::t;
-use shared_markup::timeline_picture;
+use shared_markup::timeline_svg;
 use shared_text::format;
 use shared_time::WallTime;
 
@@ -36,7 +36,7 @@ pub(super) fn timeline(scene: &Scene<'_>) -> Markup {
     let now = scene.cluster.now;
     let timeline = Timeline::of_elections(&cluster.elections, &cluster.servers, now);
     let start = WallTime::from_micros(now.micros().saturating_sub_unsigned(timeline.span_us(now)));
-    html! { @if !timeline.is_empty() { (timeline_picture::svg(&timeline, start, now)) } }
+    html! { @if !timeline.is_empty() { (timeline_svg::svg(&timeline, start, now)) } }
 }
 
 /// The newest elections, with a column for each voter.

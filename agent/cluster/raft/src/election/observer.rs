@@ -89,19 +89,19 @@ impl Observer {
             // A server that was cut off finds the same leader again.
             self.term_start = self.term_start.filter(|(term, _)| *term == new.term).or(Some((new.term, wall)));
         }
-        new.leader_since = self.term_start.filter(|_| new.leader_id.is_some()).map(|(_, at)| at);
+        new.leader_since = if new.leader_id.is_some() { self.term_start.map(|(_, at)| at) } else { None };
         if new.term > old.term + 1 {
             notify(&mut out, RaftEvent::Gap { from_term: old.term + 1, to_term: new.term - 1 });
         }
         if old.peers != new.peers {
             notify(&mut out, RaftEvent::MembershipChanged { peers: new.peers.clone() });
         }
-        if let Some(leader_id) = old.leader_id.clone().filter(|_| is_leader_changed) {
+        if is_leader_changed && let Some(leader_id) = old.leader_id.clone() {
             self.leaderless_since = now;
             lose_leader(&mut out, &old, &new, leader_id);
         }
         self.change_role(&mut out, &old, &new);
-        if let Some(leader_id) = new.leader_id.clone().filter(|_| is_leader_changed) {
+        if is_leader_changed && let Some(leader_id) = new.leader_id.clone() {
             let leader = find_peer(&new.peers, &leader_id).map_or_else(|| leader_id.clone(), |peer| peer.node.clone());
             let leaderless_ms = millis(now.since(self.leaderless_since));
             notify(&mut out, RaftEvent::LeaderElected { term: new.term, leader_id, leader, leaderless_ms });
@@ -215,7 +215,7 @@ fn state_of(own: &ObservedServer, metrics: &Metrics, timing: &Timing) -> RaftSta
     let peers = raft_peers(&metrics.membership_config);
     let is_only_voter = peers.iter().filter(|p| p.voter).all(|p| p.id == own.id.to_string());
     let has_quorum = metrics.last_quorum_acked.as_ref().is_some_and(|at| timing.is_within_lease(at.elapsed()));
-    let leader_id = metrics.current_leader.filter(|_| role != Role::Shutdown).map(|id| id.to_string());
+    let leader_id = if role == Role::Shutdown { None } else { metrics.current_leader.map(|id| id.to_string()) };
     RaftState {
         role,
         term: metrics.current_term,
@@ -236,7 +236,7 @@ fn state_of(own: &ObservedServer, metrics: &Metrics, timing: &Timing) -> RaftSta
 
 /// The other servers' progress as the leader knows it; empty elsewhere.
 fn progress_of_followers(state: &RaftState, metrics: &Metrics) -> Vec<Progress> {
-    let Some(replication) = metrics.replication.as_ref().filter(|_| state.role == Role::Leader) else {
+    let (Role::Leader, Some(replication)) = (state.role, &metrics.replication) else {
         return Vec::new();
     };
     let heartbeats = metrics.heartbeat.as_ref();
@@ -395,7 +395,9 @@ impl ObserverTask {
         let mut new = state_of(&self.observer.own, &metrics, timing);
         let mut leader = metrics.current_leader;
         // openraft shows a new term only once it is on disk. Requests are forwarded to its leader meanwhile.
-        if let Some((term, id)) = contact.later_leader(new.term).filter(|_| *self.context.is_disk_slow.borrow()) {
+        if let Some((term, id)) = contact.later_leader(new.term)
+            && *self.context.is_disk_slow.borrow()
+        {
             (new.role, new.term, new.leader_id, new.confirmed) = (Role::Follower, term, Some(id.to_string()), true);
             leader = Some(id);
         }
@@ -411,7 +413,9 @@ impl ObserverTask {
         if new.peers != old.peers {
             self.context.set_configuration(&new.peers);
         }
-        let leader = leader.filter(|_| new.leader_id.is_some());
+        if new.leader_id.is_none() {
+            leader = None;
+        }
         elections.observe_leader(new.term, leader);
         let now = clock::now();
         new.differences.clone_from(&self.context.observed.replicas.differences().borrow());
@@ -478,11 +482,13 @@ impl ObserverTask {
             self.committed_term = Some(term);
             elections.report_first_commit(term, contact.latest().map(|at| now.since(at)));
         }
-        if let Some(at) = metrics.last_quorum_acked.as_ref().filter(|_| self.committed_term == Some(term)) {
+        if self.committed_term == Some(term)
+            && let Some(at) = &metrics.last_quorum_acked
+        {
             let elapsed = u64::try_from(at.elapsed().as_micros()).unwrap_or(u64::MAX);
             contact.record_quorum(Moment::from_micros(now.micros().saturating_sub(elapsed)));
         }
-        let confirmed_at = contact.latest().filter(|_| !self.observer.state().confirmed).unwrap_or(now);
+        let confirmed_at = if self.observer.state().confirmed { now } else { contact.latest().unwrap_or(now) };
         self.context.observed.lag.record_commit(term, metrics.local_committed.as_ref(), confirmed_at);
     }
 

@@ -8,7 +8,7 @@ use shared_time::{Moment, millis};
 use super::observations::Observations;
 
 /// A link or disk that is slow now and then has one episode in the log, which ends after this long without slowness.
-const EPISODE_GAP: Duration = Duration::from_secs(300);
+const NORMAL_AFTER: Duration = Duration::from_secs(300);
 
 #[derive(Debug, PartialEq, Eq)]
 enum Line {
@@ -40,7 +40,7 @@ impl TimingReport {
                 "widened the Raft timeouts for a slow link or disk"
             ),
             (Some(Line::Normal), _) => tracing::info!(
-                target: "agent.server.raft", since = ?EPISODE_GAP, "the Raft timeouts are back to normal"
+                target: "agent.server.raft", since = ?NORMAL_AFTER, "the Raft timeouts are back to normal"
             ),
             _ => {}
         }
@@ -51,7 +51,7 @@ impl TimingReport {
         if is_wide {
             self.wide_at.replace(now).is_none().then_some(Line::Widened)
         } else {
-            self.wide_at.take_if(|at| now.since(*at) >= EPISODE_GAP).map(|_| Line::Normal)
+            self.wide_at.take_if(|at| now.since(*at) >= NORMAL_AFTER).map(|_| Line::Normal)
         }
     }
 }

@@ -263,7 +263,7 @@ impl ElectionTracker {
 
     /// Takes this server out of Raft once a voter has seen a live duplicate of its node ID for [`COPY_AFTER`].
     fn observe_duplicate(&self, inner: &mut Inner, is_duplicate: bool, now: Moment) {
-        let since = inner.duplicate_since.filter(|_| is_duplicate).unwrap_or(now);
+        let since = if is_duplicate { inner.duplicate_since.unwrap_or(now) } else { now };
         inner.duplicate_since = is_duplicate.then_some(since);
         if now.since(since) >= COPY_AFTER {
             self.copy.cancel();
@@ -369,13 +369,14 @@ impl ElectionTracker {
 
     fn end(&self, inner: &mut Inner, result: ElectionResult) {
         let Some(mut election) = inner.election.take() else { return };
+        let is_won = result == ElectionResult::Won;
         if !election.is_over && !election.is_pre_vote {
             election.is_over = true;
             let record = inner.record(&election, result);
-            inner.won = Some(record.clone()).filter(|_| result == ElectionResult::Won);
+            inner.won = is_won.then(|| record.clone());
             self.notify(ElectionEvent::Ended(record));
         }
-        inner.election = Some(election).filter(|_| result == ElectionResult::Won);
+        inner.election = is_won.then_some(election);
     }
 }
 

@@ -64,11 +64,11 @@ impl Reconfiguration {
         let vote = self.core.metrics().borrow_watched().vote;
         let state = self.state.borrow();
         let parse = |id: &str| id.parse::<Uuid>().ok().map(ServerId::from);
-        let voter_id = |peer: &RaftPeer| parse(&peer.id).filter(|_| peer.voter);
+        let voter_id = |peer: &RaftPeer| if peer.voter { parse(&peer.id) } else { None };
         Affiliation {
             cluster: self.pool.cluster_id(),
             voters: state.peers.iter().filter_map(voter_id).collect(),
-            leader: state.leader_id.as_deref().filter(|_| state.confirmed).and_then(parse),
+            leader: if state.confirmed { state.leader_id.as_deref().and_then(parse) } else { None },
             voted_for: Some(vote.leader_id.voted_for),
         }
     }

@@ -47,7 +47,10 @@ impl Marker {
 
     /// After a failure, the next call tries again.
     pub(super) async fn store(&mut self, tables: Option<Vec<String>>) {
-        let Some(path) = self.path.as_ref().filter(|_| tables != self.stored) else { return };
+        if tables == self.stored {
+            return;
+        }
+        let Some(path) = &self.path else { return };
         let target = path.clone();
         let written = blocking(move || write(&target, tables.as_deref()).map(|()| tables)).await;
         let was_failing = std::mem::replace(&mut self.is_failing, written.is_err());

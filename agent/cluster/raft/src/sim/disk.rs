@@ -184,7 +184,9 @@ impl Inner {
                 (Some(new), Some(old)) if Arc::ptr_eq(new, old) => Some(new),
                 (new, old) => [new, old][usize::from(rng.random_bool(0.5))],
             };
-            if let Some(file) = file.filter(|_| !after.contains_key(name)) {
+            if let Some(file) = file
+                && !after.contains_key(name)
+            {
                 let bytes = held(file).after_crash(rng);
                 after.insert(name.clone(), Arc::new(Mutex::new(Content::of(bytes))));
             }

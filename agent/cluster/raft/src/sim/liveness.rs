@@ -81,7 +81,13 @@ impl Conditions {
             syncs_ms: (0..servers).map(|_| rng.random_range(sync.clone())).collect(),
             is_sudden: rng.random(),
             cuts: pairs(servers).filter(may_be_cut).filter(|_| rng.random()).collect(),
-            fates: minority.iter().filter_map(|n| Some((*n, *fates.choose(rng).filter(|_| rng.random())?))).collect(),
+            fates: minority
+                .iter()
+                .filter_map(|n| {
+                    let fate = *fates.choose(rng)?;
+                    rng.random::<bool>().then_some((*n, fate))
+                })
+                .collect(),
             resets: (1..servers).filter(|_| rng.random_ratio(1, 8)).collect(),
             keeps_leader: !minority.contains(&0) && loss == 0.0,
             pause_ms_max: None,

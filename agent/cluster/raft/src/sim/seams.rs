@@ -99,7 +99,7 @@ pub(crate) async fn sync_takes(place: String, is_synced: bool) {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let takes = with(|here| {
-        let slow = here.slow.get(machine(&place)).filter(|_| is_synced).cloned();
+        let slow = if is_synced { here.slow.get(machine(&place)).cloned() } else { None };
         here.rng.random_range(slow.unwrap_or(0..=SYNC_MS_MAX))
     });
     tokio::time::sleep(Duration::from_millis(takes.unwrap_or_default())).await;

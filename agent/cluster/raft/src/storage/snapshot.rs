@@ -242,7 +242,10 @@ impl Snapshots {
         let is_damaged = |name: &String| name != written && self.damaged.contains(name);
         let (mut old, mut names): (Vec<String>, Vec<String>) = names(&*self.disk)?.into_iter().partition(is_damaged);
         let kept = names.split_off(names.len().saturating_sub(KEPT_COUNT));
-        let older = kept.first().filter(|_| kept.len() == KEPT_COUNT).map_or(0, |name| index_of(name));
+        let older = match kept.first() {
+            Some(name) if kept.len() == KEPT_COUNT => index_of(name),
+            _ => 0,
+        };
         self.older.store(older, Ordering::Relaxed);
         old.append(&mut names);
         for old in old {

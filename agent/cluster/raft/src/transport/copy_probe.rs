@@ -22,7 +22,7 @@ pub(crate) fn start(id: ServerId, pool: Pool, observed: Observations, tasks: &Ta
     let probe = async move {
         let former_address = || {
             let configured = observed.peers.configured_address_of(id).filter(|address| *address != own_address)?;
-            configured.parse::<SocketAddr>().ok().filter(|_| observed.peers.voter_count() > 1)
+            if observed.peers.voter_count() > 1 { configured.parse::<SocketAddr>().ok() } else { None }
         };
         while let Some(address) = former_address() {
             let response = request::send(&pool, Priority::Urgent, (id, address), Message::Address, TIMEOUT).await;

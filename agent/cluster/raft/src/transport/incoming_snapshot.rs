@@ -120,7 +120,7 @@ mod tests {
         let mut incoming = IncomingSnapshot::new(Arc::new(MemoryDisk::default()));
         assert_eq!(received(incoming.add(&chunk(&body, 0, 0)).expect("added")), 0);
         assert_eq!(received(incoming.add(&chunk(&body, 0, 20)).expect("added")), 20);
-        assert_eq!(received(incoming.add(&chunk(&body, 30, 5)).expect("added")), 20, "a gap");
+        assert_eq!(received(incoming.add(&chunk(&body, 30, 5)).expect("added")), 20, "a hole");
         assert_eq!(received(incoming.add(&chunk(&body, 0, 20)).expect("added")), 20, "a repeated chunk");
         assert_eq!(received(incoming.add(&chunk(&body, 0, 0)).expect("added")), 20, "a resumed transfer");
         let size = usize::try_from(body.file_id().expect("read").size).expect("small");

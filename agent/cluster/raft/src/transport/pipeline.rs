@@ -118,7 +118,10 @@ impl Pipeline<'_> {
     /// Returns the time left for a notice that waits for nothing else.
     fn send_due_notice(&mut self) -> Option<Duration> {
         // A follower that lacks the entry before a notice concludes that it has lost it.
-        let (_, due) = self.notice.as_ref().filter(|_| self.in_flight.is_empty())?;
+        if !self.in_flight.is_empty() {
+            return None;
+        }
+        let (_, due) = self.notice.as_ref()?;
         let left = due.since(clock::now());
         if self.takes_requests && !left.is_zero() {
             return Some(left);

@@ -87,8 +87,8 @@ impl Server {
         };
         // The voters may all have been replaced. A leader with an ID has checked this server before it added it, and a
         // server that has not reached its own configuration entry has nothing to lose.
-        let needs_no_witness = has_id || raft.peers.is_unknown(self.id);
-        if leaders.contains(&leader) || (!has_quorum && needs_no_witness) {
+        let needs_no_confirmation = has_id || raft.peers.is_unknown(self.id);
+        if leaders.contains(&leader) || (!has_quorum && needs_no_confirmation) {
             return Ok(());
         }
         let reason = "it claims to lead, and no voter of this cluster follows it";

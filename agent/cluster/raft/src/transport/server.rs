@@ -189,7 +189,7 @@ impl Server {
             self.observed.contact.record(term, request.vote.leader_id.voted_for, clock::now());
         }
         // A heartbeat continues what this server acknowledged. Entries may also be sent to find where the logs diverge.
-        let acknowledged = request.prev_log_id.filter(|_| request.entries.is_empty());
+        let acknowledged = if request.entries.is_empty() { request.prev_log_id } else { None };
         let committed = request.leader_commit;
         let response = self.pass_to_openraft(request).await?;
         if matches!(response, AppendResponseRecord::Conflict) {

@@ -146,7 +146,10 @@ pub struct Signer {
 impl Signer {
     pub fn new(authority: &Authority) -> Result<Self, Error> {
         let settings = Settings::read(&authority.config)?;
-        let root = authority.active_root().filter(|_| !authority.key.is_empty()).ok_or(Error::NoKey)?;
+        if authority.key.is_empty() {
+            return Err(Error::NoKey);
+        }
+        let root = authority.active_root().ok_or(Error::NoKey)?;
         Ok(Self {
             settings,
             root: identity::load(root.root_cert.as_bytes(), authority.key.0.as_bytes())?,

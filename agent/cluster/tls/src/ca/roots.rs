@@ -55,7 +55,7 @@ pub fn configure(old: Option<&Authority>, config: Configuration, now: WallTime) 
     let signer = old.and_then(|old| Signer::new(old).ok());
     // A root that cannot sign is replaced even from the same source, and its signature would convince nobody.
     let is_out_of_date = signer.as_ref().is_some_and(|signer| signer.check_validity(now).is_err());
-    let signer = signer.filter(|_| !is_out_of_date);
+    let signer = if is_out_of_date { None } else { signer };
     if signer.as_ref().is_some_and(|signer| signer.settings.source == settings.source) {
         return Ok(authority);
     }

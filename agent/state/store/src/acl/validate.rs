@@ -77,7 +77,9 @@ pub(super) fn templated_policies(mut policies: Vec<TemplatedPolicy>) -> Result<V
             return Err(AclError::InvalidTemplateName(name()));
         }
         policy.template_id = template.id();
-        policy.template_variables.take_if(|_| !template.needs_name());
+        if !template.needs_name() {
+            policy.template_variables = None;
+        }
     }
     let mut seen = BTreeSet::new();
     policies.retain(|it| seen.insert((it.template_name.clone(), it.name().to_owned(), it.datacenters.clone())));

@@ -75,7 +75,10 @@ pub struct AclGrants {
 /// The rules of a templated policy in a datacenter. None if it is for others, or of a template that is not known.
 pub fn templated_rules(policy: &TemplatedPolicy, datacenter: &str) -> Option<String> {
     let is_here = policy.datacenters.is_empty() || policy.datacenters.iter().any(|one| one == datacenter);
-    Template::named(&policy.template_name).filter(|_| is_here)?.render(policy.name())
+    if !is_here {
+        return None;
+    }
+    Template::named(&policy.template_name)?.render(policy.name())
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -99,7 +99,7 @@ proptest! {
         for (writes, fails) in transactions {
             let failure = fails.then(|| TxnOp::Read(TxnRead::Get { key: "missing".into() }));
             replica.apply(Command::Txn(writes.iter().cloned().map(TxnOp::Kv).chain(failure).collect()));
-            let made: Vec<_> = writes.iter().filter(|_| !fails).flat_map(|it| apply_to_model(&mut state, it)).collect();
+            let made: Vec<_> = if fails { Vec::new() } else { writes.iter().flat_map(|it| apply_to_model(&mut state, it)).collect() };
             if !made.is_empty() {
                 states.push((replica.index, state.clone()));
             }

@@ -57,7 +57,7 @@ fn every_kind_is_one_listed_finding_even_without_its_details() {
 }
 
 #[test]
-fn the_end_that_a_trouble_has_in_common_is_its_cause() {
+fn the_agent_that_all_failing_paths_share_is_their_cause() {
     check_titles(&SERVERS.map(|it| ("web-1", Kind::ServerUnreachable, it)), "path-failed web-1");
     check_titles(&[("web-1", Kind::ServerUnreachable, "srv-2")], "path-failed web-1");
     check_titles(&["srv-1", "web-1"].map(|it| (it, Kind::ServerUnreachable, "srv-2")), "path-failed srv-2");

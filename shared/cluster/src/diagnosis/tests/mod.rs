@@ -1,9 +1,9 @@
 //! Each test plants one fault in a healthy cluster.
 
 mod conditions;
+mod faults;
 mod general;
 mod recent_past;
-mod troubles;
 
 use std::collections::BTreeMap;
 

@@ -154,7 +154,7 @@ impl EntryIndex {
     }
 
     /// Finds entries that are missing between the purged ones and the first one in the log.
-    pub(crate) fn gap(&self) -> Option<OutOfOrder> {
+    pub(crate) fn hole(&self) -> Option<OutOfOrder> {
         let expected = self.purged.map_or(0, |id| id.index + 1);
         (expected < self.origin).then_some(OutOfOrder { expected, found: self.origin })
     }
@@ -199,11 +199,11 @@ mod tests {
         index.push(4, slot(2)).expect("follows");
         index.push(5, slot(2)).expect("follows");
         index.purge(LogId::new_term_index(2, 4));
-        assert_eq!((index.first(), index.next(), index.gap()), (5, 6, None));
+        assert_eq!((index.first(), index.next(), index.hole()), (5, 6, None));
     }
 
     #[test]
-    fn an_entry_after_a_gap_is_refused() {
+    fn an_entry_after_a_hole_is_refused() {
         assert_eq!(index(&[1, 1]).push(3, slot(1)), Err(OutOfOrder { expected: 2, found: 3 }));
     }
 
@@ -212,7 +212,7 @@ mod tests {
         let mut index = index(&[1, 1, 1]);
         index.purge(LogId::new_term_index(2, 9));
         assert_eq!((index.first(), index.next(), index.last()), (10, 10, Some(LogId::new_term_index(2, 9))));
-        assert_eq!(index.gap(), None);
+        assert_eq!(index.hole(), None);
     }
 
     #[test]
@@ -241,8 +241,8 @@ mod tests {
     fn entries_deleted_with_their_segment_must_have_been_purged() {
         let carried = CarriedState { last: Some(LogId::new_term_index(1, 4)), ..CarriedState::default() };
         let mut index = EntryIndex::from_carried(&carried);
-        assert_eq!(index.gap(), Some(OutOfOrder { expected: 0, found: 5 }));
+        assert_eq!(index.hole(), Some(OutOfOrder { expected: 0, found: 5 }));
         index.purge(LogId::new_term_index(1, 4));
-        assert_eq!(index.gap(), None);
+        assert_eq!(index.hole(), None);
     }
 }

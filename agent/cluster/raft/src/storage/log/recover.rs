@@ -271,8 +271,8 @@ impl Scan<'_> {
     /// Refuses a log with missing entries, before anything is changed.
     fn check(&self) -> Result<(), RecoverError> {
         let (Some(index), Some(segment)) = (&self.index, self.segments.front()) else { return Ok(()) };
-        match index.gap() {
-            Some(gap) => Err(self.damaged(segment.number, 0, &format!("entries are missing: {gap}"))),
+        match index.hole() {
+            Some(hole) => Err(self.damaged(segment.number, 0, &format!("entries are missing: {hole}"))),
             None => Ok(()),
         }
     }

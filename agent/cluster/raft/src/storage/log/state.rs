@@ -230,7 +230,9 @@ impl State {
     }
 
     pub(super) fn write_committed(&mut self) {
-        if let Some(id) = self.index.committed().filter(|_| self.is_committed_unwritten()) {
+        if self.is_committed_unwritten()
+            && let Some(id) = self.index.committed()
+        {
             self.append_frame(Kind::Committed, id.leader_id.term, id.index, &[]);
         }
         self.committed_written = self.index.committed();

@@ -209,7 +209,7 @@ async fn an_incomplete_last_frame_is_cut_off() {
 }
 
 #[tokio::test]
-async fn a_gap_between_synced_frames_is_damage() {
+async fn a_hole_between_synced_frames_is_damage() {
     for frame in 0..9 {
         let damaged = DamagedLog::new(&ONE_BY_ONE).await;
         let hole = vec![0; usize::try_from(damaged.offsets[frame + 1] - damaged.offsets[frame]).expect("small")];

@@ -67,7 +67,7 @@ fn an_agent_that_reaches_nobody_by_udp_is_itself_the_cause() {
 }
 
 #[test]
-fn a_trouble_that_has_ended_is_no_warning() {
+fn a_problem_that_has_ended_is_no_warning() {
     let id = "gossip-key-mismatch";
     check(id, |it| it.log(90, WRONG_KEY), &[(Warning, "its gossip key")]);
     check(id, |it| it.log(120, WRONG_KEY), &[(Advice, "probably over")]);

@@ -12,13 +12,13 @@ const WIDTH: f64 = 1_000.0;
 const LABELS: f64 = 130.0;
 const ROW: f64 = 24.0;
 /// Terms that are closer to the one before get no label.
-const TERM_GAP: f64 = 34.0;
+const TERM_SPACING: f64 = 34.0;
 const NAME_CHARS_MAX: usize = 16;
 const PHASES: [Phase; 6] =
     [Phase::Leader, Phase::Follower, Phase::Candidate, Phase::NoLeader, Phase::CutOff, Phase::Down];
 
 /// The class, the thickness and the word of a phase. The thickness tells it without colour.
-fn look(phase: Phase) -> (&'static str, f64, &'static str) {
+fn style(phase: Phase) -> (&'static str, f64, &'static str) {
     match phase {
         Phase::Leader => ("leader", 14.0, t!("leads")),
         Phase::Follower => ("good", 4.0, t!("follows")),
@@ -52,7 +52,7 @@ pub fn svg(timeline: &Timeline, start: WallTime, end: WallTime) -> Markup {
     let axis = outages + 2;
     let legend = outages + 3;
     let mut labelled = f64::MIN;
-    let mut has_room = |at: f64| (at - labelled >= TERM_GAP).then(|| labelled = at).is_some();
+    let mut has_room = |at: f64| (at - labelled >= TERM_SPACING).then(|| labelled = at).is_some();
     let tick = |part: i64| WallTime::from_micros(start.micros() + end.micros_since(start).cast_signed() / 4 * part);
     html! {
         svg .timeline role="img" aria-label=(t!("the role of each server over time")) viewBox=(format!("0 0 {WIDTH} {}", middle(legend) + ROW / 2.0)) {
@@ -60,7 +60,7 @@ pub fn svg(timeline: &Timeline, start: WallTime, end: WallTime) -> Markup {
                 (label("", 0.0, middle(row), "start", &format::clean(node).chars().take(NAME_CHARS_MAX).collect::<String>()))
                 @for (at, interval) in intervals.iter().enumerate().filter(|(_, it)| it.phase != Phase::Unknown) {
                     @let until = intervals.get(at + 1).map_or(end, |next| next.at);
-                    @let (class, thickness, word) = look(interval.phase);
+                    @let (class, thickness, word) = style(interval.phase);
                     @if until >= start { (bar(class, (x(interval.at), x(until)), middle(row), thickness, &format!("{word}, {}", interval.at))) }
                 }
             }
@@ -70,13 +70,13 @@ pub fn svg(timeline: &Timeline, start: WallTime, end: WallTime) -> Markup {
             }
             (label("faint", 0.0, middle(terms), "start", t!("term")))
             @for (term, at) in timeline.terms.iter().filter(|(_, at)| **at >= start && has_room(x(**at))) {
-                (label("", x(*at).min(WIDTH - TERM_GAP / 2.0), middle(terms), "middle", &term.to_string()))
+                (label("", x(*at).min(WIDTH - TERM_SPACING / 2.0), middle(terms), "middle", &term.to_string()))
             }
             (label("faint", 0.0, middle(axis), "start", "UTC"))
             @for (part, anchor) in (0..).zip(["start", "middle", "middle", "middle", "end"]) {
                 (label("faint", x(tick(part)), middle(axis), anchor, &format::clock(tick(part), 0)))
             }
-            @for (at, (class, thickness, word)) in (0..).zip(PHASES.map(look)) {
+            @for (at, (class, thickness, word)) in (0..).zip(PHASES.map(style)) {
                 @let left = LABELS + 130.0 * f64::from(at);
                 (bar(class, (left, left + 20.0), middle(legend), thickness, word))
                 (label("faint", left + 26.0, middle(legend), "start", word))
@@ -96,14 +96,14 @@ mod tests {
         timeline.record("<b>", at(0), Phase::Down);
         timeline.record("<b>", at(50), Phase::Follower);
         timeline.record_leader("<b>", 7, at(150), false);
-        let picture = svg(&timeline, at(100), at(200)).into_string();
+        let drawn = svg(&timeline, at(100), at(200)).into_string();
         let bars: Vec<&str> =
-            picture.split("<rect ").skip(1).filter_map(|it| it.split(" height").next()).take(2).collect();
+            drawn.split("<rect ").skip(1).filter_map(|it| it.split(" height").next()).take(2).collect();
         let expected = [
             r#"class="good" fill="currentColor" x="130" y="10" width="434""#,
             r#"class="leader" fill="currentColor" x="564" y="5" width="434""#,
         ];
         assert_eq!(bars, expected);
-        assert!(picture.contains(">&lt;b&gt;<") && picture.contains(">7<"), "{picture}");
+        assert!(drawn.contains(">&lt;b&gt;<") && drawn.contains(">7<"), "{drawn}");
     }
 }
