@@ -19,6 +19,7 @@ def main() -> None:
     parser.add_argument("names", nargs="*", metavar="NAME", help=f"all by default: {', '.join(SCENES)}")
     parser.add_argument("--agent", type=executable, help="the release build by default")
     parser.add_argument("--console", type=executable, help="the release build by default")
+    parser.add_argument("--out", type=Path, default=PICTURES, metavar="DIR", help="assets/docs/pictures by default")
     arguments = parser.parse_args()
     if unknown := [name for name in arguments.names if name not in SCENES]:
         parser.error(f"no picture {', '.join(unknown)}")
@@ -26,12 +27,13 @@ def main() -> None:
     console = arguments.console or built("console")
     require("tmux", "ip", "openssl", "unshare")
     isolate()
+    arguments.out.mkdir(parents=True, exist_ok=True)
     failed = []
     with tempfile.TemporaryDirectory(prefix="pictures-") as path, Cluster(Path(path), agent, console) as cluster:
         cluster.form()
         for name in arguments.names or SCENES:
             try:
-                (PICTURES / f"{name}.svg").write_text(SCENES[name](cluster), encoding="utf-8")
+                (arguments.out / f"{name}.svg").write_text(SCENES[name](cluster), encoding="utf-8")
                 print(f"drew {name}.svg", flush=True)
             except TimeoutError as error:
                 failed.append(name)
