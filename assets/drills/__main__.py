@@ -87,8 +87,8 @@ def try_fault(make: Maker, fault: Fault, is_verbose: bool) -> str:
 
 def faults(makers: dict[str, Maker], args: argparse.Namespace) -> bool:
     chosen = [it for it in FAULTS + TROUBLES if not args.names or {it.name, it.rule} & set(args.names)]
-    if not chosen:
-        sys.exit(f"no such fault or rule: {', '.join(args.names)}")
+    if unknown := set(args.names) - {name for it in chosen for name in (it.name, it.rule)}:
+        sys.exit(f"no such fault or rule: {', '.join(sorted(unknown))}")
 
     def cell(fault: Fault, kind: str) -> str:
         return (fault.only_ours if kind == "Consul" else fault.only_theirs) or try_fault(
