@@ -2,7 +2,6 @@
 
 import contextlib
 import dataclasses
-import http.client
 import json
 import os
 import re
@@ -23,6 +22,7 @@ from typing import Any
 from conformance import normalise
 from conformance.steps import Answer, Step
 from lab.hosts import Lab, address
+from lab.http_client import Client
 from lab.launcher import Launcher, Process, wait_for
 
 DATA = Path(__file__).parent / "data"
@@ -291,15 +291,12 @@ class Side:
         body = self.fill(step.body, step.host)
         if step.body_from:
             body = (self.directory / step.host / step.body_from).read_bytes()
-        elif body is not None:
-            body = (body if isinstance(body, str) else json.dumps(body)).encode()
         headers = self.fill({**step.headers, **({"X-Consul-Token": step.token} if step.token else {})}, step.host)
         with self.connect(step) as sock:
-            connection = http.client.HTTPConnection(*sock.getpeername())
-            connection.sock = sock
-            connection.request(method, target, body, headers)
-            response = connection.getresponse()
-            return response.status, response.getheaders(), response.read()
+            host, port = sock.getpeername()[:2]
+            client = Client(host, port, timeout_s=step.timeout, connect=lambda _: sock)
+            response = client.request(method, target, body, headers=headers)
+        return response.status, response.headers.items(), response.body
 
     def do_http(self, step: Step) -> Answer:
         try:

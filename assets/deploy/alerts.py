@@ -9,12 +9,12 @@ import re
 import subprocess
 import sys
 import tempfile
-import urllib.request
 from pathlib import Path
 from typing import Any
 
 from drills.credentials import TOKEN, certify
 from lab import programs
+from lab.http_client import fetch
 from lab.isolation import isolate
 from lab.launcher import Launcher, Settings, wait_for
 
@@ -103,8 +103,7 @@ def scrape(names: set[str]) -> list[Sample]:
     samples = list(AFTER_A_FAULT)
     for instance, (address, job) in AGENTS.items():
         url = f"http://{address}:8500/v1/agent/metrics?format=prometheus"
-        with urllib.request.urlopen(urllib.request.Request(url, headers={"X-Consul-Token": TOKEN}), timeout=10) as body:
-            text = body.read().decode() + "\nup 1"
+        text = fetch("GET", url, token=TOKEN, timeout_s=10).checked().text + "\nup 1"
         for name, labels, value in re.findall(r"^(\w+)(?:\{(.*)\})? (\S+)$", text, re.M):
             if name in names:
                 samples.append((name, f'{{job="{job}",instance="{instance}",{labels}}}', value))

@@ -4,7 +4,6 @@ Its argument is a JSON file with the host's address, the names of services to lo
 """
 
 import contextlib
-import http.client
 import http.server
 import itertools
 import json
@@ -18,6 +17,8 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any
+
+from lab.http_client import HTTP_ERRORS, Client
 
 from .credentials import grant
 from .resolver import query
@@ -51,20 +52,18 @@ class Agent:
 
     def __init__(self, work: str, token: str) -> None:
         self.work = work
-        self.headers = {"X-Consul-Token": token}
-        self.connection = http.client.HTTPConnection("127.0.0.1", 8500, timeout=90)
+        self.token = token
+        self.client = Client("127.0.0.1", timeout_s=90)
         self.index = "0"
 
     def request(self, method: str, path: str, body: object = None) -> Any:
         """Returns None after an error, which it reports."""
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            self.connection.request(method, f"/v1/{path}", json.dumps(body).encode() if body else None, self.headers)
-            answer = self.connection.getresponse()
-            text = answer.read()
+        with contextlib.suppress(*HTTP_ERRORS):
+            answer = self.client.request(method, f"/v1/{path}", json.dumps(body) if body else None, token=self.token)
             if answer.status == 200:
-                self.index = answer.getheader("X-Consul-Index", self.index)
-                return json.loads(text or "true")
-        self.connection.close()
+                self.index = answer.headers.get("X-Consul-Index", self.index)
+                return answer.json(if_empty=True)
+        self.client.close()
         report(self.work, is_done=False)
         time.sleep(1)
         return None

@@ -4,9 +4,7 @@ Its argument is a file with its token.
 """
 
 import contextlib
-import http.client
 import itertools
-import json
 import socket
 import sys
 import threading
@@ -14,16 +12,17 @@ import time
 from pathlib import Path
 from typing import Any
 
+from lab.http_client import HTTP_ERRORS, fetch
+
 HOST = socket.gethostname()
 
 
 def put(path: str, body: str = "") -> Any:
     """Returns None after an error."""
-    connection = http.client.HTTPConnection("127.0.0.1", 8500, timeout=10)
-    with contextlib.suppress(OSError, http.client.HTTPException), contextlib.closing(connection):
-        connection.request("PUT", f"/v1/{path}", body, {"X-Consul-Token": Path(sys.argv[1]).read_text()})
-        answer = connection.getresponse()
-        return json.load(answer) if answer.status == 200 else None
+    with contextlib.suppress(*HTTP_ERRORS):
+        token = Path(sys.argv[1]).read_text()
+        answer = fetch("PUT", f"http://127.0.0.1:8500/v1/{path}", body, token=token, timeout_s=10)
+        return answer.json() if answer.status == 200 else None
     return None
 
 

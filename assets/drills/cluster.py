@@ -4,7 +4,6 @@ The set-up is that of production, unless the cluster is open. README.md describe
 """
 
 import contextlib
-import http.client
 import json
 import os
 import shutil
@@ -17,6 +16,7 @@ from pathlib import Path
 from typing import Any, Self, TypeVar
 
 from lab.hosts import SUBNET, Lab, address, ip
+from lab.http_client import HTTP_ERRORS, Client, embedded_in
 from lab.launcher import Launcher, Settings, merged, wait_for
 
 from . import credentials, gateways
@@ -43,13 +43,12 @@ VANTAGES = {
 
 # Writes one key after the other, and prints the time, the status and the text of each answer.
 WRITER = """
-import http.client, sys, time
+import sys, time
+from lab.http_client import fetch
 while True:
     try:
-        connection = http.client.HTTPConnection("127.0.0.1", 8500, timeout=30)
-        connection.request("PUT", "/v1/kv/clock", str(time.time()), {"X-Consul-Token": sys.argv[1]})
-        answer = connection.getresponse()
-        status, text = answer.status, answer.read()
+        answer = fetch("PUT", "http://127.0.0.1:8500/v1/kv/clock", str(time.time()), token=sys.argv[1], timeout_s=30)
+        status, text = answer.status, answer.body
     except OSError as error:
         status, text = 0, error
     print(time.monotonic(), status, repr(text), flush=True)
@@ -202,7 +201,7 @@ class Cluster(Launcher):
             self.stop("writer")
         self.log_file("writer").write_text("")
         token = "" if self.is_open else secret("application")
-        self.spawn("writer", CLIENT, ["python3", "-c", WRITER, token, str(pause)])
+        self.spawn("writer", CLIENT, ["python3", "-c", embedded_in(WRITER), token, str(pause)])
 
     def writes(self) -> list[tuple[float, int, str]]:
         """Returns the monotonic time, the status and the text of each answer to the writer."""
@@ -228,17 +227,19 @@ class Cluster(Launcher):
         status, answer = self.request(path, host, text, self.management_token())
         return json.loads(answer or "true") if status == 200 else None
 
+    def client(self, host: str, seconds: float) -> Client:
+        """Returns an HTTP client for the agent on a host's loopback."""
+        return Client("127.0.0.1", timeout_s=seconds, connect=partial(self.lab.connect, host, 8500))
+
     def request(
         self, path: str, host: str, body: str | bytes | None, token: str, seconds: float = 5
     ) -> tuple[int, bytes]:
         """Returns the status and the body, or 0 and the error of the connection."""
         try:
-            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", 8500)) as connection:
-                connection.sock = self.lab.connect(host, 8500, seconds)
-                connection.request("GET" if body is None else "PUT", f"/v1/{path}", body, {"X-Consul-Token": token})
-                answer = connection.getresponse()
-                return answer.status, answer.read()
-        except (OSError, http.client.HTTPException) as error:
+            with self.client(host, seconds) as client:
+                answer = client.request("GET" if body is None else "PUT", f"/v1/{path}", body, token=token)
+            return answer.status, answer.body
+        except HTTP_ERRORS as error:
             return 0, str(error).encode()
 
     def leader(self, servers: Sequence[str] = SERVERS) -> str:

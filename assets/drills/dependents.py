@@ -1,8 +1,5 @@
 """Migrates there and back while Vault, Nomad and Patroni run on the two clients, each with a writer."""
 
-import contextlib
-import http.client
-import json
 import os
 import subprocess
 import sys
@@ -11,11 +8,13 @@ import time
 from abc import ABC, abstractmethod
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import count, pairwise
 from pathlib import Path
 from typing import Any
 
 from lab.hosts import SUBNET, address
+from lab.http_client import HTTP_ERRORS, Client
 from lab.launcher import Settings
 from stack.install import install
 
@@ -100,14 +99,13 @@ class Dependent(ABC):
 
     def request(self, host: str, path: str, body: object = None, seconds: float = 3) -> Any:
         """Returns None after an error."""
+        connect = partial(self.cluster.lab.connect, host, self.port, target=address(host))
         try:
-            with contextlib.closing(http.client.HTTPConnection(address(host), self.port)) as connection:
-                connection.sock = self.cluster.lab.connect(host, self.port, seconds, address(host))
-                connection.request("PUT" if body else "GET", path, json.dumps(body) if body else None, self.headers)
-                answer = connection.getresponse()
-                return json.loads(answer.read() or "true") if answer.status < 300 else None
-        except (OSError, http.client.HTTPException):
+            with Client(address(host), self.port, timeout_s=seconds, connect=connect) as client:
+                answer = client.request("PUT" if body else "GET", path, body or None, headers=self.headers)
+        except HTTP_ERRORS:
             return None
+        return answer.json(if_empty=True) if answer.is_success else None
 
     def token(self, rules: str) -> str:
         self.cluster.ask("acl/policy", body={"Name": self.service, "Rules": rules + grant("read", "agent", "node")})

@@ -2,7 +2,6 @@
 
 import base64
 import contextlib
-import http.client
 import itertools
 import json
 import sys
@@ -25,14 +24,11 @@ NODES_AT_SCALE = 10_000
 
 
 def write(cluster: Cluster, path: str, body: object = None, method: str = "PUT", host: str = "n1") -> Any:
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", 8500)) as connection:
-        connection.sock = cluster.lab.connect(host, 8500, seconds=60)
-        connection.request(method, f"/v1/{path}", json.dumps(body), {"X-Consul-Token": TOKEN})
-        answer = connection.getresponse()
-        text = answer.read()
+    with cluster.client(host, seconds=60) as client:
+        answer = client.request(method, f"/v1/{path}", json.dumps(body), token=TOKEN)
     if answer.status != 200:
-        raise RuntimeError(f"{method} {path}: {answer.status} {text!r}")
-    return json.loads(text or "null")
+        raise RuntimeError(f"{method} {path}: {answer.status} {answer.body!r}")
+    return answer.json()
 
 
 def register(cluster: Cluster, node: str, service: Settings, status: str = "passing") -> None:

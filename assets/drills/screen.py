@@ -1,41 +1,28 @@
 """The console's screen in a terminal, which tmux provides."""
 
 import re
-import subprocess
 import time
-import uuid
 from collections.abc import Sequence
+
+from lab.tmux import Tmux
 
 from .cluster import Cluster, until
 
 
-class Screen:
+class Screen(Tmux):
     def __init__(self, cluster: Cluster, host: str, argv: Sequence[str]) -> None:
-        self.tmux = ["tmux", "-u", "-f", "/dev/null", "-S", f"{cluster.directory}/tmux-{uuid.uuid4().hex[:8]}"]
+        super().__init__(cluster.directory, cluster.env)
         console = ["env", "LANG=C.UTF-8", f"TMPDIR={cluster.directory}", *argv]
-        session = ["set", "-g", "remain-on-exit", "on", ";", "new", "-d", "-x", "160", "-y", "45", *console]
-        cluster.run(host, *self.tmux, *session).check_returncode()
+        self.start(console, columns=160, rows=45, remain_on_exit=True, wrapper=cluster.lab.command(host, []))
 
-    def __enter__(self) -> "Screen":
-        return self
-
-    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         if error:
             error.add_note(self.text())
-        self.control("kill-server")
-
-    def control(self, *words: str) -> str:
-        return subprocess.run([*self.tmux, *words], capture_output=True, text=True, timeout=30, check=True).stdout
-
-    def text(self) -> str:
-        return self.control("capture-pane", "-p")
-
-    def press(self, key: str) -> None:
-        self.control("send-keys", key)
+        super().__exit__(kind, error, trace)
 
     def type(self, text: str) -> None:
         """Returns when a field shows the text. An earlier Enter would be taken for a part of a paste."""
-        self.control("send-keys", "-l", text)
+        self.send_text(text)
         self.shows(re.escape(f"{text}▏"))
 
     def shows(self, pattern: str, seconds: float = 30) -> re.Match[str]:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from lab.hosts import SUBNET, ip
+from lab.http_client import embedded_in
 from lab.launcher import Settings
 
 from .cluster import CLIENT, OPERATOR, SERVERS, Cluster, until
@@ -35,14 +36,14 @@ while True:
 """
 # Writes a new value 15 times a second.
 REPEATER = """
-import http.client, os, sys, time
-connection = http.client.HTTPConnection("127.0.0.1", 8500)
+import os, sys, time
+from lab.http_client import Client
+client = Client("127.0.0.1", timeout_s=600)
 while True:
-    connection.request("PUT", sys.argv[1], os.urandom(int(sys.argv[3])), {"X-Consul-Token": sys.argv[2]})
-    connection.getresponse().read()
+    client.request("PUT", sys.argv[1], os.urandom(int(sys.argv[3])), token=sys.argv[2])
     time.sleep(1 / 15)
 """
-# Keeps 3,000 blocking queries open.
+# Keeps 3,000 blocking queries open. It writes to raw sockets, because an HTTP client would wait for each response.
 WATCHER = """
 import resource, socket, sys, time
 resource.setrlimit(resource.RLIMIT_NOFILE, (4000, 4000))
@@ -326,7 +327,7 @@ def sessions_leaked(cluster: Cluster) -> str:
 
 
 def repeat(cluster: Cluster, path: str, token: str, value_bytes: int) -> None:
-    cluster.spawn("load", CLIENT, ["python3", "-c", REPEATER, path, secret(token), str(value_bytes)])
+    cluster.spawn("load", CLIENT, ["python3", "-c", embedded_in(REPEATER), path, secret(token), str(value_bytes)])
 
 
 @trouble("heavy-load", "app/state: ", mend=stop_load)

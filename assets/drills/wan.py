@@ -4,6 +4,7 @@ import json
 import time
 
 from lab.hosts import address
+from lab.http_client import embedded_in
 
 from .cluster import CLIENT, FAR_SERVERS, OPERATOR, SERVERS, Cluster
 
@@ -13,12 +14,11 @@ SECONDS = 20
 
 # Keeps 90 blocking queries open to dc2, and sends it 20 more reads and writes a second, which pile up if it is silent.
 FAR_LOAD = """
-import contextlib, http.client, itertools, sys, threading, time
+import contextlib, itertools, sys, threading, time
+from lab.http_client import HTTP_ERRORS, fetch
 def ask(number, method, path):
-    with contextlib.suppress(OSError, http.client.HTTPException):
-        connection = http.client.HTTPConnection(sys.argv[1 + number % 3], 8500, timeout=10)
-        connection.request(method, f"/v1/kv/far?dc=dc2{path}")
-        connection.getresponse().read()
+    with contextlib.suppress(*HTTP_ERRORS):
+        fetch(method, f"http://{sys.argv[1 + number % 3]}:8500/v1/kv/far?dc=dc2{path}", timeout_s=10)
 def watch(number):
     while True:
         ask(number, "GET", "&index=99999999&wait=5s")
@@ -32,17 +32,15 @@ for number in itertools.count():
 
 # Sends one request after the other, and prints the milliseconds of each; null for a failure.
 PROBE = """
-import http.client, json, sys, time
+import json, sys, time
+from lab.http_client import Client
 times, end = [], time.monotonic() + float(sys.argv[4])
-connection = http.client.HTTPConnection(sys.argv[1], 8500, timeout=3)
+client = Client(sys.argv[1], timeout_s=3)
 while (began := time.monotonic()) < end:
     try:
-        connection.request(sys.argv[2], sys.argv[3])
-        answer = connection.getresponse()
-        answer.read()
+        answer = client.request(sys.argv[2], sys.argv[3])
         times.append((time.monotonic() - began) * 1e3 if answer.status == 200 else None)
     except OSError:
-        connection.close()
         times.append(None)
     time.sleep(0.01)
 print(json.dumps(times))
@@ -71,14 +69,15 @@ def measure(kind: str, cluster: Cluster) -> bool:
     cluster.ask("kv/near", body="1")
     cluster.ask("kv/far?dc=dc2", body="1")
     cluster.lab.partition([FAR_SERVERS])
-    cluster.spawn("load", CLIENT, ["python3", "-c", FAR_LOAD, *map(address, SERVERS)])
+    cluster.spawn("load", CLIENT, ["python3", "-c", embedded_in(FAR_LOAD), *map(address, SERVERS)])
     at, is_unharmed = address(cluster.leader()), True
     for link, (delay_ms, loss_percent) in LINKS.items():
         before = terms(cluster)
         cluster.lab.connect_partition(delay_ms, loss_percent)
         time.sleep(3)
         for name, request in PROBES.items():
-            cluster.spawn(f"{name} {link}", OPERATOR, ["python3", "-c", PROBE, at, *request, str(SECONDS)])
+            argv = ["python3", "-c", embedded_in(PROBE), at, *request, str(SECONDS)]
+            cluster.spawn(f"{name} {link}", OPERATOR, argv)
         for name in PROBES:
             cluster.processes[f"{name} {link}"].wait()
         times = [json.loads(cluster.log(f"{name} {link}")) for name in PROBES]

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
+from lab.http_client import embedded_in
 from lab.launcher import Settings
 
 from .cluster import CLIENT, Cluster, until
@@ -41,7 +42,7 @@ class Workload:
         self.hosts = [client, server]
         self.holder = until("a session", lambda: cluster.ask("session/create", client, self.session))["ID"]
         until("the lock is held", lambda: cluster.ask(f"kv/lock?acquire={self.holder}", client, ""))
-        script = Path(__file__).with_name("caller.py").read_text()
+        script = embedded_in(Path(__file__).with_name("caller.py").read_text())
         for host in self.hosts:
             python = ["/usr/bin/python3", "-Ic", script, str(self.token_file)]
             cluster.spawn(f"caller-{host}", host, [*as_user("application"), *python])

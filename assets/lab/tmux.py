@@ -43,9 +43,10 @@ class Tmux:
         argv = [*wrapper, *self._command, *words]
         return subprocess.check_output(argv, env=self._env, encoding="utf-8", timeout=COMMAND_LIMIT_S)
 
-    def send_key(self, key: str) -> None:
-        """Presses a key by its name in tmux, such as `q`, `Enter` or `C-c`."""
-        self.control("send-keys", key)
+    def press(self, *keys: str) -> None:
+        """Presses keys by their names in tmux, such as `q`, `Enter` or `C-c`."""
+        for key in keys:
+            self.control("send-keys", key)
 
     def send_text(self, text: str) -> None:
         self.control("send-keys", "-l", text)

@@ -7,12 +7,12 @@ import json
 import os
 import subprocess
 import threading
-import urllib.request
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
 from drills.credentials import GOSSIP_KEY, TOKEN, agent_rules, certify, grant, secret
+from lab.http_client import fetch
 from lab.launcher import Launcher, Settings, wait_for
 
 from .terminal import Terminal
@@ -148,12 +148,9 @@ class Cluster(Launcher):
 
     def request(self, path: str, body: object = None, token: str = TOKEN, method: str | None = None) -> Any:
         """Sends a GET to srv-1, or a PUT if there is a body."""
-        data = None if body is None else (body if isinstance(body, str) else json.dumps(body)).encode()
         url = f"http://{loopback('srv-1')}:8500/v1/{path}"
-        method = method or ("GET" if data is None else "PUT")
-        request = urllib.request.Request(url, data, {"X-Consul-Token": token}, method=method)
-        with urllib.request.urlopen(request, timeout=30) as response:
-            return json.loads(response.read() or "null")
+        method = method or ("GET" if body is None else "PUT")
+        return fetch(method, url, body, token=token, timeout_s=30).checked().json()
 
     def eventually(self, path: str, body: object = None) -> Any:
         return wait_for(path, lambda: self.request(path, body), every_s=0.3, retry_on=(OSError,))

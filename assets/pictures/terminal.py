@@ -2,14 +2,12 @@
 
 import os
 import re
-import subprocess
 import time
-import uuid
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Self
 
 from lab.launcher import wait_for
+from lab.tmux import Tmux
 
 from . import svg
 
@@ -19,35 +17,24 @@ POLL_S, LIMIT_S = 0.1, 60
 KEY_PAUSE_S = 0.4
 
 
-class Terminal:
+class Terminal(Tmux):
     def __init__(self, directory: Path, env: Mapping[str, str], argv: Sequence[str], rows: int) -> None:
-        self.command = ["tmux", "-u", "-f", os.devnull, "-S", str(directory / f"tmux-{uuid.uuid4().hex[:8]}")]
-        self.env = env
+        super().__init__(directory, env)
         self.frames: list[tuple[float, str]] = []
         self.seconds = 0.0
         # Texts that tell of the machine which draws the pictures.
         self.private = [str(directory), str(Path.home()) + "/", os.uname().nodename]
-        self.tmux("new-session", "-d", "-c", str(directory), "-x", str(COLUMNS), "-y", str(rows), *argv)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        subprocess.run([*self.command, "kill-server"], capture_output=True, check=False)
-
-    def tmux(self, *words: str) -> str:
-        argv = [*self.command, *words]
-        return subprocess.run(argv, env=self.env, check=True, stdout=subprocess.PIPE, encoding="utf-8").stdout
+        self.start(argv, COLUMNS, rows, cwd=directory)
 
     def press(self, *keys: str) -> None:
         for key in keys:
             time.sleep(KEY_PAUSE_S)
-            self.tmux("send-keys", key)
+            super().press(key)
 
     def enter(self, text: str) -> None:
         """Types into the open text field, and presses Enter."""
         time.sleep(KEY_PAUSE_S)
-        self.tmux("send-keys", "-l", text)
+        self.send_text(text)
         self.shows(re.escape(text))
         self.press("Enter")
 
@@ -57,7 +44,7 @@ class Terminal:
         self.enter(command)
 
     def capture(self) -> str:
-        screen = self.tmux("capture-pane", "-p", "-e", "-N")
+        screen = self.styled_text()
         for text in self.private:
             if re.search(rf"(?<![\w-]){re.escape(text)}", plain(screen)):
                 raise ValueError(f"the screen shows {text}:\n{plain(screen)}")

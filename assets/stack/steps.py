@@ -4,13 +4,12 @@ import contextlib
 import json
 import os
 import subprocess
-import urllib.error
-import urllib.request
 from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Literal
 
+from lab.http_client import fetch
 from lab.launcher import ExitedError, Launcher, wait_for
 
 WAIT_SECONDS = 60
@@ -103,14 +102,11 @@ def write(name: str, content: object) -> str:
 
 def http(method: str, url: str, body: object = None, headers: dict[str, str] | None = None) -> Any:
     """Returns the body of a successful response, decoded if it is JSON."""
-    data = None if body is None else (body if isinstance(body, str) else json.dumps(body)).encode()
-    request = urllib.request.Request(url, data, headers or {}, method=method)
-    try:
-        with urllib.request.urlopen(request, timeout=WAIT_SECONDS) as response:
-            text = response.read().decode()
-            return json.loads(text) if text and response.headers.get_content_type() == "application/json" else text
-    except urllib.error.HTTPError as error:
-        raise StepError(f"{method} {url}: {error.code} {error.read().decode().strip():.300}") from error
+    response = fetch(method, url, body, headers=headers, timeout_s=WAIT_SECONDS)
+    if not response.is_success:
+        raise StepError(f"{method} {url}: {response.status} {response.text.strip():.300}")
+    is_json = response.headers.get_content_type() == "application/json"
+    return response.json(if_empty="") if is_json else response.text
 
 
 def certificate(name: str, subject: str, *, ca: str | None = None) -> None:

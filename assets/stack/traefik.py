@@ -1,10 +1,10 @@
 """Traefik builds routes from the catalog and from the key-value store."""
 
 import sys
-import urllib.request
 from functools import partial
 from typing import Any
 
+from lab.http_client import fetch
 from stack.cluster import ADDRESS, CLIENT, WITH_ACL, api, create_token, put_key, start_cluster
 from stack.steps import WAIT_SECONDS, expect, http, start, step, wait, write
 
@@ -66,9 +66,8 @@ def run() -> None:
     with step("Traefik's query for the services is in the agent's cache"):
         # One request only: a second would find the entry of the first.
         url = f"http://{ADDRESS}/v1/catalog/services?cached&stale"
-        request = urllib.request.Request(url, headers={"X-Consul-Token": token})
-        with urllib.request.urlopen(request, timeout=WAIT_SECONDS) as response:
-            expect(response.headers["X-Cache"], "HIT")
+        response = fetch("GET", url, token=token, timeout_s=WAIT_SECONDS).checked()
+        expect(response.headers["X-Cache"], "HIT")
 
     with step("with connectAware, a request reaches a native service by mutual TLS"):
         leaf, roots = api("GET", "agent/connect/ca/leaf/native"), api("GET", "connect/ca/roots")["Roots"]

@@ -6,12 +6,11 @@ import json
 import os
 import subprocess
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Self
 
+from lab.http_client import Client, fetch
 from lab.launcher import Launcher, wait_for
 
 KEY = base64.b64encode(bytes(range(32))).decode()
@@ -102,15 +101,9 @@ class Cluster(Launcher):
         self.start_agent(name, self.programs[name])
 
     def ask(self, name: str, path: str, method: str = "GET", body: object = None, timeout: float = 10) -> bytes:
-        data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
-        headers = {} if self.is_first_release or "token=" in path else {"X-Consul-Token": ROOT}
-        request = urllib.request.Request(f"http://{HOSTS[name]}:8500{path}", data=data, method=method, headers=headers)
-        try:
-            with urllib.request.urlopen(request, timeout=timeout) as answer:
-                return bytes(answer.read())
-        except urllib.error.HTTPError as error:
-            error.msg = f"{method} {path}: {error.read().decode(errors='replace')}"
-            raise
+        """Returns the body of the response, or raises `StatusError`."""
+        token = None if self.is_first_release or "token=" in path else ROOT
+        return fetch(method, f"http://{HOSTS[name]}:8500{path}", body, token=token, timeout_s=timeout).checked().body
 
     def until(self, what: str, test: Callable[[], Any], seconds: float = 60) -> Any:
         def probe() -> Any:
@@ -144,8 +137,7 @@ class Cluster(Launcher):
 
     def lan_members(self, name: str) -> list[Any]:
         """Reads the snapshot of the event stream, because `/v1/agent/members` omits the tags that Quorate adds."""
-        url = f"http://{HOSTS[name]}:8500/v1/agent/events?kind=member"
-        with urllib.request.urlopen(urllib.request.Request(url, headers={"X-Consul-Token": ROOT}), timeout=10) as lines:
+        with Client(HOSTS[name], timeout_s=10).stream("GET", "/v1/agent/events?kind=member", token=ROOT) as lines:
             snapshot = itertools.takewhile(lambda line: line.strip() != b"event: snapshot-end", lines)
             events = [json.loads(line.removeprefix(b"data:")) for line in snapshot if line.startswith(b"data:")]
         return [event for event in events if event.get("Pool") == "lan"]

@@ -7,12 +7,11 @@ import subprocess
 import tempfile
 import threading
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from lab.http_client import Client, StatusError, fetch
 from lab.launcher import Launcher, wait_for
 
 ADDR = "127.0.31.9"
@@ -61,27 +60,22 @@ def shape(value: Any, at: str = "") -> Iterator[str]:
 
 def ask(path: str) -> tuple[int, str | None, list[str]]:
     try:
-        with urllib.request.urlopen(f"http://{ADDR}:8500/v1/{path}", timeout=5) as answer:
+        with Client(ADDR, timeout_s=5).stream("GET", f"/v1/{path}") as answer:
             if path in STREAMS:
                 return answer.status, answer.headers["Content-Type"], []
             body = answer.read()
             kind = answer.headers["Content-Type"]
             return answer.status, kind, sorted(set(shape(json.loads(body)))) if "json" in kind else []
-    except urllib.error.HTTPError as error:
-        return error.code, None, []
+    except StatusError as error:
+        return error.status, None, []
 
 
 def events() -> dict[str, list[str]]:
     """Returns the fields of the events of a start and a few changes."""
     seen: dict[str, set[str]] = {}
-    request = urllib.request.Request(
-        f"http://{ADDR}:8500/v1/agent/events?"
-        + "&".join(
-            f"kind={k}"
-            for k in ("member", "raft", "election", "replication", "service", "check", "user", "agent", "log")
-        )
-    )
-    with urllib.request.urlopen(request, timeout=5) as answer:
+    kinds = ("member", "raft", "election", "replication", "service", "check", "user", "agent", "log")
+    query = "&".join(f"kind={kind}" for kind in kinds)
+    with Client(ADDR, timeout_s=5).stream("GET", f"/v1/agent/events?{query}") as answer:
         end = time.monotonic() + 4
         try:
             for line in answer:
@@ -109,10 +103,7 @@ def interfaces(agent: str, console: str) -> dict[str, Any]:
             ("agent/service/register", {"Name": "web", "Check": {"TTL": "1h"}}),
             ("kv/key", "value"),
         ):
-            urllib.request.urlopen(
-                urllib.request.Request(f"http://{ADDR}:8500/v1/{path}", json.dumps(body).encode(), method="PUT"),
-                timeout=5,
-            )
+            fetch("PUT", f"http://{ADDR}:8500/v1/{path}", json.dumps(body), timeout_s=5).checked()
         # A report has the last complete interval, and only a request samples the queues of gossip.
         ask("agent/metrics")
         time.sleep(1)

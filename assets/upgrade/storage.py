@@ -10,11 +10,11 @@ import tempfile
 import termios
 import threading
 import time
-import urllib.error
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from lab.http_client import StatusError
 from upgrade.cluster import FIRST_RELEASE, HOSTS, ROOT, SERVERS, Cluster, fill
 from upgrade.replicas import mismatches
 
@@ -162,7 +162,7 @@ class Writer(threading.Thread):
 def enables_history(cluster: Cluster) -> bool:
     try:
         cluster.ask("one", "/v1/kv-history/roll/", "PUT")
-    except urllib.error.HTTPError:
+    except StatusError:
         return False
     return True
 

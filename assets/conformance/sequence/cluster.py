@@ -1,7 +1,6 @@
 """A server and a client of one program on a loopback of their own: performs steps, and reads what they have left."""
 
 import contextlib
-import http.client
 import json
 import os
 import re
@@ -12,6 +11,7 @@ from typing import Any
 
 from conformance import normalise
 from conformance.sequence.generate import EXTERNAL_NODES, HOSTS, SECRETS, SERVICE_NAMES, TAGS, Step
+from lab.http_client import Client
 from lab.launcher import Launcher, Settings, wait_for
 
 ADDRESSES = {"server": "127.0.0.1", "client": "127.0.0.2"}
@@ -60,7 +60,7 @@ class Cluster:
         self.program = program
         self.has_acls = has_acls
         self.launcher = Launcher(directory, {"PATH": os.environ["PATH"]})
-        self.connections = {it: http.client.HTTPConnection(ADDRESSES[it], 8500, timeout=LIMIT_S) for it in HOSTS}
+        self.connections = {it: Client(ADDRESSES[it], timeout_s=LIMIT_S) for it in HOSTS}
         # The IDs that the servers have chosen: the latest for each name, and a label for each that both sides share.
         self.ids: dict[str, str] = {}
         self.labels: dict[str, str] = {}
@@ -113,15 +113,8 @@ class Cluster:
         self.start(host)
 
     def ask(self, host: str, method: str, target: str, body: str | None = None, token: str = "root") -> tuple[int, Any]:
-        connection = self.connections[host]
-        try:
-            connection.request(method, f"/v1/{target}", body, {"X-Consul-Token": SECRETS[token]})
-            response = connection.getresponse()
-            text = response.read().decode()
-        except OSError:
-            connection.close()
-            raise
-        text = normalise.UUID.sub(lambda it: self.labels.get(it[0], it[0]), text)
+        response = self.connections[host].request(method, f"/v1/{target}", body, token=SECRETS[token])
+        text = normalise.UUID.sub(lambda it: self.labels.get(it[0], it[0]), response.body.decode())
         with contextlib.suppress(ValueError):
             return response.status, json.loads(text)
         return response.status, text

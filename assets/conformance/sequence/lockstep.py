@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
-from http.client import HTTPException
 from operator import methodcaller
 from pathlib import Path
 from subprocess import TimeoutExpired
@@ -17,6 +16,7 @@ from conformance.compare import READ_RETRY_S
 from conformance.sequence.cluster import Cluster, Observation
 from conformance.sequence.generate import Case
 from conformance.sequence.judge import Judge
+from lab.http_client import HTTP_ERRORS
 from lab.isolation import isolate_thread
 from lab.launcher import ExitedError
 
@@ -65,7 +65,7 @@ class Pair:
     def both(self, call: Callable[[Cluster], Observation]) -> tuple[Observation, Observation]:
         calls = {name: thread.submit(call, cluster) for name, (cluster, thread) in self.sides.items()}
         for name, running in calls.items():
-            if isinstance(error := running.exception(), OSError | HTTPException | ExitedError | TimeoutExpired):
+            if isinstance(error := running.exception(), (*HTTP_ERRORS, ExitedError, TimeoutExpired)):
                 raise SideError(name, error)
         return calls["Consul"].result(), calls["Quorate"].result()
 

@@ -1,7 +1,6 @@
 """One side of a case: a directory, a loopback, and an agent that runs there without privileges."""
 
 import contextlib
-import http.client
 import json
 import os
 import re
@@ -21,6 +20,7 @@ from conformance.start.features import FEATURES, RESET_FILE, ROOT_TOKEN, SINK_PO
 from conformance.start.generate import Case, Step
 from conformance.start.mutations import LATE, USER, Edit
 from conformance.start.sink import Sink, payload
+from lab.http_client import Client
 from lab.launcher import ExitedError, Launcher, wait_for
 
 LIMIT_S = 60
@@ -213,16 +213,13 @@ class Host:
 
     def ask(self, method: str, path: str, body: Any = None, token: str = ROOT_TOKEN) -> tuple[int, Any]:
         port = self.port(HTTP_PORTS) or HTTP_PORTS[0]
-        connection = http.client.HTTPConnection(self.ports.get(port, "127.0.0.1"), port, timeout=LIMIT_S)
-        with contextlib.closing(connection):
-            content = None if body is None else json.dumps(body)
-            connection.request(method, f"/v1/{path}", content, {"X-Consul-Token": token} if token else {})
-            response = connection.getresponse()
-            text = response.read().decode(errors="replace")
-        self.added_headers = [f"{name}: {it}" for name, it in response.getheaders() if re.match("(?i)x-tea", name)]
+        content = None if body is None else json.dumps(body)
+        with Client(self.ports.get(port, "127.0.0.1"), port, timeout_s=LIMIT_S) as client:
+            response = client.request(method, f"/v1/{path}", content, token=token or None)
+        self.added_headers = [f"{name}: {it}" for name, it in response.headers.items() if re.match("(?i)x-tea", name)]
         with contextlib.suppress(ValueError):
-            return response.status, json.loads(text)
-        return response.status, text
+            return response.status, json.loads(response.text)
+        return response.status, response.text
 
     def handler_outputs(self) -> list[Path]:
         return sorted((self.root / "out").glob("[!.]*"))

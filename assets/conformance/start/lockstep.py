@@ -1,6 +1,5 @@
 """Takes both programs through the steps of a case, and compares them after each."""
 
-import http.client
 import re
 import subprocess
 import tempfile
@@ -17,6 +16,7 @@ from typing import TypeVar
 from conformance import later, normalise
 from conformance.start.generate import Case, Step
 from conformance.start.host import Host, Observation
+from lab.http_client import HTTP_ERRORS
 from lab.isolation import isolate_thread
 
 HERE = Path(__file__).resolve().parent
@@ -120,7 +120,7 @@ def run(case: Case, bench: Bench, patience_s: float) -> Outcome:
         for step in case.steps:
             try:
                 lines = take(step, pair, bench, outcome, patience_s)
-            except (OSError, http.client.HTTPException, subprocess.TimeoutExpired) as error:
+            except (*HTTP_ERRORS, subprocess.TimeoutExpired) as error:
                 lines = [f"no answer: {type(error).__name__}: {error}"]
             outcome.known = explain(case.features, outcome.story, lines)
             outcome.lines = [] if outcome.known else lines
