@@ -79,7 +79,7 @@ def main() -> int:
     programs.require("ip", "dig", "curl", "jq", "openssl")
     agent, consul = args.agent or programs.built("agent"), programs.real_consul()
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
-        if signal.getsignal(number) != signal.SIG_IGN:  # As under `nohup`.
+        if signal.getsignal(number) != signal.SIG_IGN:  # A signal that is ignored, as under `nohup`, stays ignored.
             signal.signal(number, interrupt)
 
     def run(scenario: steps.Scenario, directory: Path) -> list[Result]:
@@ -100,7 +100,7 @@ def main() -> int:
 
     with tempfile.TemporaryDirectory(prefix="conformance-") as temporary, ThreadPoolExecutor(args.jobs) as pool:
         top = (args.out or Path(temporary)).resolve()
-        # More hosts mean more waiting for gossip: those start first.
+        # The scenarios with the most hosts start first, because they wait longest for gossip.
         runs = [pool.submit(run, one, top / one.name) for one in sorted(scenarios, key=lambda one: -one.hosts)]
         results = [result for done in as_completed(runs) for result in done.result()]
     failed = sum(result.has_failed() for result in results)

@@ -36,7 +36,7 @@ class Known:
     shows: list[str]
 
     def explains(self, lines: Sequence[str]) -> bool:
-        """Each line must contain one of the texts, and each text must be in a line."""
+        """Returns whether each line of a difference contains a text of this entry, and each text is in a line."""
         is_covered = all(any(text in line for text in self.shows) for line in lines)
         return bool(lines) and is_covered and all(any(text in line for line in lines) for text in self.shows)
 
@@ -70,9 +70,10 @@ class Result:
     step: Step
     verdict: Verdict
     lines: list[str]
-    # Quorate's answer, if it meets the step's expectations and differs from Consul's: either side may be the odd one.
+    # Quorate's answer, if it meets the step's expectations but differs from Consul's. Either program may have lost a
+    # race, so later attempts compare this answer again.
     disputed: Answer | None = None
-    # Quorate has exited or hung, which no repetition excuses.
+    # Whether Quorate has exited or hung. The scenario then fails without another attempt.
     is_fatal: bool = False
 
     def has_failed(self) -> bool:
@@ -125,7 +126,10 @@ def judge(step: Step, consul: Answer, quorate: Answer, known: Known | None, addi
 def judge_all(
     step: Step, consul: Answer, answers: Sequence[Answer], known: Known | None, additions: list[later.Addition]
 ) -> Result:
-    """Judges Quorate's answer, and its disputed ones of earlier attempts: a repetition must not hide a race of ours."""
+    """Judges Quorate's current answer, and its answers that differed in earlier attempts, against Consul's.
+
+    Otherwise a repetition could hide a race in Quorate.
+    """
     results = [judge(step, consul, answer, known, additions) for answer in answers]
     return next((one for one in results if one.has_failed()), results[0])
 
@@ -138,7 +142,7 @@ def retry_s(step: Step) -> float:
 
 
 def is_repeated(results: Sequence[Result], earlier: Sequence[Result]) -> bool:
-    """`earlier` has the failure that ended each earlier attempt."""
+    """Returns whether the scenario gets another attempt. `earlier` has the failure that ended each earlier one."""
     if any(one.is_fatal for one in results):
         return False
     first = next((one for one in results if one.has_failed()), None)
@@ -154,7 +158,10 @@ def run(
     directory: Path,
     earlier: Sequence[Result],
 ) -> list[Result]:
-    """Stops early for another attempt, where Consul fails, and after too many differences."""
+    """Runs one attempt of a scenario.
+
+    The attempt ends early if it is to be repeated, if Consul fails an expectation, or after `FAILURES_MAX` failures.
+    """
     results: list[Result] = []
     with contextlib.ExitStack() as stack:
         sides = []
@@ -180,7 +187,7 @@ def run(
             has_too_many = sum(one.has_failed() for one in results) >= FAILURES_MAX
             if has_too_many or result.verdict is Verdict.CONSUL or is_repeated(results, earlier):
                 break
-        # A step notices only the agent on its own host.
+        # A step notices only a crash or hang of the agent on its own host, so all of Quorate's are checked here.
         if faults := sides[1].faults():
             lines = [f"Quorate: {fault}" for fault in faults]
             results[-1] = Result(results[-1].step, Verdict.DIFF, lines + results[-1].lines, is_fatal=True)

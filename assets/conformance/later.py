@@ -1,4 +1,4 @@
-"""Takes out of Quorate's answers what Consul has added since 1.8.7, by the list in later.toml."""
+"""Removes from Quorate's answers the additions of Consul releases after 1.8.7, which later.toml lists."""
 
 import re
 import tomllib
@@ -22,7 +22,7 @@ def load(text: str) -> list[Addition]:
 
 
 def without(additions: list[Addition], ours: Any, theirs: Any, path: str = "") -> Any:
-    """Returns our answer in the form of 1.8.7. Leaves alone what Consul's answer has too."""
+    """Returns Quorate's answer without the listed additions. A field that Consul's answer has too is kept."""
     if isinstance(ours, dict):
         other, kept = theirs if isinstance(theirs, dict) else {}, {}
         for key, value in ours.items():

@@ -18,7 +18,7 @@ VERSION = re.compile(r"(?<![\w.])v?\d+\.\d+\.\d+(-[0-9a-z]+)?(\+[0-9a-z.]+)?(:[0
 
 INDEXES = {"CreateIndex", "ModifyIndex", "Index", "LastIndex", "RaftIndex"}
 VERSIONS = {"Build", "build", "Version", "version", "Revision"}
-HASHES = re.compile(r"(?<=Hash:)\s+[0-9a-f]{64}$")  # Of a token, policy or role.
+HASHES = re.compile(r"(?<=Hash:)\s+[0-9a-f]{64}$")  # The hash of a token, policy or role in the output of a command.
 FLOATS = {"Vec", "Error", "Adjustment", "Height", "Coord"}
 HEADERS = (
     "content-type",

@@ -36,7 +36,7 @@ class Agent:
     process: Process
     flags: list[str]
     client: str
-    # Its name in the launcher. Each start has another, and so a log of its own.
+    # The agent's name in the launcher. Each start gets a new name, and so a log of its own.
     name: str
 
 
@@ -95,7 +95,7 @@ class Side:
         return self.fill(value, host)
 
     def plain(self, text: str) -> str:
-        """Hides the paths of this side."""
+        """Replaces this side's directory and program in a text by placeholders, so that both sides can be compared."""
         return text.replace(str(self.directory), "<dir>").replace(self.program, "<program>")
 
     # Processes
@@ -155,7 +155,7 @@ class Side:
         self.saved[name] = value
 
     def choose(self, step: Step, lines: list[str]) -> list[str]:
-        """Applies the step's options for lines."""
+        """Filters, rewrites and sorts lines of output by the step's options `only`, `ignore`, `sub` and `sort`."""
         lines = [line for line in lines if re.search(step.only, line)]
         lines = [line for line in lines if not any(re.search(pattern, line) for pattern in step.ignore)]
         for pattern, replacement in step.sub:
@@ -195,7 +195,7 @@ class Side:
         if step.host in self.agents and not self.has_exited(step.host):
             raise RuntimeError(f"an agent already runs on {step.host}")
         name = f"{step.host}/agent-{len(self.launcher.processes) + 1}"
-        # The scenario gives all settings, since the defaults are compared too.
+        # The launcher adds no settings to the scenario's, since the programs' defaults are compared too.
         command = self.lab.command(step.host, [self.program, "agent", *flags])
         process = self.launcher.launch(name, command, **self.process_options(step))
         self.agents[step.host] = Agent(process, flags, client, name)
@@ -306,7 +306,7 @@ class Side:
         except (ssl.SSLError, ConnectionResetError, BrokenPipeError):
             if step.tls is None:
                 raise
-            # The alert depends on the server's TLS library.
+            # The TLS alert depends on the server's TLS library, so only the closed connection is compared.
             return Answer({"tls": "the server closed the connection"})
         if step.into:
             (self.directory / step.host / step.into).write_bytes(data)
@@ -392,7 +392,7 @@ class Side:
 
 
 def has_timed_out(answer: Answer) -> bool:
-    """A request or a command got no answer. A `wait` that misses its state is no such case."""
+    """Returns whether a request or a command got no answer in time. A `wait` step that runs out does not count."""
     return answer.seen.get("exit") == "timeout" or answer.seen.get("error") == "TimeoutError: timed out"
 
 

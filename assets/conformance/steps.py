@@ -14,12 +14,12 @@ from typing import Any
 class Answer:
     """The result of a step on one side."""
 
-    seen: dict[str, Any]  # Normalised; this is compared.
+    seen: dict[str, Any]  # The normalised observation, which is compared between the sides.
     text: str = ""
     json: Any = None
     status: int | None = None
     elapsed: float = 0
-    trigger: Answer | None = None  # Of a `blocking` step, if its trigger ran.
+    trigger: Answer | None = None  # The answer of a `blocking` step's trigger, if that ran.
 
 
 Condition = Callable[[Answer], object]
@@ -37,22 +37,23 @@ class Step:
     line: int = 0
     timeout: float = 20
     retry: float | None = None  # Seconds for a difference to go away; by default only reads are repeated.
-    save: Mapping[str, str] = field(default_factory=dict)  # By name: a JSON path, `header:NAME`, or a regex of stdout.
+    # Values to keep as placeholders, by name: each is a JSON path, `header:NAME`, or a regex of stdout.
+    save: Mapping[str, str] = field(default_factory=dict)
 
     # Expectations, which must hold on both sides.
     status: int | None = None
     exit: int | None = None
     contains: str | None = None
     expect: Condition | None = None
-    may_fail: bool = False  # The same error on both sides is agreement.
+    may_fail: bool = False  # Lets the step pass if both sides fail with the same error.
 
     # The part of a JSON body or output that is compared.
     see: Callable[[Any], Any] | None = None
-    ignore: Sequence[str] = ()  # Keys or dotted paths; for lines, regexes.
+    ignore: Sequence[str] = ()  # Keys or dotted paths that are not compared; for lines of output, regexes.
     unordered: bool = False
-    keys: bool = False  # The shape without the values.
-    text: bool = False  # The body as lines.
-    json: bool = False  # The output as JSON values.
+    keys: bool = False  # Compares only the keys and types of the body.
+    text: bool = False  # Compares the body as lines of text.
+    json: bool = False  # Parses a command's output as JSON values.
     body_ignored: bool = False
     header_names: Sequence[str] | None = None
     ignore_headers: Sequence[str] = ()
@@ -192,7 +193,7 @@ def gone(host: str, **options: Any) -> None:
 
 
 def stop(host: str, name: str, **options: Any) -> None:
-    """`signal`, then `gone`."""
+    """Sends the agent a signal, waits for its exit, and compares the exit code."""
     _add("stop", host, name, **options)
 
 

@@ -256,7 +256,7 @@ class Sequences(unittest.TestCase):
 
 
 class MockedSequences(unittest.TestCase):
-    """Each list has one behaviour for each run of a program: a status, or an error."""
+    """Runs sequences on mocked clusters. A test gives each program one behaviour for each run: a status or an error."""
 
     def decide(self, consul: Sequence[int | Exception], quorate: Sequence[int | Exception], crash: bool = False) -> str:
         behaviours = {"consul": iter(consul), "agent": iter(quorate)}

@@ -53,7 +53,7 @@ FAULTS = {
     "BackupFails": {"quorate_backup_failing": "1x30"},
     "AuditEventsLost": {"quorate_audit_dropped": "0x29 1"},
 }
-# The alert, if any, that these values raise.
+# The alert that must fire, if any, and the values of the series that raise it.
 Case = tuple[str | None, dict[str, str]]
 BORDERLINE: list[Case] = [
     ("ServiceDegraded", instances(passing="0x30", warning="2x30")),
@@ -66,12 +66,12 @@ BORDERLINE: list[Case] = [
     (None, instances(critical="0x20 1x9")),
     (None, instances(passing="1x29 0", critical="0x29 1")),
 ]
-# Grafana's dashboard 13396 has panels for them, and only agents with ACLs have them.
+# Series that Grafana's dashboard 13396 has panels for. Only agents with ACLs export them.
 DASHBOARD_SERIES = {"consul_acl_ResolveToken_count", "consul_acl_apply_count"}
 
-# Name, labels and value.
+# A scraped series: its name, its labels and its value.
 Sample = tuple[str, str, str]
-# Agents have these series only after a fault, which their labels name.
+# Series that agents export only after a fault, because their labels name the fault. A scrape never has them.
 AFTER_A_FAULT: list[Sample] = [("quorate_raft_digest_differs", '{job="fra",server="server",table="kv"}', "0")]
 
 
@@ -99,7 +99,7 @@ def settings(launcher: Launcher, name: str) -> Settings:
 
 
 def scrape(names: set[str]) -> list[Sample]:
-    """Raises `LookupError` unless the agents have all these series."""
+    """Returns the agents' samples of the named series. Raises `LookupError` if no agent has one of the series."""
     samples = list(AFTER_A_FAULT)
     for instance, (address, job) in AGENTS.items():
         url = f"http://{address}:8500/v1/agent/metrics?format=prometheus"

@@ -72,7 +72,7 @@ def from_chart(chart: str, directory: Path) -> list[Container]:
     servers = objects["StatefulSet", "consul-server"]["spec"]
     pod = servers["template"]["spec"]
     spec = pod["containers"][0]
-    # The chart's jobs and its init container would write these.
+    # In Kubernetes, the chart's jobs and its init container would write the certificates and locality.json.
     certify(directory, "ca")
     certify(directory, "server", ["DNS:server.fra.consul", "DNS:localhost", f"DNS:{SERVICE}"])
     secrets = {"ca/tls.crt": "ca.pem", "server/tls.crt": "server.pem", "server/tls.key": "server.pem.key"}
@@ -122,7 +122,7 @@ class Deployment(Launcher):
         return self.lab.command(container.host, ["env", f"HOSTNAME={container.name}", *env, *enter, *argv])
 
     def run(self, container: Container, *argv: str) -> str | None:
-        """Returns None if the command fails."""
+        """Runs a command in a container. Returns its output, or None if it fails."""
         command = self.inside(container, *argv)
         done = subprocess.run(command, env=self.env, capture_output=True, text=True, timeout=60, check=False)
         return None if done.returncode else done.stdout
@@ -136,13 +136,13 @@ class Deployment(Launcher):
         wait_for(f"{container.name}: {argv} prints {prints!r}", succeeds, every_s=0.5)
 
     def start(self, containers: list[Container]) -> None:
-        """Each start is at a new address."""
+        """Starts the containers, each at an address that none has had before."""
         for container in containers:
             container.host = self.free_hosts.pop()
         hosts = "".join(f"{address(it.host)} {it.dns_name}\n" for it in self.containers if it.host)
         for container in self.containers:
             (self.directory / container.name / "etc/hosts").write_text(f"127.0.0.1 localhost\n{hosts}")
-            # A name gets all its addresses, as from DNS.
+            # `multi on` makes a name in /etc/hosts resolve to all its addresses, as it would in DNS.
             (self.directory / container.name / "etc/host.conf").write_text("multi on\n")
         for container in containers:
             self.launch(container.name, self.inside(container, *container.command))

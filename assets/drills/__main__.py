@@ -29,15 +29,15 @@ from . import (
     trials,
     wan,
 )
-from .cluster import VANTAGES, Cluster, Maker, until
+from .cluster import ROUTES, Cluster, Maker, until
 from .doctor import doctor
 from .faults import FAULTS, Fault
 from .installation import Installation
 from .reader import ProcedureError
 from .recovery import run as recovery
+from .reported_faults import REPORTED_FAULTS
 from .soak import run as soak
 from .supervisor import Supervisor
-from .troubles import TROUBLES
 
 DRILLS = (
     "console",
@@ -59,7 +59,7 @@ def try_fault(make: Maker, fault: Fault, is_verbose: bool) -> str:
     with make(f"{fault.name}-{fault.rule}"[:36], fault.is_open) as cluster:
         findings: list[dict[str, Any]] = []
 
-        def look(at: str) -> str | None:
+        def finding_at(at: str) -> str | None:
             time.sleep(1)
             findings[:], seconds = doctor(cluster, at)
             severity = fault.severity(findings)
@@ -71,7 +71,7 @@ def try_fault(make: Maker, fault: Fault, is_verbose: bool) -> str:
 
         try:
             at = fault.plant(cluster)
-            result = until("the finding", lambda: look(at), 75)
+            result = until("the finding", lambda: finding_at(at), 75)
             if fault.mend:
                 fault.mend(cluster)
                 mended = time.monotonic()
@@ -86,7 +86,7 @@ def try_fault(make: Maker, fault: Fault, is_verbose: bool) -> str:
 
 
 def faults(makers: dict[str, Maker], args: argparse.Namespace) -> bool:
-    chosen = [it for it in FAULTS + TROUBLES if not args.names or {it.name, it.rule} & set(args.names)]
+    chosen = [it for it in FAULTS + REPORTED_FAULTS if not args.names or {it.name, it.rule} & set(args.names)]
     if unknown := set(args.names) - {name for it in chosen for name in (it.name, it.rule)}:
         sys.exit(f"no such fault or rule: {', '.join(sorted(unknown))}")
 
@@ -143,7 +143,7 @@ def console_drills(makers: dict[str, Maker], args: argparse.Namespace) -> bool:
     if args.quick:
         drills = [it for it in drills if it.is_quick]
     if args.at:
-        drills = [replace(it, vantages=[args.at]) for it in drills if args.at in it.vantages]
+        drills = [replace(it, routes=[args.at]) for it in drills if args.at in it.routes]
     if not drills:
         sys.exit("no drill fits these flags")
     return trials.run_all(makers, drills, args.times, args.jobs)
@@ -156,7 +156,7 @@ def procedures(agents: dict[str, str], console: str, args: argparse.Namespace) -
     if args.kind:
         sys.exit("manual takes no --kind: each procedure chooses its programs")
     programs.require("nft", "jq", "setpriv", "/usr/bin/python3")
-    # The agents and the callers are other users, and read what is written here.
+    # The agents and the applications run as other users, and must be able to read the files written here.
     os.umask(0o022)
     chosen = manual.choose(args.names, args.quick)
     return manual.run_all(make, chosen, args.earlier or agents["Quorate"], args.pause, args.jobs, args.verbose)
@@ -216,7 +216,7 @@ def main() -> bool:
     parser.add_argument(
         "--times", type=int, help="console, migrate, rehearsal, strangers: runs of each (4); recovery (1)"
     )
-    parser.add_argument("--at", choices=list(VANTAGES), help="console: only this vantage point")
+    parser.add_argument("--at", choices=list(ROUTES), help="console: only this route")
     parser.add_argument("--quick", action="store_true", help="console, manual: only the drills of .ci/run")
     parser.add_argument("--pause", type=float, default=0, help="manual: seconds between the steps of a procedure")
     parser.add_argument("--seed", type=int, help="recovery: draw sequences, from this seed on")

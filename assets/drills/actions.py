@@ -1,4 +1,4 @@
-"""Drills of what the console changes. The truth is which processes run, and which servers take a new write."""
+"""Drills of the console's actions, judged by which processes run and which servers take a new write."""
 
 import time
 from collections.abc import Callable
@@ -8,7 +8,7 @@ from .screen import Screen
 from .supervisor import Supervisor
 from .trials import USUAL, Done, Drill, Trial, expect
 
-# A change that went astray shows within this time.
+# A change that the console sent to the wrong agent becomes visible within this time.
 AFTERMATH_SECONDS = 4
 # A dialog ignores Enter just after it has changed.
 READING_SECONDS = 2
@@ -36,7 +36,7 @@ def open_dialog(screen: Screen, command: str, node: str) -> bool:
 def change_node(
     trial: Trial, command: str, fill_in: Callable[[Screen, str], None], changed: Callable[[], list[str]]
 ) -> None:
-    """Our agents change the named node only. With HashiCorp's the dialog refuses, whatever is pressed."""
+    """Checks that a dialog changes only the named node of Quorate, and refuses for Consul whatever is pressed."""
     with trial.screen(trial.at, "operator") as screen:
         screen.shows("3 of 3 voters up")
         in_header = screen.shows(r"\A.*▸ (?:.*via balancer|(n\d))")[1]
@@ -115,7 +115,7 @@ def restart_read_only(trial: Trial) -> None:
     with Supervisor(trial.cluster) as supervisor:
         done, nodes = restart(trial, f"{supervisor.command} restart {{node}}", "--timeout", "60s", token="read-only")
     expect(done.returncode == 1 and not nodes, f"exit code {done.returncode} after {len(nodes)} commands", done)
-    # Consul 1.8.7 has no transfer of the leadership, so the token lacks nothing there.
+    # Consul 1.8.7 cannot transfer the leadership, so the console asks for no permission to do that there.
     cause = "operator:write" if trial.is_ours else "--trust-command"
     expect(cause in done.stdout + done.stderr, f"{cause} is not named", done)
 

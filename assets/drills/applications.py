@@ -27,7 +27,7 @@ from .resolver import query
 DEPLOYED = {"storefront": "HTTP", "basket": "TCP"}
 INSTANCES_PER_HOST = 2
 CHECK_INTERVAL_S = 5
-# Starting and draining last long enough for a check to fail.
+# An instance starts and drains for this long, which is enough for its check to fail once.
 TRANSITION_S = CHECK_INTERVAL_S + 1
 WATCHED_SERVICES = 10
 KEYS_PER_HOST = 100
@@ -57,7 +57,7 @@ class Agent:
         self.index = "0"
 
     def request(self, method: str, path: str, body: object = None) -> Any:
-        """Returns None after an error, which it reports."""
+        """Returns the decoded response. After an error it reports the work as failed, pauses, and returns None."""
         with contextlib.suppress(*HTTP_ERRORS):
             answer = self.client.request(method, f"/v1/{path}", json.dumps(body) if body else None, token=self.token)
             if answer.status == 200:
@@ -89,7 +89,7 @@ class HealthHandler(http.server.BaseHTTPRequestHandler):
 
 
 class Instance(http.server.HTTPServer):
-    """Has its port from the beginning, and refuses connections until it is started."""
+    """An instance of a service. It holds its port from the beginning, and refuses connections until `start`."""
 
     def __init__(self, service: str, address: str, release: int) -> None:
         super().__init__((address, 0), HealthHandler, bind_and_activate=False)
@@ -166,7 +166,7 @@ def resolve(services: list[str]) -> None:
 
 
 def contend(token: str, name: str) -> None:
-    """Takes turns with the other host, with a new session for each turn."""
+    """Competes with the other client for a lock, with a new session for each turn."""
     agent = Agent(LOCK, token)
     key = f"kv/locks/{name}"
 

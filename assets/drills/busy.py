@@ -25,7 +25,8 @@ JOB_PAUSE_S = 90
 AUTH_METHOD = "nomad-workloads"
 AUDIENCE = ["consul.io"]
 SECOND_NS = 10**9
-# `http.server` as a program would first look up its own address, which the lab's hosts cannot.
+# The web server of Nomad's job. `python -m http.server` would first resolve its own address in DNS, which the lab's
+# hosts cannot.
 TASK = """
 import http.server, os, socketserver
 address = os.environ["NOMAD_IP_http"], int(os.environ["NOMAD_PORT_http"])
@@ -34,7 +35,7 @@ socketserver.TCPServer(address, http.server.SimpleHTTPRequestHandler).serve_fore
 
 
 def job(release: int) -> Settings:
-    """Two instances, which Nomad replaces one at a time. Each logs in for the token of its service."""
+    """Returns a job with two instances, which Nomad replaces one at a time. Each logs in for its service's token."""
     check = {"Type": "http", "Path": "/", "Interval": 5 * SECOND_NS, "Timeout": 4 * SECOND_NS}
     identity = {"Audience": AUDIENCE, "TTL": 3600 * SECOND_NS}
     task = {
@@ -56,7 +57,7 @@ def job(release: int) -> Settings:
 
 
 class Busy:
-    """Keeps a cluster at work, from `start` until it is left."""
+    """Keeps a cluster at work, from `start` to the end of the `with` block."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -67,7 +68,7 @@ class Busy:
             "PostgreSQL writes": Patroni(cluster),
         }
         self.kinds_of_work = [*applications.WORK, *self.dependents, JOB_UPDATES]
-        # Lines like those of the applications.
+        # "done WORK" and "failed WORK" of this class's threads, in the form in which applications.py prints them.
         self.reports: list[str] = []
         self.ended = threading.Event()
         self.threads = [threading.Thread(target=it) for it in (self.use_dependents, self.update_job)]
@@ -81,9 +82,9 @@ class Busy:
             thread.join()
 
     def start(self, nodes: int) -> None:
-        """Returns when each kind of work has succeeded once."""
+        """Starts the workloads, and returns when each kind of work has succeeded once."""
         cluster = self.cluster
-        # Patroni is another user.
+        # Patroni runs as another user, who must be able to enter the directory.
         cluster.directory.chmod(0o711)
         cluster.form()
         cluster.write(pause=USE_PAUSE_S)
@@ -148,7 +149,10 @@ class Busy:
                 return
 
     def roll_out(self, release: int) -> bool:
-        """Nomad itself fails a deployment that makes no progress."""
+        """Deploys a release, and returns whether that succeeded.
+
+        The wait needs no limit, because Nomad fails a deployment that makes no progress.
+        """
         accepted = self.nomad.request(CLIENT, "/v1/jobs", {"Job": job(release)}, seconds=30)
         while accepted and not self.ended.wait(2):
             latest = self.nomad.request(CLIENT, f"/v1/job/{JOB}/deployment")

@@ -1,21 +1,21 @@
-"""Keeps a cluster up for a while, with a script for the console at each vantage point."""
+"""Keeps a cluster up for a while, with a script for the console on each route."""
 
 import contextlib
 import os
 import shlex
 import time
 
-from .cluster import CLIENT, VANTAGES, Cluster
+from .cluster import CLIENT, ROUTES, Cluster
 from .credentials import secret
 from .supervisor import Supervisor
 
 WEB = {"Name": "web", "Port": 80, "Check": {"TCP": "127.0.0.1:8500", "Interval": "5s"}}
 
 
-def write_script(cluster: Cluster, vantage: str, token: str = "operator") -> str:
-    host, (*env, console) = cluster.console_at(vantage, token)
+def write_script(cluster: Cluster, route: str, token: str = "operator") -> str:
+    host, (*env, console) = cluster.console_at(route, token)
     command = cluster.lab.command(host, [*env, *(f"{name}={cluster.env[name]}" for name in ("PATH", "HOME"))])
-    script = cluster.directory / f"at-{vantage}"
+    script = cluster.directory / f"at-{route}"
     script.write_text(f'#!/bin/sh\nexec {shlex.join(command)} "${{CONSOLE:-{console}}}" "$@"\n')
     script.chmod(0o755)
     return str(script)
@@ -29,8 +29,8 @@ def keep_up(cluster: Cluster, minutes: float, is_federated: bool) -> bool:
             cluster.form()
         cluster.ask("agent/service/register", CLIENT, WEB)
         print("The console, or $CONSOLE, with the operator's token:")
-        for vantage, (host, where) in VANTAGES.items():
-            print(f"  {write_script(cluster, vantage):34} [VERB] [FLAGS]  # on {host}, to {where}")
+        for route, (host, where) in ROUTES.items():
+            print(f"  {write_script(cluster, route):34} [VERB] [FLAGS]  # on {host}, to {where}")
         print("Other tokens:", *(f"  --token {secret(it)}  # {it}" for it in ("read-only", "management")), sep="\n")
         print(f"The agents, whose settings and logs are in {cluster.directory}:")
         print(f"  {supervisor.command} kill|stop|start|restart n2")

@@ -18,7 +18,7 @@ HOST = socket.gethostname()
 
 
 def put(path: str, body: str = "") -> Any:
-    """Returns None after an error."""
+    """Sends a PUT to the host's agent. Returns the decoded response, or None after an error."""
     with contextlib.suppress(*HTTP_ERRORS):
         token = Path(sys.argv[1]).read_text()
         answer = fetch("PUT", f"http://127.0.0.1:8500/v1/{path}", body, token=token, timeout_s=10)

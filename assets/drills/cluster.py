@@ -31,8 +31,8 @@ TOKEN = credentials.TOKEN
 ACL = {"acl": {"enabled": True, "default_policy": "deny", "tokens": {"master": TOKEN}}}
 TUNNEL_PORT = 18500
 
-# The host of the console and its one address, at each vantage point.
-VANTAGES = {
+# For each route by which the console reaches the cluster: the console's host, and the one address it is given.
+ROUTES = {
     "client": (CLIENT, "127.0.0.1:8500"),
     "balancer": (OPERATOR, f"{address(BALANCER)}:8500"),
     "tunnel": (OPERATOR, f"127.0.0.1:{TUNNEL_PORT}"),
@@ -165,7 +165,7 @@ class Cluster(Launcher):
         until("the near leader answers", lambda: self.ask(f"status/leader?dc={self.datacenter}", "n6"))
 
     def await_pools(self) -> None:
-        """Waits until the running agents know each other. One that joins a pool late misses a change of the keyring."""
+        """Waits until the running agents know each other, since one that joins late would not get a new gossip key."""
         hosts = filter(self.is_running, (*SERVERS, CLIENT, OPERATOR, *FAR_SERVERS))
         agents = {it: until(f"{it} answers", partial(self.ask, "agent/self", it))["Config"] for it in hosts}
         servers = [host for host, own in agents.items() if own["Server"]]
@@ -178,11 +178,11 @@ class Cluster(Launcher):
             near = [it for it in agents if agents[it]["Datacenter"] == own["Datacenter"]]
             until(f"{host} knows its LAN pool", partial(knows, host, "agent/members", near))
         for host in servers:
-            # If gossip misses a server, it learns of the others by a push/pull, which the WAN pool has once a minute.
+            # A server that gossip has not reached learns of the others by push/pull, once a minute in the WAN pool.
             until(f"{host} knows the WAN pool", partial(knows, host, "agent/members?wan=1", servers), 150)
 
     def rotate_keyring(self) -> None:
-        """Leaves the old key in the configuration, so that only the keyring has the right one."""
+        """Rotates the gossip key. The configuration keeps the old one, so that only the keyring has the right key."""
 
         def change(flag: str) -> bool:
             done = self.run("n1", self.agent, "keyring", f"-token={self.management_token()}", flag)
@@ -191,7 +191,7 @@ class Cluster(Launcher):
             return True
 
         self.await_pools()
-        # Consul gossips a query to members at random, so now and then one misses it, and the command fails.
+        # Consul gossips a query to random members, so now and then one does not get it, and the command fails.
         for flag in (f"-install={ROTATED_KEY}", f"-use={ROTATED_KEY}", f"-remove={GOSSIP_KEY}"):
             wait_for(f"keyring {flag}", partial(change, flag), every_s=1, retry_on=(ChildProcessError,))
 
@@ -216,7 +216,7 @@ class Cluster(Launcher):
         until("the servers are healthy", has_spare)
 
     def management_token(self) -> str:
-        """A procedure that bootstraps the ACLs exports its own."""
+        """Returns the token for the drill's own requests: the one that a procedure has exported, or the default."""
         return self.env.get("CONSUL_HTTP_TOKEN", "" if self.is_open else TOKEN)
 
     def ask(self, path: str, host: str = "n1", body: object = None) -> Any:
@@ -288,24 +288,24 @@ class Cluster(Launcher):
         self.spawn(name, host, argv)
         until(f"{name} listens", is_listening)
 
-    def open_gateway(self, vantage: str) -> None:
-        """Starts what a vantage point needs, unless it runs."""
-        if vantage in ("balancer", "path") and "haproxy" not in self.processes:
+    def open_gateway(self, route: str) -> None:
+        """Starts the balancer, SSH servers or tunnel that a route needs, unless they run."""
+        if route in ("balancer", "path") and "haproxy" not in self.processes:
             self.serve("haproxy", BALANCER, 8500, gateways.haproxy(self.directory, BALANCER, SERVERS))
-        if vantage in ("ssh", "tunnel") and "sshd-n1" not in self.processes:
+        if route in ("ssh", "tunnel") and "sshd-n1" not in self.processes:
             sshd = gateways.sshd(self.directory)
             for host in (*SERVERS, CLIENT):
                 self.serve(f"sshd-{host}", host, 22, sshd)
-        if vantage == "tunnel" and "tunnel" not in self.processes:
+        if route == "tunnel" and "tunnel" not in self.processes:
             forward = ["ssh", "-NL", f"127.0.0.1:{TUNNEL_PORT}:127.0.0.1:8500", f"root@{address('n1')}"]
             self.serve("tunnel", OPERATOR, TUNNEL_PORT, forward)
 
     def console_at(self, at: str, token: str, *words: str) -> tuple[str, list[str]]:
-        """Returns the host and the command of a console. `at` is a vantage point, the host of an agent, or a URL."""
+        """Returns the host and the command of a console. `at` is a key of `ROUTES`, an agent's host, or a URL."""
         if self.is_open:
             return OPERATOR, [self.console, *words, "--addr", at if "://" in at else address(at)]
         self.open_gateway(at)
-        host, where = (OPERATOR, at) if "://" in at else VANTAGES.get(at, (at, "127.0.0.1:8500"))
+        host, where = (OPERATOR, at) if "://" in at else ROUTES.get(at, (at, "127.0.0.1:8500"))
         env = [f"CONSUL_HTTP_ADDR={where}", f"CONSUL_HTTP_TOKEN={secret(token)}"]
         if where.startswith("https://"):
             env.append(f"CONSUL_CACERT={self.directory}/ca.pem")
@@ -321,7 +321,7 @@ class Cluster(Launcher):
         return self.run(host, *argv, *self.console_flags, *flags, seconds=seconds)
 
     def record(self, at: str) -> None:
-        """Keeps the history that HashiCorp's agents lack."""
+        """Starts `console record` and has later consoles read its recording, since Consul's agents keep no history."""
         self.console_flags = ["--recording", str(self.directory / "recording")]
         host, argv = self.console_at(at, "read-only", "record")
         self.spawn("recorder", host, [*argv, *self.console_flags])

@@ -16,7 +16,7 @@ def grant(access: str, *resources: str) -> str:
     return "".join(f'{it}_prefix "" {{ policy = "{access}" }}\n' for it in resources)
 
 
-# The rules of each token but those of the agents.
+# The ACL rules of each token by name, except the agents' tokens.
 RULES = {
     "dns": grant("read", "node", "service", "query"),
     "application": grant("write", "service", "key", "session") + grant("read", "node"),
@@ -38,7 +38,7 @@ def secret(name: str) -> str:
 
 
 def certify(directory: Path, name: str, alternative_names: Sequence[str] = (), days: int = 365) -> None:
-    """Writes NAME.pem and NAME.pem.key. "ca" comes first, and signs the others."""
+    """Writes a certificate to NAME.pem and its key to NAME.pem.key. Make "ca" first: it signs the others."""
     argv = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
     argv += ["-days", str(days), "-subj", f"/CN={name}", "-out", f"{name}.pem", "-keyout", f"{name}.pem.key"]
     if name != "ca":

@@ -26,11 +26,11 @@ from .supervisor import Supervisor
 
 HOSTS = (CLIENT, OPERATOR)
 PATRONI = "patroni[consul,psycopg2-binary]==4.1.5"
-# Without it, the primary demotes itself when writes pause for longer than `retry_timeout`.
+# Without `failsafe_mode`, Patroni's primary demotes itself when writes pause for longer than `retry_timeout`.
 PATRONI_DCS = {"failsafe_mode": True}
 NOBODY = 65534
 WRITE_PAUSE_S = 0.3
-# A session that nobody renews ends within this time: Vault's and Patroni's last 30 seconds.
+# A session that nobody renews expires within this time. The sessions of Vault and Patroni last 30 seconds.
 AFTERMATH_S = 45
 COLUMNS = ("to", "program", "writes", "lost", "two active", "active on", "restarted or elected again", "longest pause")
 # Nomad must not see the sockets and control groups of the machine.
@@ -50,7 +50,7 @@ class Observed:
 
 class Dependent(ABC):
     port: int
-    # Its active instance has this tag in the catalog.
+    # The program's service in the catalog, and the tag that its active instance has there.
     service: str
     tag: str
 
@@ -88,7 +88,7 @@ class Dependent(ABC):
         while not end.wait(WRITE_PAUSE_S):
             active = [host for host in HOSTS if self.is_active(host)]
             seen.active.update(active)
-            # Asked again, since a handover may fall between the two requests.
+            # The first host is asked again, since a handover may fall between the requests to the two hosts.
             seen.had_two_active |= len(active) > 1 and self.is_active(active[0])
             number = next(self.numbers)
             if active and self.write(active[0], number):
@@ -98,7 +98,7 @@ class Dependent(ABC):
         return seen
 
     def request(self, host: str, path: str, body: object = None, seconds: float = 3) -> Any:
-        """Returns None after an error."""
+        """Sends a GET to the program on a host, or a PUT if there is a body. Returns None after an error."""
         connect = partial(self.cluster.lab.connect, host, self.port, target=address(host))
         try:
             with Client(address(host), self.port, timeout_s=seconds, connect=connect) as client:
@@ -113,7 +113,7 @@ class Dependent(ABC):
         return str(self.cluster.ask("acl/token", body=token)["SecretID"])
 
     def spawn(self, host: str, settings: Settings, *argv: str) -> None:
-        """The file with the settings is the last argument."""
+        """Starts the program on a host, with a file of `settings` as its last argument, and waits until it listens."""
         name = f"{type(self).__name__.lower()}-{host}"
         self.cluster.write_config(name, settings)
         self.cluster.serve(name, host, self.port, [*argv, str(self.cluster.config_file(name))])
@@ -163,7 +163,7 @@ class Nomad(Dependent):
 
     def start(self) -> None:
         common = {"disable_update_check": True, "consul": {"token": self.token(grant("write", "service"))}}
-        # Without the two lists, Nomad asks the metadata addresses of clouds and looks for Docker.
+        # Without the two deny lists, Nomad would query the metadata addresses of clouds and probe for Docker.
         options = {"fingerprint.denylist": "env_aws,env_gce,env_azure,env_digitalocean", "driver.allowlist": "raw_exec"}
         server: Settings = {"server": {"enabled": True, "bootstrap_expect": 1}}
         client: Settings = {
@@ -293,7 +293,7 @@ def move(site: Site, to: str, dependents: list[Dependent], is_verbose: bool) -> 
 
 
 def round_trip(site: Site, is_verbose: bool) -> bool:
-    # Patroni is another user, and reads what is written here.
+    # Patroni runs as another user, and must be able to read the files written here.
     os.umask(0o022)
     with site, Supervisor(site):
         dependents = [Vault(site), Nomad(site), Patroni(site)]

@@ -1,4 +1,4 @@
-"""One function for each fault. It plants the fault, and returns the agent that the doctor asks."""
+"""One function for each fault. A function plants its fault, and returns where the doctor is to be run."""
 
 import base64
 import glob
@@ -17,7 +17,7 @@ from .credentials import certify, secret
 from .differences import FREQUENT_SNAPSHOTS, plant_difference
 
 KEEP_DEAD = {"autopilot": {"cleanup_dead_servers": False}}
-# An election of HashiCorp's servers takes a second then, not ten.
+# Settings with which an election of Consul's servers takes a second instead of ten.
 QUICK = {"performance": {"raft_multiplier": 1}}
 KEYS = [base64.b64encode(bytes([byte]) * 32).decode() for byte in (1, 2)]
 SLOW_SYNC = ["strace", "-f", "--seccomp-bpf", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e"]
@@ -28,13 +28,14 @@ class Fault:
     name: str
     rule: str
     plant: Callable[[Cluster], str]
-    # A part of "SUBJECT: EVIDENCE".
+    # A text that the doctor's finding must have in "SUBJECT: EVIDENCE".
     words: str
-    # Why it cannot be planted on HashiCorp's agents.
+    # The reason why the fault cannot be planted on Consul's agents, if it cannot.
     only_ours: str = ""
-    # Why it cannot be planted on Quorate agents.
+    # The reason why the fault cannot be planted on Quorate agents, if it cannot.
     only_theirs: str = ""
-    # The doctor needs the HTTP API of other agents to see it, or the fault is the lack of protection.
+    # Whether the cluster runs without ACLs and TLS: either the doctor needs the HTTP API of other agents to see the
+    # fault, or the lack of protection is the fault.
     is_open: bool = False
     # Ends the fault. The finding must then stop being a warning.
     mend: Callable[[Cluster], object] | None = None
@@ -53,7 +54,7 @@ class Collector(Protocol):
 
 
 def collector(faults: list[Fault]) -> Collector:
-    """Returns a decorator that adds to `faults`."""
+    """Returns a decorator that registers a function as a fault in the list `faults`."""
 
     def decorator(rule: str, words: str = "", **more: Any) -> Callable[[Callable[[Cluster], str]], None]:
         return lambda plant: faults.append(Fault(plant.__name__.replace("_", "-"), rule, plant, words, **more))
@@ -93,7 +94,7 @@ def majority_killed(cluster: Cluster) -> str:
 @fault("no-leader", "missing: n2, n3")
 def majority_killed_at_a_client(cluster: Cluster) -> str:
     cluster.form()
-    # Without a leader, an agent knows only the tokens in its cache.
+    # Puts the console's token into the client's cache, since without a leader an agent knows only cached tokens.
     cluster.use("status")
     for host in SERVERS[1:]:
         cluster.stop(host)
@@ -282,7 +283,7 @@ def root_nearly_full(cluster: Cluster) -> str:
 
 
 NO_CONDITIONS = "they keep no conditions"
-# The doctor asks a server, and the HTTP API of the client listens on loopback.
+# The doctor runs at this server, from where it cannot reach the client's HTTP API on the client's loopback.
 UNSEEN_CLIENT = "n1"
 
 

@@ -32,7 +32,7 @@ def node_operations(number: int, service: str) -> Iterator[Settings]:
     name = f"{service}-{zone}-{number:05}"
     address = str(FIRST_ADDRESS + number)
     meta = {"external-node": "true", "zone": zone, "rack": f"r{number // 40}"}
-    # For a node with an ID, Consul would compare the name with that of each other node.
+    # The node gets no ID, because Consul would then compare its name with that of every other node.
     yield {"Node": {"Verb": "set", "Node": {"Node": name, "Address": address, "Meta": meta}}}
     passing = {"Node": name, "Status": "passing"}
     yield {"Check": {"Verb": "set", "Check": passing | {"CheckID": "ping", "Name": "Ping", "Output": "Node alive"}}}

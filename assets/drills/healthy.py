@@ -24,7 +24,7 @@ PLACES = [place for server in SERVERS for place in ("client", server)]
 class Tally:
     seconds: list[float] = field(default_factory=list)
     runs_with_warnings: int = 0
-    # The number of runs with each ID.
+    # For each ID of a finding, the number of the doctor's runs that reported it.
     warnings: Counter[str] = field(default_factory=Counter)
     advice: Counter[str] = field(default_factory=Counter)
 
@@ -41,7 +41,7 @@ class Tally:
 
 
 def say(kind: str, *lines: str) -> None:
-    # One write keeps the lines of the two kinds apart.
+    # A single write keeps the lines of the Quorate thread and the Consul thread from interleaving.
     sys.stdout.write(f"{time.strftime('%T')} {kind}: " + "\n  ".join(lines) + "\n")
     sys.stdout.flush()
 
@@ -65,14 +65,14 @@ def conclude(kind: str, busy: Busy, tally: Tally, work: Counter[str]) -> bool:
     evidence = [f"{it}: {work[f'done {it}']}, and {work[f'failed {it}']} failures" for it in busy.kinds_of_work]
     defects = [f"FAILED: no {it}" for it in busy.kinds_of_work if not work[f"done {it}"]]
     defects += [f"FAILED: {it} has exited" for it in cluster.processes if not cluster.is_running(it)]
-    # Only the doctor could ask for the roots of the CA, which Quorate servers create at the first such request.
+    # Quorate servers create their CA at the first request for its roots, and only the doctor could send one here.
     defects += [f"FAILED: {it} has created a CA" for it in SERVERS if "initialized the CA" in cluster.log(it)]
     say(kind, *tally.lines(), f"catalog: {', '.join(sizes)}", *evidence, *defects)
     return not defects and not tally.runs_with_warnings and max(tally.seconds) < DOCTOR_LIMIT_S
 
 
 def run_all(makers: dict[str, Maker], nodes: int, minutes: float, every_s: float) -> bool:
-    """An interrupt ends the runs early, with their summary."""
+    """Runs the drill on each program side by side. An interrupt ends the runs early, with their summary."""
     interrupted = threading.Event()
 
     def run(kind: str) -> bool:
@@ -95,11 +95,11 @@ def run_all(makers: dict[str, Maker], nodes: int, minutes: float, every_s: float
         try:
             return run(kind)
         except Exception as error:
-            # The traceback comes only when the other kind has finished.
+            # The failure is printed at once, since its traceback appears only when the other program's run ends.
             say(kind, f"FAILED: {error!r}")
             raise
 
-    # Patroni is another user, and reads what is written here.
+    # Patroni runs as another user, and must be able to read the files written here.
     os.umask(0o022)
     with ThreadPoolExecutor(len(makers)) as pool:
         runs = [pool.submit(run_and_report, kind) for kind in makers]

@@ -24,7 +24,7 @@ root={directory}/$(hostname)
 exec unshare --mount sh -ec 'mount --bind $0/var/lib /var/lib; mount --bind $0/etc /etc; exec "$@"' "$root" "$@"
 """,
     "systemctl": """
-# The trial of a migration, beside the running Consul.
+# A migration's trial starts Quorate beside the running Consul.
 if [ "$*" = 'start quorate' ] && [ "$(cat /etc/unit)" = consul ]; then
     setting() {{ sed -n "s/^$1=//p" /etc/systemd/system/quorate.service.d/*.conf; }}
     program=$(readlink -f {directory}/bin/agent)
@@ -123,6 +123,6 @@ class Installation(Cluster):
         drop_ins = self.path(host, f"/etc/systemd/system/{unit}.service.d").glob("*.conf")
         service = {"User": unit, "ExecStart": "agent -config-dir=/etc/quorate"}
         service |= dict(line.split("=", 1) for it in drop_ins for line in it.read_text().splitlines() if "=" in line)
-        # The user may be unable to enter the directories above the program.
+        # The program starts from its own directory, since its user may be unable to enter the directories above.
         command = ["env", "-u", "CONSUL_HTTP_TOKEN", "-C", str(program.parent), *as_user(service["User"])]
         self.spawn(host, host, ["enter", *wrapper, *command, f"./{program.name}", *service["ExecStart"].split()])

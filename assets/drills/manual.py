@@ -16,7 +16,7 @@ COLUMNS = ("procedure", "run", "writes", "lost", "lost as announced", "locks wit
 
 
 def choose(names: Sequence[str], is_quick: bool) -> list[Procedure]:
-    """Exits if the pages and the procedures do not match."""
+    """Returns the procedures to run. Exits if the manual's pages and the procedures do not match."""
     sections = pages.read()
     covered = {section for it in PROCEDURES for section in it.sections}
     if missing := [name for name, it in sections.items() if it.is_procedure() and name not in covered]:
@@ -30,7 +30,7 @@ def choose(names: Sequence[str], is_quick: bool) -> list[Procedure]:
 
 
 def judge(procedure: Procedure, reader: Reader) -> list[str]:
-    """Returns the cells from "run" to "longest pause"."""
+    """Runs a procedure, and returns the cells of its row in the report, from "run" to "longest pause"."""
     if procedure.restarts_client:
         reader.workload.session |= {"Checks": [], "NodeChecks": []}
     try:
@@ -38,7 +38,7 @@ def judge(procedure: Procedure, reader: Reader) -> list[str]:
         for section in procedure.sections:
             expect(set(reader.sections[section].steps) <= set(reader.done), f"a step of {section} was not run")
         outcome = reader.workload.outcome()
-        # A later step may have started a crashed agent again.
+        # All exits count, not only the last: a later step may have started a crashed agent again.
         crashes = reader.cluster.crashes(*HOSTS)
         expect(not crashes, ", ".join(f"{host} exited with {code}" for host, code in crashes))
     except (ProcedureError, TimeoutError, subprocess.TimeoutExpired) as error:

@@ -18,10 +18,10 @@ SKIP = "--skip-check"
 
 
 def judge(site: Site, case: str, to: str, done: subprocess.CompletedProcess[str]) -> None:
-    """Checks that the cluster is whole and as the exit code says, and takes it back to where it began."""
+    """Checks that all servers vote and run the program that the exit code promises, then undoes a completed move."""
     promised = {0: to, UNDONE: OTHER[to]}.get(done.returncode)
     expect(promised and site.whole_program() == promised, f"{case}:\n{done.stdout}{done.stderr}")
-    # A server that was down for long has really failed, with its services.
+    # Only the client's service must be unharmed: a server that was down for long has really failed, with its services.
     print(f"to {to}, {case}: all run {promised}; {site.expect_no_harm(['web'])}", flush=True)
     if promised == to:
         move(site, OTHER[to])
@@ -33,12 +33,15 @@ def move(site: Site, to: str) -> None:
 
 
 def signalled(site: Site, to: str, step: int, how: signal.Signals) -> tuple[str, subprocess.CompletedProcess[str]]:
-    """Sends the signal at this line after the plan. Returns the line, which is empty past the last one."""
+    """Runs a migration, and signals the console when it prints line `step` after its plan.
+
+    Returns that line, which is empty past the last one, and the console's result.
+    """
     host, argv = site.console_at(site.vantage, "management", "migrate", "--yes", SKIP, *site.flags(to))
     with subprocess.Popen(site.lab.command(host, argv), env=site.env, stdout=subprocess.PIPE, text=True) as console:
         steps = itertools.dropwhile(lambda line: "--journal" not in line, console.stdout or [])
         line = next(itertools.islice(steps, step, None), "")
-        # The command of this line has then begun.
+        # The pause lets the console begin the command that the line announces.
         time.sleep(0.01)
         console.send_signal(how)
         rest = "".join(steps)
@@ -56,7 +59,7 @@ def killed(site: Site, to: str) -> None:
 
 def interrupted(site: Site, to: str) -> None:
     for how in (signal.SIGINT, signal.SIGHUP):
-        # The stop that ends the quorum.
+        # The signal comes at the step that stops the server whose loss ends the quorum.
         line, done = signalled(site, to, 4 + ("--trial" in site.commands(to)), how)
         expect(done.returncode == UNDONE, done.stdout)
         judge(site, f"{how.name} at {line!r}", to, done)

@@ -1,4 +1,4 @@
-"""Counts the locks that outlast each migration, and holds the losses against the warnings of its plan."""
+"""Counts the locks that outlast each migration, and compares the losses with the warnings of its plan."""
 
 import itertools
 import time
@@ -10,14 +10,14 @@ from .migration import OTHER, Site
 from .reader import expect
 from .supervisor import Supervisor
 
-# The host and the flags of each `consul lock`. The second client is ours.
+# The host and the flags of each `consul lock`. The client on `OPERATOR` runs Quorate, the other one Consul.
 HOLDERS = {
     "default-at-consul-client": (CLIENT, []),
     "default-at-our-client": (OPERATOR, []),
     "patient-at-consul-client": (CLIENT, ["-monitor-retry=30"]),
 }
 TIED = {f"tied-to-{host}": host for host in SERVERS}
-# A holder notices a loss within its retries.
+# A lock's holder notices a loss within this time, which covers its retries.
 SETTLE_S = 4
 
 
@@ -50,7 +50,7 @@ def round_trips(site: Site, times: int) -> None:
         expect(all(site.ask("agent/service/register", it, service) for it in SERVERS), "a registration has failed")
         for number, to in enumerate(list(OTHER) * times):
             for name in set(names) - keys.keys():
-                # A lost lock has its delay.
+                # A lost lock is taken again under a new key, since the old key is still in its lock delay.
                 keys[name] = f"{name}/{number}/"
                 take(site, name, keys[name])
             done = site.migrate(to, "--skip-check")

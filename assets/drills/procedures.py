@@ -68,10 +68,11 @@ Script = Callable[[Reader], None]
 class Procedure:
     name: str
     run: Script
-    # It must take every step of these.
+    # The sections of the manual whose steps the procedure must all take.
     sections: Sequence[str]
     is_quick: bool
-    # The manual then promises only the locks of sessions without node checks.
+    # Whether the procedure restarts the client. The manual then promises only the locks of sessions without node
+    # checks.
     restarts_client: bool
 
 
@@ -116,7 +117,7 @@ def restore(reader: Reader) -> None:
 
 def restore_behind_fence(reader: Reader, first: str = "") -> None:
     reader.follow(EARLIER_VERSION, first, before="snapshot restore")
-    # A person is slower than a script: the callers get time to find the empty cluster.
+    # A person is slower than a script, so the applications get time to find the empty cluster.
     time.sleep(3)
     reader.follow(EARLIER_VERSION, "snapshot restore")
 
@@ -135,12 +136,12 @@ def expect_replication(reader: Reader, primary: str = "n1", secondary: Sequence[
         status = ask("acl/replication", reader.cluster.leader(secondary))
         return bool(status and status["Running"] and status["ReplicatedIndex"] >= policy["ModifyIndex"])
 
-    # Consul: after an outage it pauses for more than a minute.
+    # Consul: after an outage, ACL replication pauses for more than a minute.
     until("the secondary replicates", lambda: is_copied() and ask(f"acl/policy/{policy['ID']}", secondary[0]), 150)
 
 
 def expect_registration(reader: Reader, host: str) -> None:
-    """Only an agent with a token and a server can change the metadata of its node."""
+    """Checks that an agent has a valid token and a server, by having it change the metadata of its node."""
     mark = str(time.monotonic_ns())
     reader.cluster.reconfigure([host], {"node_meta": {"mark": mark}})
     reader.shell(host, "until agent reload; do sleep 1; done")
@@ -157,7 +158,7 @@ def expect_secured(reader: Reader) -> None:
 
 
 def move_in(reader: Reader) -> None:
-    """The lab's `ssh` has no tunnels, so the console uses HTTPS."""
+    """Follows the manual's migration from Consul. The console uses HTTPS, since the lab's `ssh` has no tunnels."""
     files = reader.cluster.directory
     tls = f"--ca-file {files}/ca.pem --client-cert {files}/operator.pem --client-key {files}/operator.pem.key"
     https = f"https://{address(reader.places['a server'][0])}:8501 {tls} --send-token --yes"
@@ -205,7 +206,7 @@ def migrate_by_hand(reader: Reader) -> None:
 
 
 def stop_and_save(reader: Reader) -> None:
-    """Takes the steps of a migration by hand on our servers."""
+    """Takes the steps of the manual's migration by hand on Quorate's servers instead of Consul's."""
     words = reader.words
     reader.words = words | {"--now consul": "--now quorate", "consul": "agent"}
     reader.find_leader()
@@ -269,7 +270,7 @@ def lose_primary(reader: Reader) -> None:
 
 @procedure(NEW_SERVERS)
 def restore_on_new_servers(reader: Reader) -> None:
-    """One server keeps its data, one only its node ID, and one nothing."""
+    """Restores a backup on three servers: one keeps its data, one only its node ID, and one nothing."""
     cluster = reader.cluster
     form(reader)
     with reader.workload.announced_loss():
@@ -497,7 +498,7 @@ def rotate_ca(reader: Reader) -> None:
     form(reader)
     reader.follow(CERTIFICATES)
     reader.follow("security#rotate-the-ca")
-    # Only new connections show whether the certificates fit.
+    # The agents are restarted, because only new connections show whether the new certificates are accepted.
     restart_in_turn(reader)
 
 

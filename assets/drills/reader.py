@@ -111,7 +111,7 @@ class Reader:
             self.shell(at, self.filled(part, host))
 
     def quote(self, section: str, beginning: str, host: str = "n1", code: int = 0) -> str:
-        """Runs the commands in the prose that begin so, and returns their output."""
+        """Runs the commands in a section's prose that start with `beginning`, and returns their output."""
         commands = re.findall(f"`({re.escape(beginning)}[^`]*)`", self.sections[section].prose)
         expect(commands, f"{section} does not print {beginning!r}")
         return "".join(self.shell(host, self.filled(it, host), code) for it in dict.fromkeys(commands))
@@ -125,7 +125,10 @@ class Reader:
         return re.sub(rf"(?<!\w)({'|'.join(map(re.escape, words))})(?!\w)", lambda it: words[it[0]], text)
 
     def shell(self, host: str, commands: str, code: int = 0) -> str:
-        """Stops at the first command that fails. A host keeps the variables for its agent's address and TLS."""
+        """Runs commands on a host up to the first that fails, and returns their output.
+
+        The host keeps the exported CONSUL_ variables for later commands, except the token.
+        """
         variables = self.cluster.path(host, "variables")
         variables.touch()
         script = [f"exec 2>&1; cd {self.cluster.work}; . {variables}", commands, "[ $? = 0 ]"]

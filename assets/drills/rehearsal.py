@@ -14,7 +14,7 @@ from typing import Any
 
 from lab.launcher import Settings
 
-from .cluster import CLIENT, SERVERS, VANTAGES, Cluster, Maker, until
+from .cluster import CLIENT, ROUTES, SERVERS, Cluster, Maker, until
 from .credentials import GOSSIP_KEY, RULES, TOKEN, secret
 
 SETTINGS: Settings = {"connect": {"enabled": True}, "dns_config": {"service_ttl": {"*": "5s"}, "node_ttl": "10s"}}
@@ -37,7 +37,7 @@ def register(cluster: Cluster, node: str, service: Settings, status: str = "pass
 
 
 def operations(number: int, services: int) -> Iterator[Settings]:
-    """A node with two checked instances and a key."""
+    """Yields the operations of a transaction that writes a node with two checked instances, and a key."""
     name = f"host-{number}"
     node = {"Node": name, "ID": str(uuid.uuid4()), "Address": f"10.8.{number // 250}.{number % 250 + 1}"}
     yield {"Node": {"Verb": "set", "Node": node | {"Meta": {"rack": f"r{number % 7}"}}}}
@@ -87,7 +87,7 @@ def populate_acls(cluster: Cluster) -> None:
 
 
 def churn(cluster: Cluster, turn: int) -> Iterator[None]:
-    """Creates or changes a record of each kind, and removes it when it is resumed."""
+    """Creates or changes a record of each kind, yields, and then removes the new records."""
     register(cluster, "flapping", {"Service": "app-0", "Tags": [f"t{turn}"]}, ("passing", "critical")[turn % 2])
     register(cluster, f"job-{turn}", {"Service": ("app-1", f"job-{turn}")[turn % 2], "Port": 9})
     write(cluster, "catalog/register", {"Node": "host-2", "Address": f"10.7.0.{turn % 250 + 1}"})
@@ -155,9 +155,9 @@ def production(cluster: Cluster, times: int) -> Iterator[bool]:
     populate(cluster, 60)
     yield check(cluster, "one writer")
     with writers(cluster):
-        for at in list(VANTAGES) * times:
+        for at in list(ROUTES) * times:
             yield check(cluster, "writers of every kind", at=at)
-        # Consul stores any status and any port.
+        # Consul stores any status and any port, so invalid ones can be planted there.
         register(cluster, "planted", {"Service": "app-0"}, status="unknown")
         yield check(cluster, "a check of status unknown", ["difference"])
         register(cluster, "planted", {"Service": "app-0", "Port": 70_000})

@@ -21,7 +21,7 @@ class Screen(Tmux):
         super().__exit__(kind, error, trace)
 
     def type(self, text: str) -> None:
-        """Returns when a field shows the text. An earlier Enter would be taken for a part of a paste."""
+        """Types a text, and returns when a field shows it. An earlier Enter would be taken for a part of a paste."""
         self.send_text(text)
         self.shows(re.escape(f"{text}▏"))
 
@@ -29,7 +29,7 @@ class Screen(Tmux):
         return until(f"the screen shows {pattern}", lambda: re.search(pattern, self.text()), seconds)
 
     def watch(self, seconds: float) -> str:
-        """Returns all that is shown during this time."""
+        """Captures the screen again and again for this long, and returns all captures as one text."""
         end = time.monotonic() + seconds
         seen = self.text()
         while time.monotonic() < end:

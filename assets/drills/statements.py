@@ -7,7 +7,7 @@ import time
 
 from lab.hosts import address, send
 
-from .cluster import FAR_SERVERS, SERVERS, VANTAGES, until
+from .cluster import FAR_SERVERS, ROUTES, SERVERS, until
 from .screen import Screen
 from .trials import USUAL, Drill, Trial, expect
 
@@ -120,7 +120,7 @@ def quiet_screen(trial: Trial) -> None:
 
 
 def no_client_certificate(trial: Trial) -> None:
-    done = trial.cluster.use("status", at=VANTAGES[trial.at][1])
+    done = trial.cluster.use("status", at=ROUTES[trial.at][1])
     expect(done.returncode == 1 and "client certificate" in done.stderr, "the certificate is not named", done)
 
 
@@ -139,7 +139,7 @@ def other_datacenter(trial: Trial) -> None:
 
 
 def demo(trial: Trial) -> None:
-    """Runs on a host that has no agent. Pauses of all its processes stand for a busy machine."""
+    """Checks `console demo` on a host that has no agent. Pauses of all its processes simulate a busy machine."""
     cluster = trial.cluster
     host = FAR_SERVERS[-1]
     with Screen(cluster, host, [cluster.console, "demo"]) as screen:
@@ -162,7 +162,7 @@ DRILLS = [
     Drill(one_voter_left),
     Drill(change_of_leader, ("client",)),
     Drill(demo, (), is_only_ours=True),
-    Drill(healthy_status, tuple(VANTAGES)),
+    Drill(healthy_status, tuple(ROUTES)),
     Drill(agent_command, ("path",), is_quick=True, is_only_ours=True),
     Drill(ssh_servers, ("ssh",), is_quick=True),
     Drill(quiet_screen, (*USUAL, "ssh")),

@@ -1,4 +1,4 @@
-"""Lets servers of other clusters join a cluster under writes. They have its gossip key and a certificate of its CA."""
+"""Lets servers of other clusters, the strangers, join a cluster under writes, with its gossip key and CA."""
 
 import json
 import shutil
@@ -54,7 +54,7 @@ STRANGERS = [
 
 @dataclass
 class Result:
-    """The number of runs in which each claim held, and the last words of log and doctor."""
+    """The number of runs in which each of `CLAIMS` held, and the last line of the log and finding of the doctor."""
 
     held: Counter[str] = field(default_factory=Counter)
     log: str = ""
@@ -91,7 +91,10 @@ class Drill:
         cluster.write(pause=0.1)
 
     def form_own_cluster(self, settings: Settings) -> None:
-        """A server without data would become a member of the cluster that it joins, even with `bootstrap`."""
+        """Gives the stranger a cluster of its own first.
+
+        A server without data would become a member of the cluster that it joins, even with `bootstrap`.
+        """
         cluster = self.cluster
         cluster.configure(HOST, settings | {"retry_join": None, "acl": {"tokens": {"master": TOKEN}}})
         cluster.start(HOST, agent=self.programs[self.stranger.program])
@@ -114,7 +117,7 @@ class Drill:
         wait_for("the stranger tries to join", lambda: "number_of_nodes" in cluster.log(HOST), LIMIT_S, 0.05)
 
     def refusal(self, name: str) -> tuple[str, str] | None:
-        """Returns an agent that has logged the stranger, and its line."""
+        """Returns an agent that has logged its refusal of the stranger, and that line of its log."""
         lines = ((host, line) for host in self.agents for line in self.cluster.log(host).splitlines())
         return next((it for it in lines if f"{MESSAGE}: server={name} " in it[1]), None)
 
@@ -127,9 +130,9 @@ class Drill:
         self.start_stranger(name)
         if self.stranger.has_our_name:
             name += f"@{address(HOST)}"
-        witness, line = wait_for("a log names the stranger", lambda: self.refusal(name), LIMIT_S, 0.05)
+        reporter, line = wait_for("a log names the stranger", lambda: self.refusal(name), LIMIT_S, 0.05)
         self.result.log = line.split(maxsplit=1)[1]
-        findings = json.loads(cluster.use("doctor", "--json", at=witness).stdout or "[]")
+        findings = json.loads(cluster.use("doctor", "--json", at=reporter).stdout or "[]")
         findings += [effect for it in findings for effect in it.get("effects", [])]
         finding = next((it for it in findings if (it["id"], it["subject"]) == (RULE, name)), None)
         if finding:

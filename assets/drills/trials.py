@@ -16,14 +16,14 @@ from .cluster import CLIENT, FAR_SERVERS, SERVERS, Cluster, Maker, until
 from .screen import Screen
 
 USUAL = ("client", "balancer", "tunnel")
-# Only waits that no drill depends on are shorter than in production.
+# Shortens two waits of production that no drill depends on.
 SETTINGS = {"autopilot": {"server_stabilization_time": "1s"}, "performance": {"leave_drain_time": "1s"}}
 
 Done = subprocess.CompletedProcess[str]
 
 
 class WrongError(Exception):
-    """The console did or said something that the truth contradicts."""
+    """The console did or said something that contradicts the real state of the cluster."""
 
 
 def expect(holds: object, otherwise: str, done: Done | None = None) -> None:
@@ -38,18 +38,18 @@ def expect(holds: object, otherwise: str, done: Done | None = None) -> None:
 class Trial:
     cluster: Cluster
     is_ours: bool
-    vantages: Sequence[str]
+    routes: Sequence[str]
     number: int
 
     @property
     def at(self) -> str:
-        """A drill that changes the cluster takes its vantage points in turn."""
-        return self.vantages[self.number % len(self.vantages)]
+        """The route of this run. A drill that changes the cluster takes one route in each run, in turn."""
+        return self.routes[self.number % len(self.routes)]
 
     def everywhere(self, judge: Callable[[str], None]) -> None:
-        """A drill that only reads takes them all at once."""
-        with ThreadPoolExecutor(len(self.vantages)) as pool:
-            list(pool.map(judge, self.vantages))
+        """Calls `judge` with all routes at once, which suits a drill that only reads."""
+        with ThreadPoolExecutor(len(self.routes)) as pool:
+            list(pool.map(judge, self.routes))
 
     def screen(self, at: str, token: str = "read-only") -> Screen:
         return Screen(self.cluster, *self.cluster.console_at(at, token))
@@ -58,7 +58,7 @@ class Trial:
 @dataclass(frozen=True)
 class Drill:
     judge: Callable[[Trial], None]
-    vantages: Sequence[str] = USUAL
+    routes: Sequence[str] = USUAL
     is_quick: bool = False
     is_federated: bool = False
     is_only_ours: bool = False
@@ -108,11 +108,11 @@ def work(make: Maker, name: str, runs: queue.SimpleQueue[Run]) -> None:
                     is_federated = run.drill.is_federated
                     (cluster.federate if is_federated else cluster.form)(SETTINGS)
                 recover(cluster)
-                for vantage in run.drill.vantages:
-                    cluster.open_gateway(vantage)
+                for route in run.drill.routes:
+                    cluster.open_gateway(route)
                 stage = "wrong"
-                run.drill.judge(Trial(cluster, run.kind == "Quorate", run.drill.vantages, run.number))
-                # The next run would start a crashed agent again.
+                run.drill.judge(Trial(cluster, run.kind == "Quorate", run.drill.routes, run.number))
+                # Crashes are checked now, because the next run would start a crashed agent again.
                 cluster.check_crashes(*SERVERS, CLIENT, *FAR_SERVERS)
                 run.outcome = "right"
             except (WrongError, ExitedError, TimeoutError, subprocess.TimeoutExpired) as error:
@@ -141,7 +141,7 @@ def run_all(makers: dict[str, Maker], drills: Sequence[Drill], times: int, jobs:
     for run in sorted(runs, key=lambda it: it.drill.is_federated):
         queues[run.kind].put(run)
     with ThreadPoolExecutor(jobs) as pool:
-        # The later workers take the places of those whose program is done.
+        # Only `jobs` workers run at a time. The others start when the queue of a running worker's program is empty.
         workers = [pool.submit(work, makers[kind], f"lab{n}", queues[kind]) for n in range(jobs) for kind in makers]
         try:
             for worker in workers:
@@ -152,5 +152,5 @@ def run_all(makers: dict[str, Maker], drills: Sequence[Drill], times: int, jobs:
     print(f"| drill | at | {' | '.join(makers)} |\n|---|---|{'---|' * len(makers)}")
     for drill in drills:
         cells = [cell([it for it in runs if it.drill is drill and it.kind == kind]) for kind in makers]
-        print(f"| {drill.name} | {', '.join(drill.vantages)} | {' | '.join(cells)} |")
+        print(f"| {drill.name} | {', '.join(drill.routes)} | {' | '.join(cells)} |")
     return bool(runs) and all(it.outcome == "right" for it in runs)

@@ -1,4 +1,4 @@
-"""Two datacenters on a link that is direct, slow and lossy, or cut: what that costs the first one."""
+"""Measures what a link to a second datacenter costs the first one when it is direct, slow and lossy, or cut."""
 
 import json
 import time

@@ -26,7 +26,10 @@ class Outcome:
 
 
 class Workload:
-    """The client holds a lock that it never releases. Callers at the client and at a server write, and contend."""
+    """The client holds a lock that it never releases.
+
+    Applications at the client and at a server write keys, and contend for that lock.
+    """
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -65,7 +68,7 @@ class Workload:
     def announced_loss(self) -> Iterator[None]:
         began = time.monotonic()
         yield
-        # A caller notes the time a little after the acknowledgement.
+        # An application notes the time a little after the acknowledgement, so the period is extended.
         self.announced_losses.append((began, time.monotonic() + 0.2))
 
     def outcome(self) -> Outcome:

@@ -36,7 +36,7 @@ class LabError(Exception):
 
 def ip(*words: str, batch: Sequence[str] = ()) -> str:
     command = ["ip", *words, *(["-batch", "-"] if batch else [])]
-    # In a session of its own, so that Ctrl-C does not end the removal of a lab.
+    # `ip` runs in a session of its own, so that Ctrl-C does not interrupt the removal of a lab.
     done = subprocess.run(
         command, input="\n".join(batch), capture_output=True, text=True, check=False, start_new_session=True
     )
@@ -81,7 +81,7 @@ class Lab:
         if not 1 <= count <= 200:
             raise LabError("a lab has 1 to 200 hosts")
         hosts = [f"n{number}" for number in range(1, count + 1)]
-        # Fails if the lab exists, which must then stay.
+        # This command fails if the lab exists. It is outside the `try`, so that the existing lab is not removed.
         ip("netns", "add", self.switch)
         try:
             self.add_hosts(hosts)
@@ -136,7 +136,7 @@ class Lab:
                     raise LabError(f"cannot enter {host}: {os.strerror(ctypes.get_errno())}")
             return create()
 
-        # Only the thread enters the namespace.
+        # `setns` affects only its thread, so a short-lived one enters the namespace and the caller stays outside.
         with ThreadPoolExecutor(1) as thread:
             return thread.submit(from_inside).result()
 
@@ -157,7 +157,7 @@ class Lab:
         ip("-n", self.switch, batch=[*lines, "link set br0 up"])
 
     def delay(self, host: str, delay_ms: float, loss_percent: float) -> None:
-        """Puts a relay on the host's link, or removes it if both are 0. Not every kernel has netem."""
+        """Delays and drops a host's frames by a relay, since not every kernel has netem. Two zeros remove the relay."""
         link, inner, outer = f"p-{host}", f"i-{host}", f"o-{host}"
         links = self.links()
         if link not in links:

@@ -13,9 +13,9 @@ CLONE_NEWNET = 0x40000000
 def isolate() -> None:
     """Runs this program again in a network namespace with nothing but loopback. Without root, in a user namespace."""
     if not os.environ.get(MARK):
-        # Python would send requests for loopback addresses to a proxy, which cannot be reached from there.
+        # Programs would send requests for loopback addresses to a proxy, which the new namespace cannot reach.
         env = {name: value for name, value in os.environ.items() if not re.match("CONSUL_|(?i:.*_proxy$)", name)}
-        # CHECKPOINT_DISABLE: Consul does not look for updates.
+        # CHECKPOINT_DISABLE keeps Consul from checking for updates.
         env |= {MARK: "1", "CHECKPOINT_DISABLE": "1"}
         flags = ["--net"] if os.geteuid() == 0 else ["--net", "--map-root-user"]
         os.execvpe("unshare", ["unshare", *flags, sys.executable, *sys.orig_argv[1:]], env)

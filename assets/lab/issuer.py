@@ -26,7 +26,10 @@ class Issuer:
         return {"keys": [{"kty": "RSA", "e": "AQAB", "n": _encode(bytes.fromhex(modulus))}]}
 
     def sign(self, claims: dict[str, object], algorithm: str = "RS256") -> str:
-        """Returns a token for the next hour, unless the claims say otherwise. Only its header has `algorithm`."""
+        """Returns a JWT for the next hour, unless the claims say otherwise.
+
+        `algorithm` goes only into the header: the signature is always RS256.
+        """
         now = int(time.time())
         parts = [{"alg": algorithm, "typ": "JWT"}, {"iat": now, "nbf": now, "exp": now + 3600, **claims}]
         text = ".".join(_encode(json.dumps(part).encode()) for part in parts)

@@ -26,16 +26,17 @@ class ExitedError(Exception):
 
 
 class Launcher:
-    """Processes by name. The directory has NAME.log for each, and NAME.json and the data in NAME for an agent."""
+    """Runs processes by name. The directory has NAME.log for each, and for an agent NAME.json and the data in NAME."""
 
     def __init__(self, directory: Path, env: MutableMapping[str, str]) -> None:
         """`env` is not copied: a process gets it as it is when the process starts."""
         self.directory = directory
         self.env = env
-        # HashiCorp's programs must not look for updates.
+        # HashiCorp's programs must not check for updates.
         self.env["CHECKPOINT_DISABLE"] = "1"
         self.processes: dict[str, Process] = {}
-        # A restart replaces an entry of `processes`, and must not hide how that process has ended.
+        # Every process ever started. A restart replaces an entry of `processes`, which would hide how the earlier
+        # process ended.
         self.launched: list[tuple[str, Process]] = []
         self.expected_exits: set[Process] = set()
 
@@ -96,7 +97,7 @@ class Launcher:
         return [(name, process.returncode) for name, process in chosen if has_failed(name, process)]
 
     def has_panicked(self, name: str) -> bool:
-        """A panic ends Quorate with the same exit code as SIGTERM does."""
+        """Searches the log for a panic, since a panic ends Quorate with the same exit code as SIGTERM does."""
         return " panicked at " in self.log(name)
 
     def check_crashes(self, *names: str) -> None:
@@ -148,7 +149,7 @@ def wait_for(
 
 
 def merged(base: Settings, changes: Settings) -> Settings:
-    """Merges at every depth. None removes a key."""
+    """Returns `base` with `changes` merged in at every depth. A value of None removes its key."""
     both = base | changes
     for key, value in changes.items():
         if isinstance(value, dict):

@@ -6,9 +6,9 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
-# Yields smaller cases, the boldest first.
+# A function that yields smaller variants of a case, the most reduced first.
 Simplify = Callable[[T], Iterator[T]]
-# Tries some cases side by side, and returns one that fails, up to its failing step.
+# A function that tries some cases side by side, and returns one that fails, cut after its failing step.
 FindFailure = Callable[[Sequence[T]], T | None]
 
 

@@ -20,7 +20,7 @@ class Tmux:
         return self
 
     def __exit__(self, _kind: object, _error: BaseException | None, _trace: object) -> None:
-        # Not checked, since the server may have ended with its program.
+        # The exit code is not checked, since the server may have ended with its program.
         subprocess.run([*self._command, "kill-server"], capture_output=True, timeout=COMMAND_LIMIT_S, check=False)
 
     def start(

@@ -36,7 +36,7 @@ case ${1:-} in
     *) if consul "$1" --help >/dev/null 2>&1; then set -- consul "$@"; fi ;;
 esac
 
-# Consul: the two switches count when they are set, even to nothing.
+# Consul: CONSUL_DISABLE_PERM_MGMT and CONSUL_ALLOW_PRIVILEGED_PORTS count when they are set, even to nothing.
 if [ "$1" != consul ] || [ -n "${CONSUL_DISABLE_PERM_MGMT+set}" ]; then
     exec "$@"
 fi
@@ -56,7 +56,7 @@ user=${CONSUL_UID:-$(id -u consul)}
 group=${CONSUL_GID:-$(id -g consul)}
 # A missing configuration directory stays an error: an empty one would start the agent without its ACLs.
 mkdir -p "$data"
-# Mounted directories belong to root.
+# Mounted directories belong to root, so they are given to the agent's user.
 for directory in "$data" "$config"; do
     owner=$(stat -c %u "$directory/")
     [ "$owner" = "$user" ] || chown -R "$user:$group" "$directory/"
@@ -64,5 +64,5 @@ done
 if [ -n "${CONSUL_ALLOW_PRIVILEGED_PORTS+set}" ]; then
     set -- --inh-caps +net_bind_service --ambient-caps +net_bind_service "$@"
 fi
-# By its path: BusyBox has one of the same name that cannot change the user.
+# setpriv is called by its path, because BusyBox has one of the same name that cannot change the user.
 exec /usr/bin/setpriv --reuid "$user" --regid "$group" --clear-groups "$@"

@@ -10,7 +10,7 @@ CONSUL = """#!/bin/sh
 [ "$2" != --help ] || exec test "$1" = members
 echo "$(id -u):$(id -G) $(sed -n 's/^CapAmb:.0*\\(.\\)/\\1/p' /proc/$$/status) $*"
 """
-# Gives the script a loopback, and the users of the image.
+# A command prefix that gives the entrypoint a loopback of its own, and the users of the image.
 CONTAINER = [
     "unshare",
     "--mount",
@@ -34,7 +34,7 @@ class Entrypoint(unittest.TestCase):
             (self.root / name).chmod(0o755)
 
     def start(self, command: str = "entrypoint agent", **variables: str) -> str:
-        """Returns user and groups, capabilities and arguments, or the error."""
+        """Runs the entrypoint, and returns the user, groups, capabilities and arguments of `consul`, or the error."""
         variables = {"DATA_DIR": "my data", "CONFIG_DIR": "my config"} | variables
         env = {f"CONSUL_{name}": value for name, value in variables.items()}
         env["PATH"] = f"{self.root}:/usr/bin:/usr/sbin"

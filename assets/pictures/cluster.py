@@ -20,7 +20,7 @@ from .terminal import Terminal
 SERVERS = {f"srv-{number}": f"10.0.0.{number}" for number in (1, 2, 3)}
 CLIENTS = {f"web-{number}": f"10.0.1.{number}" for number in (1, 2, 3)}
 ADDRESSES = SERVERS | CLIENTS
-# The console is attached to srv-1, so the scenes can kill these two.
+# The console is attached to srv-1, so the scenes can kill these two servers without cutting it off.
 LEADER, FOLLOWER = "srv-2", "srv-3"
 SERVICES = {
     "web-1": [("web", 8080, "v1"), ("payments-api", 9090, "stable"), ("search-api", 9200, "internal")],
@@ -94,7 +94,7 @@ class Cluster(Launcher):
         for node in SERVERS:
             self.configure(node)
             self.start(node)
-        # A request before the first election would leave an error in the log, which the doctor reports.
+        # Waits for a leader: another request before the first election would log an error, which the doctor reports.
         self.eventually("status/leader")
         self.eventually("acl/tokens")
         self.issue_tokens()

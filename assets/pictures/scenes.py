@@ -80,7 +80,7 @@ def drain(cluster: Cluster) -> str:
         terminal.run("goto web-1")
         terminal.press("M")
         terminal.shows("Your token is withheld")
-        # The key counts only once the note has been in sight for a moment.
+        # The console accepts Ctrl-T only once its note about the token has been on the screen for a moment.
         time.sleep(1)
         terminal.press("C-t")
         return terminal.picture("payments-api loses its last healthy instance", "own agent answers", "to confirm")
@@ -189,7 +189,7 @@ def election(cluster: Cluster) -> str:
     cluster.settle()
     with connected(cluster, 34) as terminal:
         terminal.press("3")
-        # Lets the timeline fill.
+        # The recording runs for a while, so that the timeline fills.
         terminal.record(8, "Elections")
         with killed(cluster, LEADER):
             terminal.record(5, rf"★ (?!{LEADER})srv-\d leads")

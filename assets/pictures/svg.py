@@ -87,7 +87,7 @@ def rows(screen: str) -> Iterator[list[Cell]]:
 
 @dataclass(frozen=True, order=True)
 class Element:
-    # Backgrounds have 0, so that they cover nothing.
+    # The order of drawing. Backgrounds are in layer 0, so that they cover nothing.
     layer: int
     # Elements with the same attributes share a group.
     attributes: str

@@ -13,7 +13,8 @@ from . import svg
 
 COLUMNS = 120
 POLL_S, LIMIT_S = 0.1, 60
-# The console takes quicker keys for a paste, and a dialog ignores a confirmation in its first 0.3 seconds.
+# The pause before each key. The console takes quicker keys for a paste, and a dialog ignores a confirmation in its
+# first 0.3 seconds.
 KEY_PAUSE_S = 0.4
 
 
@@ -22,7 +23,7 @@ class Terminal(Tmux):
         super().__init__(directory, env)
         self.frames: list[tuple[float, str]] = []
         self.seconds = 0.0
-        # Texts that tell of the machine which draws the pictures.
+        # Texts that would reveal the machine that draws the pictures. A screen with one of them is an error.
         self.private = [str(directory), str(Path.home()) + "/", os.uname().nodename]
         self.start(argv, COLUMNS, rows, cwd=directory)
 

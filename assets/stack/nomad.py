@@ -25,7 +25,7 @@ server {
   bootstrap_expect = 1
 }
 """
-# Without the two lists, Nomad asks the metadata addresses of clouds and looks for Docker.
+# Without the two deny lists, Nomad would query the metadata addresses of clouds and probe for Docker.
 CLIENT_ROLE = """
 client {
   enabled = true
@@ -109,7 +109,7 @@ def resolve(service: str) -> list[str]:
 
 
 def start_nomad(consul: str = "") -> None:
-    """`consul` has more settings for that block."""
+    """Starts Nomad. `consul` holds further settings for the `consul` block of its configuration."""
     here = Path.cwd()
     os.environ["NOMAD_ADDR"] = NOMAD
     with step("Nomad's server registers itself", is_needed=True):

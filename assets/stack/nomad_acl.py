@@ -24,7 +24,7 @@ SETUP = ["nomad", "setup", "consul", "-y", f"-jwks-url={NOMAD}/.well-known/jwks.
 
 
 def logins() -> list[str]:
-    """Returns what the tokens of logins were granted."""
+    """Returns the service identities and roles of the tokens that logins have created."""
     tokens = api("GET", "acl/tokens?authmethod=nomad-workloads")
     services = [it["ServiceName"] for token in tokens for it in token.get("ServiceIdentities", [])]
     return sorted(services + [it["Name"] for token in tokens for it in token.get("Roles", [])])

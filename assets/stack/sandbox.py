@@ -10,9 +10,9 @@ from pathlib import Path
 from stack import steps
 from stack.cluster import CLIENT, SERVER
 
-# The kernel ends all processes of the namespace with its first one, and that one ends with `unshare`.
+# The kernel ends all processes of the PID namespace with its first process, which ends with `unshare`.
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"]
-# Both ends of the pair stay inside, and there is no default route. The mounts hide the machine's sockets and
+# Both ends of the veth pair stay inside, and there is no default route. The mounts hide the machine's sockets and
 # control groups, which Nomad would use.
 SETUP = f"""
 ip link set lo up
@@ -27,7 +27,7 @@ exec "$@"
 
 
 def passes(name: str, prefix: Path, agent: str, directory: Path) -> bool:
-    """Runs `run` of the module `name` in `directory`, with the program and the agent, as `consul`, on the path."""
+    """Runs the steps of the module `name` in `directory`. The path has the program, and the agent as `consul`."""
     for folder in "bin", "tmp":
         (directory / folder).mkdir(parents=True)
     (directory / "bin/consul").symlink_to(agent)

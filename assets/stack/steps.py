@@ -34,7 +34,7 @@ def record(verdict: Literal["ok", "listed", "FAILED"], title: str, cause: str = 
 
 @contextlib.contextmanager
 def step(title: str, *, is_needed: bool = False) -> Iterator[None]:
-    """Prints the verdict of the block. The failure of a needed step ends the steps of the program."""
+    """Prints the verdict of the block. If a step with `is_needed` fails, the program's other steps are not run."""
     try:
         yield
     except Exception as error:

@@ -13,7 +13,7 @@ RULES = """
 key_prefix "state/" { policy = "write" }
 session_prefix "" { policy = "write" }
 """
-# The resource is built in, so no provider is fetched.
+# The module's resource is built into Terraform, so no provider is fetched.
 MODULE = """
 terraform {
   backend "consul" {
@@ -68,7 +68,7 @@ def run() -> None:
         expect(len(api("GET", f"session/info/{session}")), 1)
         terraform("force-unlock", "-force", session)
         expect(api("GET", f"session/info/{session}"), [])
-        # Terraform does not wait for the lock delay of the destroyed session.
+        # `apply` is repeated, because Terraform does not wait for the lock delay of the destroyed session.
         wait(partial(apply, "second"), None)
         expect(stored("state/app"), "second")
 

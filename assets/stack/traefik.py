@@ -24,7 +24,7 @@ def start_traefik(port: int, providers: dict[str, Any]) -> None:
         "entryPoints": {"web": {"address": f"{CLIENT}:{port}"}},
         "providers": providers | {"providersThrottleDuration": "100ms"},
     }
-    # JSON is YAML.
+    # Traefik reads the JSON from a .yml file, since JSON is valid YAML.
     start(f"traefik-{port}", "traefik", "--configFile", write(f"traefik-{port}.yml", config))
 
 
@@ -64,7 +64,7 @@ def run() -> None:
             wait(partial(answering, port), {"one", "two"})
 
     with step("Traefik's query for the services is in the agent's cache"):
-        # One request only: a second would find the entry of the first.
+        # The request is sent only once, because a second one would hit the cache entry of the first.
         url = f"http://{ADDRESS}/v1/catalog/services?cached&stale"
         response = fetch("GET", url, token=token, timeout_s=WAIT_SECONDS).checked()
         expect(response.headers["X-Cache"], "HIT")

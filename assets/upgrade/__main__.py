@@ -34,7 +34,7 @@ def record(agent: str, console: str, out: Path) -> None:
         storage.record(agent, console, out)
         (out / "interfaces.json").write_text(json.dumps(interfaces(agent, console), indent=1, sort_keys=True) + "\n")
     except BaseException:
-        # Every directory in `data` counts as a release.
+        # A failed recording is removed, because every directory in `data` counts as a release.
         shutil.rmtree(out)
         raise
 

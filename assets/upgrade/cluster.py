@@ -16,7 +16,7 @@ from lab.launcher import Launcher, wait_for
 KEY = base64.b64encode(bytes(range(32))).decode()
 HOSTS = {"one": "127.0.31.1", "two": "127.0.31.2", "three": "127.0.31.3", "edge": "127.0.31.4"}
 SERVERS = ["one", "two", "three"]
-# Sent before the stop and after the start.
+# The requests whose answers must be the same before and after an upgrade, each with the agent to ask.
 REQUESTS = [
     ("one", "/v1/kv/?recurse"),
     ("one", "/v1/catalog/nodes"),
@@ -59,12 +59,12 @@ LOGIN_REQUESTS = [
     ("one", "/v1/connect/ca/roots"),
     ("one", "/v1/catalog/service/ported"),
 ]
-# From 0.3.0 on they also hold a history of keys.
+# The releases before 0.3.0, which hold no history of keys.
 BEFORE_HISTORY = BEFORE_LOGIN | {"dec76bf"}
 HISTORY_REQUESTS = [("one", "/v1/kv-history/kept/?recurse"), ("one", "/v1/kv-history/kept/?recurse&view=deleted")]
-# From 0.4.0 on the cluster has an ID.
+# The releases before 0.4.0, whose clusters have no ID.
 BEFORE_CLUSTER_ID = BEFORE_HISTORY | {"4ff89a7"}
-# Fields that a start changes.
+# Fields that are not compared, because a start of the agents changes them.
 VOLATILE = {"ModifyIndex", "Output", "NumNodes", "RaftIndex"}
 
 
@@ -149,7 +149,7 @@ class Cluster(Launcher):
         return {"file": file} | {f"tag of {server}": tags.get(server) for server in SERVERS}
 
     def agreed_cluster_id(self) -> str | None:
-        """Returns None unless all files and tags have the same ID."""
+        """Returns the cluster ID, or None unless all files and tags have the same one."""
         ids = {found for name in HOSTS for found in self.cluster_ids(name).values()}
         return ids.pop() if len(ids) == 1 else None
 
@@ -163,7 +163,10 @@ def strip(value: Any) -> Any:
 
 
 def fill_later_kinds(ask: Callable[..., bytes], part: str) -> None:
-    """Runs before and after the Raft snapshot, so that each kind of record is in the snapshot and in the log."""
+    """Writes ACLs, a proxy, a session with a lock, a prepared query and a transaction.
+
+    Runs before and after the Raft snapshot, so that each kind of record is in the snapshot and in the log.
+    """
     first = part == "snapshot"
     policy = json.loads(
         ask(
@@ -278,7 +281,10 @@ def fill_later_kinds(ask: Callable[..., bytes], part: str) -> None:
 
 
 def fill_login(ask: Callable[..., bytes], part: str) -> None:
-    """Runs before and after the Raft snapshot, like `fill_later_kinds`."""
+    """Writes an auth method, a binding rule, a templated token, the CA and a service with several ports.
+
+    Runs before and after the Raft snapshot, so that the records are in the snapshot and in the log.
+    """
     private_key = subprocess.check_output(["openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout"])
     public_key = subprocess.check_output(["openssl", "pkey", "-pubout"], input=private_key).decode()
     config = {
@@ -300,7 +306,7 @@ def fill_login(ask: Callable[..., bytes], part: str) -> None:
 
 
 def fill_history(ask: Callable[..., bytes], part: str) -> None:
-    """Runs before and after the Raft snapshot, like `fill_later_kinds`."""
+    """Changes, deletes and purges keys that have a history, once before and once after the Raft snapshot."""
     if part == "snapshot":
         ask("one", "/v1/kv/kept/earlier", "PUT", b"before the history")
         ask("one", "/v1/kv-history/kept/?max-age=876000h", "PUT")
@@ -324,7 +330,7 @@ def fill(cluster: Cluster) -> None:
         fill_login(ask, "snapshot")
     if cluster.has_history:
         fill_history(ask, "snapshot")
-    for n in range(600):  # Above the threshold of a snapshot.
+    for n in range(600):  # 600 writes are above `raft_snapshot_threshold`, so that the servers take a snapshot.
         ask("one", f"/v1/kv/many/{n:04d}?flags={n}", "PUT", f"value {n}".encode())
     for n in range(0, 600, 7):
         ask("one", f"/v1/kv/many/{n:04d}", "DELETE")
@@ -379,7 +385,7 @@ def fill(cluster: Cluster) -> None:
         },
     )
     cluster.until("the catalog to have the services", lambda: json.loads(ask("one", "/v1/catalog/service/web")))
-    time.sleep(3)  # For a snapshot, with some log after it.
+    time.sleep(3)  # The servers take a snapshot in this time, so that the writes below are only in the log.
     for n in range(40):
         ask("two", f"/v1/kv/late/{n}", "PUT", b"late")
     if not cluster.is_first_release:

@@ -104,7 +104,8 @@ def interfaces(agent: str, console: str) -> dict[str, Any]:
             ("kv/key", "value"),
         ):
             fetch("PUT", f"http://{ADDR}:8500/v1/{path}", json.dumps(body), timeout_s=5).checked()
-        # A report has the last complete interval, and only a request samples the queues of gossip.
+        # A metrics report has the last complete interval, and only a request samples the queues of gossip. This request
+        # makes the queues appear in the next report.
         ask("agent/metrics")
         time.sleep(1)
         later = threading.Timer(1, lambda: run(agent, "event", "-name=deploy", "x"))
@@ -144,7 +145,8 @@ def lost(was: Any, now: Any, at: str) -> Iterator[str]:
             else:
                 yield from lost(inner, now[key], f"{at}: {key}")
     elif isinstance(was, list) and was and isinstance(was[0], int):
-        if was[0] == 200 and list(was[:2]) != list(now[:2]):  # A refused request may start to work.
+        # Only a request that succeeded must keep its status, since a refused one may start to work.
+        if was[0] == 200 and list(was[:2]) != list(now[:2]):
             yield f"{at}: was {was[:2]}, is {list(now[:2])}"
         yield from lost(was[2], now[2], at)
     elif isinstance(was, list):

@@ -11,7 +11,10 @@ def counts(cluster: Cluster, counter: str) -> list[int]:
 
 
 def mismatches(cluster: Cluster) -> str | None:
-    """Waits for two more rounds, since the first may be about an earlier state."""
+    """Returns a message if the servers' states differ.
+
+    Waits for two more rounds of their comparison, since the first may be about an earlier state.
+    """
     wanted = [count + 2 * (len(SERVERS) - 1) for count in counts(cluster, "comparisons")]
 
     def have_compared() -> bool:

@@ -18,7 +18,7 @@ from lab.http_client import StatusError
 from upgrade.cluster import FIRST_RELEASE, HOSTS, ROOT, SERVERS, Cluster, fill
 from upgrade.replicas import mismatches
 
-# Checks and anti-entropy need a moment after a start.
+# The limit of each wait for a started program: checks and anti-entropy need a moment after a start.
 SETTLE_S = 20
 REPLICATED = ("/v1/kv", "/v1/acl", "/v1/session", "/v1/query", "/v1/connect")
 
@@ -43,7 +43,7 @@ def record(agent: str, console: str, out: Path) -> None:
 
 
 def is_kept(was: Any, now: Any) -> bool:
-    """Equal, except that objects may have gained fields."""
+    """Returns whether `now` equals `was`, except that objects may have gained fields and lists changed their order."""
     if isinstance(was, dict) and isinstance(now, dict):
         return all(key in now and is_kept(value, now[key]) for key, value in was.items())
     if isinstance(was, list) and isinstance(now, list) and was != now:
@@ -52,7 +52,10 @@ def is_kept(was: Any, now: Any) -> bool:
 
 
 def has_matching(was: list[Any], now: list[Any]) -> bool:
-    """Each old item is kept in a new item of its own: bipartite matching, since a new item may fit several."""
+    """Returns whether each old item is kept in a new item of its own.
+
+    Uses bipartite matching, since a new item may fit several old ones.
+    """
     owners: dict[int, Any] = {}
 
     def place(item: Any, tried: set[int]) -> bool:
@@ -72,7 +75,8 @@ def stored(request: str, answer: Any) -> Any:
     if answer and request.endswith("/v1/acl/policies"):
         return [policy for policy in answer if policy["Name"] != "builtin/global-read-only"]
     if answer and request.endswith("/v1/operator/keyring"):
-        # The values count members, and the servers of the releases did not join each other's WAN pools.
+        # Only the keys of the WAN pool are compared: their values count members, and the servers of earlier releases
+        # did not join each other's WAN pools.
         return [
             pool | {name: sorted(pool[name]) for name in ("Keys", "PrimaryKeys")} if pool["WAN"] else pool
             for pool in answer

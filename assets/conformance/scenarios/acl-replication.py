@@ -44,7 +44,7 @@ def described(tokens: Any) -> list[Any]:
 
 
 def progress(status: Any) -> dict[str, Any]:
-    """The replication's state, with indexes and times as 'there is one'."""
+    """Returns the status of ACL replication, with each index and time reduced to whether it is set."""
     return {
         key: value > 0 if key.endswith("Index") else value != NEVER if key == "LastSuccess" else value
         for key, value in status.items()

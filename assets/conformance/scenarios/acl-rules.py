@@ -21,7 +21,7 @@ hosts = 2
 
 ACL = {"enabled": True, "default_policy": "deny", "enable_token_persistence": True}
 KEY = "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="
-SHORT = {"token_ttl": "1s", "policy_ttl": "1s", "role_ttl": "1s"}  # The client's cache.
+SHORT = {"token_ttl": "1s", "policy_ttl": "1s", "role_ttl": "1s"}  # Makes the client's ACL cache expire quickly.
 
 
 def holder(name: str, rules: str) -> None:
@@ -142,7 +142,8 @@ for request in (
             title=f"GET {request} as {who}",
             unordered=True,
         )
-http("n2", "GET /v1/catalog/service/web", token="{web}", status=200)  # a node is needed too
+# Listing an instance also needs permission to read its node.
+http("n2", "GET /v1/catalog/service/web", token="{web}", status=200)
 for request, status in (
     ("check/warn/service:web1", 200),
     ("check/register", 403),
@@ -169,7 +170,7 @@ http(
     body={**EXTERNAL, "Service": {"Service": "web", "Port": 81}},
     token="{web}",
     status=200,
-)  # the node stays as it is
+)
 http("n1", "PUT /v1/catalog/deregister", body=EXTERNAL, token="{web}", status=403)
 http("n1", "PUT /v1/catalog/deregister", body={"Node": "ext", "ServiceID": "web"}, token="{web}", status=200)
 http("n1", "PUT /v1/catalog/deregister", body=EXTERNAL, token="root", status=200)

@@ -8,7 +8,7 @@ from conformance.steps import blocking, cli, client, one_server, section, shell,
 
 hosts = 2
 
-# Consul 1.8.7 forgets to set it for the roots.
+# Consul 1.8.7 does not set X-Consul-KnownLeader for the CA roots, so that header is not compared.
 http = partial(steps.http, ignore_headers=["x-consul-knownleader", "x-cache", "age"])
 
 CONNECT = {"connect": {"enabled": True, "ca_config": {"cluster_id": "11111111-2222-3333-4444-555555555555"}}}
@@ -19,7 +19,7 @@ CONFIG = {"LeafCertTTL": "48h", "IntermediateCertTTL": "8760h", "RotationPeriod"
 
 
 def verifies(service: str, root: str) -> None:
-    """The chain of the service leads to the root in this file."""
+    """Requires that the service's certificate chain leads to the CA certificate in the file `root`."""
     shell(
         "n2",
         f"{API}/agent/connect/ca/leaf/{service} | jq -r .CertPEM > leaf.pem; "

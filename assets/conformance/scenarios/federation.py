@@ -191,7 +191,8 @@ http("n3", "PUT /v1/agent/service/deregister/web", status=200)
 
 section("the other one is killed")
 kill("n2")
-AWAY = dict(status=500, timeout=20, body_ignored=True, expect=lambda r: r.elapsed < 5)  # Any wording.
+# The errors about an unreachable datacenter must come quickly, and may have any wording.
+AWAY = dict(status=500, timeout=20, body_ignored=True, expect=lambda r: r.elapsed < 5)
 http("n1", "GET /v1/kv/where?dc=dc2", retry=0, **AWAY)
 wait(cli("n1", "members -wan"), until="failed", timeout=90)
 cli("n1", "members -wan", exit=0, sort=True)

@@ -83,7 +83,7 @@ for path in (
     "/v1/status",
     "/v1/agent/self/",
 ):
-    # 1.8.7 sends no text, and so no type.
+    # Consul 1.8.7 sends this 404 without a body, and so without a Content-Type.
     http("n1", "GET " + path, status=404, ignore_headers=["content-type"])
 http("n1", "OPTIONS /v1/nope", status=404, ignore_headers=["content-type"])
 for path in "//v1/agent/self", "/v1/../v1/status/leader":

@@ -42,7 +42,7 @@ client("n2", "two", config={"primary_datacenter": "dc1", "acl": ACL}, token=ROOT
 wait(ask("GET /v1/acl/token/self"), until="SecretID")
 
 section("auth methods")
-# One index serves all tables of access control here.
+# Quorate has one index for all ACL tables, so X-Consul-Index is not compared.
 ask("GET /v1/acl/auth-methods", status=200, ignore_headers=["x-consul-index"])
 ask("GET /v1/acl/auth-method/ci", status=404, header_names=[])
 INVALID: dict[str, dict[str, Any]] = {

@@ -54,7 +54,8 @@ for host in "n1", "n2":
 dns("n2", "consul.service.consul", "SRV")
 
 section("graceful leave (Ctrl-C)")
-log("n2", ["Synced node info"], timeout=30)  # or else it is put back into the catalog while it leaves
+# The first sync must be over, or it would put the client back into the catalog while the client leaves.
+log("n2", ["Synced node info"], timeout=30)
 stop("n2", "INT", timeout=20)
 log(
     "n2",
@@ -69,7 +70,7 @@ log(
 wait(cli("n1", "members"), until="left", timeout=10)
 cli("n1", "members", exit=0, sort=True, contains="left")
 log("n1", ["EventMemberLeave: beta {n2}", "deregistering member: member=beta reason=left"])
-# An agent that syncs while it leaves is back in the catalog until the leader next looks, within a minute.
+# An agent that syncs while it leaves is back in the catalog until the leader reconciles, within a minute.
 wait(http("n1", "GET /v1/catalog/nodes"), until=lambda r: len(r.json) == 1, timeout=80)
 http("n1", "GET /v1/catalog/node/beta")
 http("n1", "GET /v1/health/node/beta")

@@ -111,7 +111,7 @@ for how, nanoseconds in (
     (999, 999e9),
     (1000, 1000),
     ("61s", 61e9),
-):  # a small number is seconds, a large one nanoseconds
+):  # Consul reads a small LockDelay as seconds, and a large one as nanoseconds.
     session("n1", "delayed", LockDelay=how)
     http(
         "n1",
@@ -288,7 +288,8 @@ http(
 cli("n3", "lock -n=2 -try=1s locks/sem echo never", exit=1, timeout=30)
 cli("n3", "lock -n=3 -try=1s locks/sem echo never", exit=1, timeout=30)
 cli("n3", "lock -try=1s locks/sem echo never", exit=1, timeout=30)
-# INT and TERM are sent, the first to arrive counts. Consul warns if the child has ended before the second.
+# The child gets both INT and TERM, and ends by the first to arrive, so the signal's name is not compared. Consul warns
+# if the child has ended before the second.
 STOPPED = dict(sub=[(r"signal: \w+", "signal: <one>")], ignore=["Failed to terminate", "could not forward signal"])
 finish("s1", signal="INT", **STOPPED)
 cli("n3", "lock -n=2 -try=5s locks/sem echo now", exit=0, timeout=30)

@@ -139,7 +139,8 @@ http("n2", "GET /v1/catalog/service/db", status=200)
 stop("n2", "KILL")
 restart("n2")
 wait(http("n2", "GET /v1/kv/a?raw"), until="one", timeout=20)
-wait(http("n2", "GET /v1/catalog/node/two"), until="lan_ipv4", timeout=70)  # it stands in its own catalog again
+# After the restore, the server registers its own node in the catalog again.
+wait(http("n2", "GET /v1/catalog/node/two"), until="lan_ipv4", timeout=70)
 http("n2", "GET /v1/catalog/node/ext", status=200)
 
 section("an archive that a genuine Consul 1.8.7 made")
@@ -205,6 +206,7 @@ start(
     config={"performance": {"raft_multiplier": 1}},
 )
 http("n2", "GET /v1/snapshot", status=500, timeout=20, retry=0)
-http("n2", "GET /v1/snapshot?stale", status=500, timeout=20, retry=0, body_ignored=True)  # it has none yet
+# A server that never had a leader has no snapshot for a stale read either.
+http("n2", "GET /v1/snapshot?stale", status=500, timeout=20, retry=0, body_ignored=True)
 http("n2", "PUT /v1/snapshot", body="x", status=500, timeout=20)
 cli("n2", "snapshot save {dir}/none.snap", exit=1, timeout=20)

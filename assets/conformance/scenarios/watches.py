@@ -101,7 +101,8 @@ client(
         ]
     },
 )
-seen("key", "cfg/a", last=False, timeout=30)  # a watch that failed at the start tries again after 5 s, then 20 s
+# A watch that failed at the agent's start tries again after 5 s, then after 20 s.
+seen("key", "cfg/a", last=False, timeout=30)
 seen("prefix", "cfg/a", timeout=15)
 log("n2", ["agent: The 'handler' field in watches has been deprecated and replaced with the 'args' field."])
 seen("index", "index", last=False)
@@ -199,7 +200,7 @@ for watch in (
         timeout=4,
         sub=[(r"(?<=Failed to parse watch )\(.*\)(?=: )", "(<watch>)")],
     )
-# Both accept a string for `args`, and keep running.
+# Both programs accept a string for `args` and keep running, so this step fails alike on both sides.
 refuses("n1", BESIDE, config={"watches": [{"type": "key", "key": "a", "args": "true"}]}, timeout=4, may_fail=True)
 
 section("the command prints once")

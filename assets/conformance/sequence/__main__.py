@@ -21,7 +21,7 @@ from conformance.sequence.shrink import shrink
 from lab import programs
 from lab.isolation import isolate
 
-# A difference must show this often: Consul has races of its own.
+# A difference counts only once this many runs have shown it, because Consul has races of its own.
 SIGHTINGS_MIN = 3
 RUNS_MAX = 6
 LINES_MAX = 8
@@ -45,7 +45,7 @@ def parse() -> argparse.Namespace:
 
 
 def kind_of(outcome: Outcome) -> str:
-    """The name of the first field that differs."""
+    """Returns the name of the first field that differs."""
     return re.sub(r"\[\d+]", "", outcome.lines[0].partition(": ")[0]).rpartition(".")[2] if outcome.lines else ""
 
 

@@ -1,4 +1,4 @@
-"""A server and a client of one program on a loopback of their own: performs steps, and reads what they have left."""
+"""A server and a client of one program on a loopback of their own: performs steps, and reads the resulting state."""
 
 import contextlib
 import json
@@ -108,8 +108,9 @@ class Cluster:
         self.launcher.stop(host, how)
         self.connections[host].close()
         if host == "client":
-            # Otherwise the speed of failure detection would decide about its sessions.
-            wait_for("the server misses the client", lambda: not self.is_healthy(host), LIMIT_S, 0.1)
+            # The server must see the client as failed before the client returns. Otherwise the speed of failure
+            # detection would decide whether the client's sessions survive.
+            wait_for("the server sees the client as failed", lambda: not self.is_healthy(host), LIMIT_S, 0.1)
         self.start(host)
 
     def ask(self, host: str, method: str, target: str, body: str | None = None, token: str = "root") -> tuple[int, Any]:
@@ -146,10 +147,10 @@ class Cluster:
         def read(at: str, path: str, token: str = "root") -> dict[str, Any]:
             status, body = self.ask(at, "GET", path, token=token)
             if status == 200 and path == "session/list":
-                # In a list, one missing session would make all later ones differ.
+                # Sessions are compared by ID: in a list, one missing session would make all later ones differ.
                 body = {session["ID"]: session for session in body}
             if status == 200 and path.endswith("?passing"):
-                # The filter of Consul 1.8.7 disturbs the order.
+                # The `passing` filter of Consul 1.8.7 changes the order of the instances, so they are sorted.
                 body.sort(key=lambda it: (it["Node"]["Node"], it["Service"]["ID"]))
             return {"status": status, "body": normalise.body(body, unordered=path == "catalog/services")}
 

@@ -1,4 +1,4 @@
-"""Draws sequences of everyday steps. Names are few, so that most steps meet what an earlier one has left."""
+"""Draws sequences of everyday steps. Names are few, so that most steps touch a record that an earlier one made."""
 
 import base64
 import json
@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 HOSTS = ("server", "client")
-# Nodes without an agent. Anti-entropy would undo a write to the others at a random time.
+# Nodes without an agent. Anti-entropy would undo a catalog write to an agent's node at a random time.
 EXTERNAL_NODES = ("ext1", "ext2")
 SERVICE_NAMES = ("web", "db")
 SERVICE_IDS = ("web", "db", "web2")
@@ -189,7 +189,7 @@ class Draw:
     def transaction(self) -> Step:
         return self.step("PUT", "txn", [self.operation() for _ in range(self.random.randint(1, 3))])
 
-    # Access
+    # Access control
 
     def rules(self) -> str:
         return " ".join(f'{it} {{ policy = "{self.pick(["write", "write", "read", "deny"])}" }}' for it in RESOURCES)

@@ -1,4 +1,4 @@
-"""Compares what both programs show, and knows the differences that have a reason in compat.md."""
+"""Compares the observations of both programs, and excuses the differences that compat.md explains."""
 
 import re
 import tomllib
@@ -56,7 +56,7 @@ def level_checks(seen: Observation) -> None:
     for check in checks_in(seen):
         # No agent writes the checks of an external node again, so both programs may have old tags there.
         check["ServiceTags"] = [] if check["Node"] in EXTERNAL_NODES else check["ServiceTags"] or []
-        # Consul has none for a check from a file.
+        # Consul reports no type for a check from a configuration file, so types are not compared.
         del check["Type"]
 
 

@@ -31,7 +31,7 @@ class SideError(Exception):
 
 @dataclass(frozen=True)
 class Dispute:
-    """Quorate's response and state at a step at which the programs have differed. Either may be the odd one."""
+    """Quorate's response and state at a step at which the programs differed, which later runs compare again."""
 
     step_count: int
     answer: Observation
@@ -42,12 +42,12 @@ class Dispute:
 class Outcome:
     # The steps that were run.
     case: Case
-    # The differences after the last of them that have no verdict.
+    # The differences after the last step that no entry of known.toml explains.
     lines: list[str] = field(default_factory=list)
     known: Counter[str] = field(default_factory=Counter)
     # Only Consul has exited or stopped answering, which says nothing about Quorate.
     is_void: bool = False
-    # Quorate has exited or stopped answering, which no repetition excuses.
+    # Whether Quorate has exited or stopped answering. The case then fails without another run.
     is_fatal: bool = False
     dispute: Dispute | None = None
     # An earlier run of the case has differed.
@@ -91,7 +91,7 @@ class Pair:
 
 
 def differences(judge: Judge, theirs: Observation, all_ours: Sequence[Observation]) -> list[str]:
-    # The judge changes its arguments.
+    # The observations are copied, because the judge modifies its arguments.
     lines = (line for ours in all_ours for line in judge.differences(deepcopy(theirs), deepcopy(ours)))
     return list(dict.fromkeys(lines))
 
@@ -118,16 +118,20 @@ def compare(pair: Pair, case: Case, judge: Judge, disputes: Sequence[Dispute], o
 
 
 def run(case: Case, disputes: Sequence[Dispute] = (), *, consul: str, agent: str, judge: Judge) -> Outcome:
-    """Consul must also agree with the `disputes` of earlier runs, so that a repetition hides no race of Quorate."""
+    """Runs a case on both programs.
+
+    Consul must also agree with `disputes`, Quorate's differing answers of earlier runs, so that a repetition hides no
+    race in Quorate.
+    """
     outcome = Outcome(replace(case, steps=()))
     with contextlib.ExitStack() as stack:
-        # If both sides fail, the first is reported.
+        # Quorate comes first, so that its failure is the one reported if both programs fail.
         pair = Pair(stack, {"Quorate": agent, "Consul": consul}, case.has_acls)
         try:
             try:
                 compare(pair, case, judge, disputes, outcome)
             finally:
-                # No request notices a crash after the last step, or during a stop.
+                # Crashes are checked here, since no request notices one after the last step or during a stop.
                 pair.check_crashes("Quorate")
         except SideError as error:
             outcome.lines = [str(error)]

@@ -9,7 +9,7 @@ from lab import shrinking
 
 
 def with_fewer_steps(case: Case) -> Iterator[Case]:
-    """The last step is the one that fails, and stays."""
+    """Yields the case with some steps left out. The last step is the one that fails, and always stays."""
     *before, last = case.steps
     if case.has_acls:
         yield Case(False, tuple(replace(it, token="root") for it in case.steps if not it.target.startswith("acl/")))

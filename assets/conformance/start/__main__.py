@@ -21,7 +21,8 @@ from conformance.start.lockstep import Bench, Outcome
 from lab import programs, shrinking
 from lab.isolation import isolate
 
-# A difference must show in a run with each of these times to converge: a slow agent is not a different one.
+# The seconds that the two agents get to converge, in successive runs. A difference counts only if every run shows it,
+# since a slow agent is not a different one.
 PATIENCES_S = (2, 6, 20)
 LINES_MAX = 6
 COUNT = 24
@@ -43,7 +44,7 @@ def parse() -> argparse.Namespace:
 
 
 def set_up(directory: Path, consul: str, agent: str) -> Bench:
-    """Copies the programs to where an unprivileged user can run them, and no build replaces them."""
+    """Copies the programs to a place where an unprivileged user can run them, and where no build replaces them."""
     directory.chmod(0o755)
     certificates = directory / "tls"
     certificates.mkdir()

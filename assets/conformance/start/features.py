@@ -22,13 +22,13 @@ DIRECTORIES = ("conf", "flags", "data", "run", "log", "out", "tls")
 
 @dataclass(frozen=True)
 class Feature:
-    # A text is written as it is, and any other value as JSON.
+    # The feature's files by path. A text is written as it is, and any other value as JSON.
     files: dict[str, Any] = field(default_factory=dict)
-    # Further paths to edit, from the beginning.
+    # Paths besides `files` that a case may edit, even before the first start.
     uses: tuple[str, ...] = ()
     # Paths to edit once an agent has run.
     leaves: tuple[str, ...] = ()
-    # The same, for files that only Consul writes.
+    # Paths that only Consul writes, which a case may edit when Quorate takes over from Consul.
     consul_leaves: tuple[str, ...] = ()
     # Paths and bodies of the PUT requests after the first start.
     writes: tuple[tuple[str, Any], ...] = ()
@@ -46,7 +46,7 @@ def flags(name: str, **values: Any) -> dict[str, Any]:
     return {f"flags/{name}.json": {flag.replace("_", "-"): value for flag, value in values.items()}}
 
 
-# No edit touches these: without them a case would only wait.
+# Settings that a case never edits, because without them it would only wait.
 FIXED = {"bind_addr": "127.0.0.1", "disable_update_check": True, "performance": {"raft_multiplier": 1}}
 FIXED_FOR_SERVERS = {"server": True, "bootstrap": True}
 

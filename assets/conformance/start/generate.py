@@ -26,7 +26,7 @@ HISTORIES = (
 @dataclass(frozen=True)
 class Step:
     verb: str
-    # They precede the verb, and follow the stop of a restart.
+    # Edits of the host's files, made before the verb. In a restart they are made while the agent is stopped.
     edits: tuple[Edit, ...] = ()
 
 
@@ -50,12 +50,12 @@ def draw_case(seed: int) -> Case:
     names = {"base", *chosen, *(need for name in chosen for need in FEATURES[name].needs)}
     names -= {other for name in names for other in FEATURES[name].excludes}
     if "takeover" in verbs:
-        # The index in that file belongs to Consul's Raft state, which moves only by a snapshot.
+        # The index in the ACL reset file belongs to Consul's Raft state, which Quorate takes only as a snapshot.
         names.discard("reset")
     subjects = [name for name in ("base", *chosen * 4) if name in names]
     steps = []
     for number, verb in enumerate(verbs, 1):
-        # Most edits come last, since a refusal ends the case.
+        # Most edits are in the last step, since an agent that refuses an edit ends the case.
         count = rng.choice((1, 1, 2, 2, 3) if number == len(verbs) else (0, 0, 0, 1))
         edits = [draw_edit(rng, rng.choice(subjects), verb) for _ in range(count)]
         steps.append(Step(verb, tuple(edit for edit in edits if edit)))
@@ -64,10 +64,10 @@ def draw_case(seed: int) -> Case:
 
 def draw_edit(rng: random.Random, name: str, verb: str) -> Edit | None:
     feature = FEATURES[name]
-    # A reload has the flags of the start.
+    # A reload keeps the flags of the start, so it gets no edit of flags.
     targets = [it for it in (*feature.files, *feature.uses) if verb != "reload" or not it.startswith("flags/")]
     if verb != "start":
-        # The operator's own files can be edited in every step, and these only now.
+        # The files that an agent leaves can be edited only after the first start, so they get twice the weight.
         targets += feature.leaves * 2
     if verb == "takeover":
         targets = [it for it in targets if it != "data/raft"] + [*feature.consul_leaves * 2]
@@ -78,7 +78,7 @@ def draw_edit(rng: random.Random, name: str, verb: str) -> Edit | None:
 
 
 def mutations_for(rng: random.Random, target: str, verb: str, is_written_by_operator: bool) -> Sequence[str]:
-    # Values change more often than they are misspelt.
+    # Mutations that change a value get more weight, since people change values more often than misspell them.
     of_values = [*VALUES, *KEYS, *["changed", "null"] * 3]
     is_json = target.endswith((".json", ".keyring", "*"))
     is_text = is_json or target.endswith((".pem", ".snapshot", "-id", "-reset", "/pid"))

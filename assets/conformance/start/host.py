@@ -61,7 +61,7 @@ class Host:
         self.root = directory / "host"
         self.launcher = Launcher(directory, {"PATH": os.environ["PATH"]})
         self.sink = Sink()
-        # The name of the process in the launcher. Each start has another, and so a log of its own.
+        # The agent's name in the launcher. Each start gets a new name, and so a log of its own.
         self.name = ""
         # The node IDs that the agent has drawn, in their order.
         self.node_ids: list[str] = []
@@ -131,11 +131,11 @@ class Host:
             for path in self.handler_outputs():
                 path.unlink()
         if step.verb == "takeover":
-            # Raft state moves only by a snapshot.
+            # Quorate takes over Consul's Raft state only as a snapshot, so Consul's Raft directory is removed.
             shutil.rmtree(self.root / "data/raft", ignore_errors=True)
 
     def start(self, program: str) -> str | None:
-        """Returns the reason if the program refuses."""
+        """Starts the agent. Returns the reason if the program refuses to start."""
         self.name = f"start-{len(self.launcher.processes) + 1}"
         argv = [program, "agent", "-config-file=fixed.json", "-config-dir=conf", *self.flags()]
         self.launcher.launch(self.name, argv, cwd=self.root, user=USER, group=USER, extra_groups=[])
@@ -156,7 +156,7 @@ class Host:
         return None
 
     def has_settled(self) -> bool:
-        """A server needs a leader. With ACLs, that one creates the anonymous token last."""
+        """Returns whether a server has a leader and, with ACLs, the anonymous token, which the leader creates last."""
         if not self.is_server or not self.port(HTTP_PORTS):
             return True
         if not self.ask("GET", "status/leader")[1]:
@@ -172,7 +172,7 @@ class Host:
         return crash + normalise.text(after_banner).strip()[:600]
 
     def reload(self) -> str | None:
-        """Returns the reason if the agent refuses."""
+        """Reloads the configuration. Returns the reason if the agent refuses it."""
         if not self.port(HTTP_PORTS):
             return "no HTTP port"
         try:

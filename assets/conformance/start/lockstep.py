@@ -97,12 +97,15 @@ class Pair:
     def each(self, theirs: Callable[[Host], T], ours: Callable[[Host], T] | None = None) -> tuple[T, T]:
         actions = theirs, ours or theirs
         first, second = (thread.submit(act, host) for (thread, host), act in zip(self.sides, actions, strict=True))
-        # Both must have ended before an error closes the hosts.
+        # Waits for the second thread, since an error of the first would close the hosts while that one runs.
         second.exception()
         return first.result(), second.result()
 
     def converge(self, patience_s: float) -> list[str]:
-        """Returns the differences that remain. Patience is counted in pauses, so a stalled machine uses up none."""
+        """Compares the hosts until they agree, and returns the differences that remain.
+
+        `patience_s` is counted in pauses, not by the clock, so a stalled machine does not use it up.
+        """
         lines: list[str] = []
         for _ in range(round(patience_s / PAUSE_S)):
             is_complete = all(self.each(Host.has_called_all_handlers))
@@ -151,7 +154,7 @@ def take(step: Step, pair: Pair, bench: Bench, outcome: Outcome, patience_s: flo
     if is_first:
         pair.each(Host.use)
     if is_all_consul:
-        # The hosts must learn their node IDs.
+        # Nothing is compared while both sides run Consul, but `observe` records each host's node ID.
         pair.each(Host.observe)
         return []
     lines = pair.converge(patience_s)

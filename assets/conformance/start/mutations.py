@@ -1,4 +1,4 @@
-"""The ways in which people and their tools change a value, a text or a file. None knows what it is applied to."""
+"""The ways in which people and their tools change a value, a text or a file, whichever setting it holds."""
 
 import json
 import os
@@ -11,7 +11,7 @@ from typing import Any
 
 # The agents run as `nobody`.
 USER = 65534
-# Ends the second of two equal keys, until the document is written.
+# A suffix that lets a dict hold a key twice. The suffix is removed when the document is written.
 TWIN = "\0"
 
 Pointer = tuple[str | int, ...]
@@ -71,7 +71,7 @@ VALUES: dict[str, Callable[[Any], Any]] = {
     "repeated-item": lambda it: [*it, it[0]] if isinstance(it, list) and it else it,
     "unknown-key": lambda it: it | {"comment": "text"} if isinstance(it, dict) else it,
 }
-# Each returns the entries that replace one entry of an object.
+# Mutations of a key. Each returns the entries that replace one entry of an object.
 KEYS: dict[str, Callable[[str, Any], dict[str, Any]]] = {
     "missing-key": lambda _key, _value: {},
     "upper-case-key": lambda key, value: {key.upper(): value},
@@ -152,11 +152,11 @@ def give_to_root(mode: int | None) -> Callable[[Path, Path], None]:
 
 
 def set_mode(mode: int) -> Callable[[Path, Path], None]:
-    """A directory can be searched by those who can read it."""
+    """Returns a mutation that sets a file's mode. A directory also gets the search bit for each read bit."""
     return lambda path, _: path.chmod(mode | ((mode & 0o444) >> 2 if path.is_dir() else 0))
 
 
-# Each gets the path, and the directory of the host.
+# Mutations of a file as a whole. Each gets the file's path and the directory of the host.
 FILES: dict[str, Callable[[Path, Path], None]] = {
     "removed": lambda path, _: remove(path),
     "owned-by-root": give_to_root(None),
@@ -172,7 +172,7 @@ FILES: dict[str, Callable[[Path, Path], None]] = {
     "hidden-copy-beside": copy_beside(".{}"),
     "lost+found": add_lost_and_found,
 }
-# The file is missing until the step of this edit.
+# The mutation by which a file is absent at first, and appears at the step of the edit.
 LATE = "comes-late"
 AS_HCL = "as-hcl"
 

@@ -9,9 +9,9 @@ from typing import Any
 from conformance import normalise
 from conformance.start.features import SINK_PORT
 
-# Their values depend on the program, or on its Raft log.
+# Headers whose values are not compared, because they depend on the program or on its Raft log.
 OWN_HEADERS = ("user-agent", "x-consul-index", "content-length")
-# Each HTTP library has its own defaults for these.
+# Headers that are left out, because each HTTP library has its own defaults for them.
 TRANSPORT_HEADERS = ("accept", "accept-encoding", "connection")
 
 
@@ -29,7 +29,7 @@ class Sink(ThreadingHTTPServer):
         threading.Thread(target=self.serve_forever, args=(0.1,), daemon=True).start()
 
     def handle_error(self, *_: object) -> None:
-        """Agents are killed in the middle of requests."""
+        """Ignores the errors of connections, since agents are killed in the middle of requests."""
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -48,7 +48,7 @@ class Handler(BaseHTTPRequestHandler):
             for name, value in self.headers.items()
             if name.lower() not in TRANSPORT_HEADERS
         ]
-        # A check runs at a random time within its interval.
+        # The requests of health checks are not kept, since a check runs at a random time within its interval.
         if not self.path.lower().startswith("/chec"):
             self.server.requests[self.path] = {
                 "method": self.command,
@@ -59,4 +59,4 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
 
     def log_message(self, *_: object, **__: object) -> None:
-        """Keeps the report clean."""
+        """Logs nothing, so that requests do not appear in the report."""

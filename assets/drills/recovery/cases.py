@@ -8,9 +8,9 @@ OUTAGES = "; ".join(
     f"{down} s1 s2 s3; wait {seconds}; {up} s1 s2 s3; await"
     for down, seconds, up in [("stop", 0, "start"), ("kill", 15, "start"), ("silence", 20, "connect")]
 )
-# Longer than the pause between a client's attempts to reach a failed server.
+# The wait is longer than the pause between a client's attempts to reach a failed server.
 WIPED_FIRST = "kill s1 s2 s3; wipe s1; start s1; wait 45"
-# `await` writes at s1, and a server that holds a write keeps its cluster. So s1 gets time to meet the others first.
+# `await` writes at s1, and a server that holds a write keeps its cluster. The wait lets s1 meet the others first.
 OTHERS_RETURN = "start s2 s3; wait 5; await"
 # The former servers run beside their successors, which are then all stopped.
 FORMERS_RETURN = (

@@ -20,7 +20,7 @@ SINGLE_STEPS = (*HALTS, *HALTS, *CHANGES, "start", "start", "silence", "connect"
 
 
 class Operator:
-    """Takes only the steps that the model accepts."""
+    """Builds a sequence, and takes only the steps that the model accepts."""
 
     def __init__(self, seed: int, pause_max_s: float) -> None:
         self.random = random.Random(seed)
@@ -35,7 +35,7 @@ class Operator:
             self.steps.append(step)
 
     def do(self, verb: str, *words: str) -> None:
-        """Takes a step after a pause, which is mostly none."""
+        """Takes a step after a random pause, which is zero most of the time."""
         [pause] = self.random.choices(list(PAUSES), list(PAUSES.values()))
         if is_valid([*self.steps, Step(verb, words)]):
             self.wait(pause)
@@ -104,7 +104,7 @@ def change_one_agent(operator: Operator) -> None:
 
 
 def outage(operator: Operator) -> None:
-    """One server goes down early and misses writes. The others follow, and one of them returns changed."""
+    """One server goes down early and falls behind. The others follow, and one of them returns changed."""
     first, *others = operator.servers()
     # The first server proposes the cluster if the IDs are fixed, and is the one that may have `bootstrap`.
     changed, *rest = [first, *operator.shuffled(others)] if operator.chance(0.7) else [*others, first]
@@ -268,7 +268,10 @@ def members_down(steps: Steps) -> int:
 
 
 def simpler(steps: Steps) -> Iterator[Steps]:
-    """The first step and the last one stay. No further member is left down, which would fail for its own reason."""
+    """Yields simpler sequences with the same first and last step.
+
+    None leaves more members down than `steps` does, since that would fail for a reason of its own.
+    """
     if len(steps) > 1:
         valid = (it for it in candidates(steps) if it != steps and is_valid(it))
         yield from dict.fromkeys(it for it in valid if members_down(it) <= members_down(steps))

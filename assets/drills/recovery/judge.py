@@ -19,7 +19,7 @@ class Checkpoint:
     seconds: dict[str, float | None]
     # The number of steps up to and including the `await`.
     position: int
-    # After a missed goal, the voters in the Raft configuration of each server that answers.
+    # If a goal was not reached: the voters in the Raft configuration of each server that answers.
     configurations: Sequence[Sequence[str]] = ()
 
 
@@ -36,7 +36,7 @@ class Record:
     # The steps that were begun.
     steps: Steps = ()
     checkpoints: list[Checkpoint] = field(default_factory=list)
-    # Acknowledged keys that a consistent read has missed.
+    # Acknowledged keys that a consistent read did not return.
     missing: set[str] = field(default_factory=set)
     # Keys that no remaining server held, or that are newer than a state that the operator chose.
     given_up: set[str] = field(default_factory=set)
@@ -53,24 +53,27 @@ class Record:
 @dataclass(frozen=True)
 class Finding:
     kind: str
-    # The host or the goal.
+    # The host or the goal that the finding is about.
     subject: str
     text: str
-    # The number of steps that show it.
+    # The number of steps of the sequence that it takes to show the finding.
     position: int
-    # The name of a `Reason` that excuses it.
+    # The name of the `Reason` that excuses the finding, if one does.
     reason: str = ""
     configurations: Sequence[Sequence[str]] = ()
 
 
 @dataclass(frozen=True)
 class Reason:
-    """A refusal for the sake of safety. It excuses a finding only if the agents have said what to do."""
+    """A case in which Quorate refuses to recover, for safety.
+
+    It excuses a finding only if the agents have told the operator what to do.
+    """
 
     name: str
     kind: str
     applies: Callable[[Steps, Finding], bool]
-    # Words of the row in compat.md.
+    # A text from the row of compat.md that documents the refusal.
     compat: str
     advice: str
 
@@ -86,7 +89,10 @@ def needs_wiped_server(voters: Sequence[Agent]) -> bool:
 
 
 def has_too_few_voters_with_state(steps: Steps, finding: Finding) -> bool:
-    """A server that has left, or that autopilot has removed, returns with its state but without its vote."""
+    """Returns whether a quorum would need a wiped server.
+
+    Servers with state may not count: one that has left, or that autopilot has removed, returns without its vote.
+    """
     needs_quorum = finding.subject != "stale"
     agents = after(steps[:-1]).agents
     groups = [[agents[it] for it in hosts] for hosts in finding.configurations if hosts]
@@ -96,7 +102,7 @@ def has_too_few_voters_with_state(steps: Steps, finding: Finding) -> bool:
 
 
 def has_former_server_running(steps: Steps, _finding: Finding) -> bool:
-    """The server has run since the restore, so the clients still have a server of their own cluster."""
+    """Returns whether a server that a restore replaced is reachable, so that clients can stay with the old cluster."""
     has_new_servers = any(step.verb in ("restore", "rebuild") for step in last_procedure(steps))
     formers = [it for it in after(steps).agents.values() if not it.is_member and not it.is_stranger]
     return has_new_servers and any(it.is_reachable for it in formers)
@@ -173,7 +179,7 @@ def delays(ours: Record, theirs: Record | None, must_recover: bool) -> Iterator[
     references = {it.position: it.seconds for it in theirs.checkpoints} if theirs else {}
     members = hosts_of(after(ours.steps).members())
     has_lost_member = any(it.host in members for it in ours.exits)
-    # The exit of a member ends the run, and explains the goals that it misses.
+    # The exit of a member ends the run and explains the unreached goals of the last checkpoint, which is skipped.
     for checkpoint in ours.checkpoints[:-1] if has_lost_member else ours.checkpoints:
         for goal, seconds in checkpoint.seconds.items():
             reference = references.get(checkpoint.position, {}).get(goal)
@@ -205,7 +211,7 @@ def with_reason(finding: Finding, ours: Record) -> Finding:
 
 
 def judge(ours: Record, theirs: Record | None, must_recover: bool) -> list[Finding]:
-    """Returns the gravest finding first. `must_recover` demands each goal even where Consul misses it."""
+    """Returns the findings, the gravest first. `must_recover` demands each goal even where Consul does not reach it."""
     return [with_reason(it, ours) for it in (*harms(ours), *delays(ours, theirs, must_recover))]
 
 

@@ -183,7 +183,7 @@ def switch(flag: str, value: bool) -> Operation:
 
 
 def start(world: World, step: Step) -> None:
-    """The operator keeps `retry_join` up to date, and a start makes it take effect."""
+    """Marks agents as running, and gives each member the current servers as `retry_join`, as an operator would."""
     switch("is_running", True)(world, step)
     for agent in world.known(step.hosts):
         if agent.is_member:
@@ -314,7 +314,7 @@ def wait(_world: World, step: Step) -> None:
 def await_goals(world: World, step: Step) -> None:
     require(set(step.words) <= set(GOALS), f"the goals are {', '.join(GOALS)}")
     if "servers" in goals_of(world, step):
-        # A sequence goes on only if these have the state and a vote.
+        # A sequence goes on past this goal only if the reachable servers have the state and a vote.
         for server in filter(lambda it: it.is_reachable, world.servers()):
             server.has_state = True
 
@@ -324,7 +324,7 @@ def goals_of(world: World, step: Step) -> Sequence[str]:
     return step.words or ["clients", "servers", *["federation"] * is_federated]
 
 
-# Each operation refuses a step that makes no sense, or notes its effect. `Site` has a method of the same name.
+# Each operation refuses a step that makes no sense, or notes its effect. `Performance.do_VERB` carries it out.
 OPERATIONS: dict[str, Operation] = {
     "form": form,
     "start": start,

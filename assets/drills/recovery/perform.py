@@ -66,7 +66,7 @@ class Performance:
         self.transcript = [", ".join(f"{it} is {site.address(it)}" for it in site.places)]
         self.ended = threading.Event()
         self.threads: list[threading.Thread] = []
-        # The keys of each datacenter.
+        # The keys that the writers have tried to write, and those that were acknowledged, by datacenter.
         self.attempted = defaultdict[str, list[str]](list)
         self.acknowledged = defaultdict[str, list[str]](list)
         # The keys that each disk, each image and the snapshot hold at least.
@@ -165,7 +165,7 @@ class Performance:
         self.give_up_all_but(datacenter, itertools.chain(*(self.held[it.host] for it in servers)))
 
     def give_up_writes_of_formers(self, agents: Sequence[Agent]) -> None:
-        """A server that a restore has replaced may acknowledge writes until it goes."""
+        """Stops expecting the writes since the snapshot when a replaced server goes: it may have acknowledged them."""
         for agent in agents:
             if not agent.is_member and agent.host not in self.outsiders:
                 self.give_up_all_but(agent.datacenter, self.held_by_snapshot)
@@ -307,14 +307,14 @@ class Performance:
             (self.site.disk(agent.host) / "node-id").unlink(missing_ok=True)
 
     def do_rename(self, _step: Step, _agents: Sequence[Agent]) -> None:
-        """The next start writes the settings from the model."""
+        """Does nothing, since the next start writes the changed settings from the model."""
 
     do_retry_max = do_rename
 
     # Recoveries
 
     def retry(self, what: str, attempt: Callable[[], object]) -> None:
-        """A command that never succeeds uses up the limit, and the next `await` shows the result."""
+        """Repeats a command until it succeeds or the limit is used up. The next `await` shows the result."""
         began = time.monotonic()
         try:
             insist(what, attempt, self.limit_s - self.retried_s)
@@ -345,7 +345,7 @@ class Performance:
 
         self.clear(agents, self.held_by_snapshot)
         if self.site.agent == self.site.consul:
-            # Consul cannot start from a snapshot.
+            # Consul cannot start from a snapshot, so its servers start empty.
             self.start(agents, {})
             self.retry("the restore", restore)
         else:

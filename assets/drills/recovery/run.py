@@ -20,7 +20,7 @@ from .judge import Finding, Record, duration, failures, harms, judge
 from .model import InvalidStepError, Steps, after, parse, to_text
 from .perform import INTERRUPTED, perform
 
-# Only these findings need Consul's record.
+# The kinds of findings that need the record of the same run on Consul.
 COMPARED = ("slow", "obstacle", "no advice")
 
 
@@ -75,7 +75,7 @@ class Runner:
         self.numbers = itertools.count(1)
 
     def run(self, name: str, steps: Steps, kinds: Sequence[str]) -> Result:
-        """Runs once. No verdict comes from a repetition."""
+        """Runs a sequence once on each program, and judges it. A failed run is not repeated to get a better verdict."""
         label = f"{next(self.numbers)}-{name}"
 
         def on(kind: str) -> Record:
@@ -130,7 +130,7 @@ class Runner:
 
 
 def chosen(args: argparse.Namespace) -> Iterator[tuple[str, Steps]]:
-    """Threads share the result, so it is no generator."""
+    """Returns the sequences to run, with their names. The result is no generator, because threads share it."""
     if args.seed is not None:
         deadline = time.monotonic() + 60 * args.minutes
         seeds = itertools.takewhile(lambda _: time.monotonic() < deadline, range(args.seed, args.seed + args.count))

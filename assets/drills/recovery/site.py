@@ -23,7 +23,7 @@ LAB_NUMBERS = itertools.count()
 
 
 class Site(Cluster):
-    """Takes the names of a sequence, such as s1, where `Cluster` takes those of the lab, such as n1."""
+    """A cluster whose methods take the host names of a sequence, such as s1, instead of the lab's, such as n1."""
 
     def __init__(self, steps: Steps, agent: str, consul: str) -> None:
         # Agents that only form `-dev` clusters run as on a laptop.
@@ -89,7 +89,7 @@ class Site(Cluster):
         }
 
     def launch_agent(self, agent: Agent, changes: Settings, *flags: str) -> None:
-        """The process and its log have the name of the sequence."""
+        """Starts an agent. Its process and log are named after its host in the sequence, such as s1."""
         place = self.places[agent.host]
         self.configure(place, self.settings(agent) | changes)
         argv = [self.program(agent), "agent", "-config-file", str(self.config_file(place)), *flags]
@@ -101,7 +101,7 @@ class Site(Cluster):
         return self.request(path, self.places[host], body, "" if self.is_open else token, seconds)
 
     def value(self, host: str, path: str, body: str | None = None, token: str = TOKEN) -> Any:
-        """Returns None after an error."""
+        """Sends a request to a host's agent. Returns the decoded response, or None after an error."""
         status, answer = self.send(host, path, body, token)
         return json.loads(answer or "true") if status == 200 else None
 
@@ -116,7 +116,7 @@ class Site(Cluster):
         return self.host_at(self.value(host, "status/leader", token=""))
 
     def voters(self, host: str, mode: str = "") -> list[str]:
-        """Returns none after an error."""
+        """Returns the voters in the Raft configuration that `host` reports, or an empty list after an error."""
         raft = self.value(host, f"operator/raft/configuration?{mode}") or {}
         hosts = (self.host_at(it["Address"]) for it in raft.get("Servers") or [] if it["Voter"])
         return list(filter(None, hosts))

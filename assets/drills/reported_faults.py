@@ -1,4 +1,7 @@
-"""Faults from public trouble reports, in the production set-up. #N is https://github.com/hashicorp/consul/issues/N."""
+"""Faults that Consul's users have reported in public, planted in the production set-up.
+
+Consul's issue N is at https://github.com/hashicorp/consul/issues/N.
+"""
 
 import glob
 import json
@@ -15,14 +18,14 @@ from .cluster import CLIENT, OPERATOR, SERVERS, Cluster, until
 from .credentials import certify, secret
 from .faults import KEYS, QUICK, SLOW_SYNC, Fault, collector
 
-TROUBLES: list[Fault] = []
-trouble = collector(TROUBLES)
+REPORTED_FAULTS: list[Fault] = []
+reported = collector(REPORTED_FAULTS)
 
 JOINER = OPERATOR
 # An address of the lab that no host has.
 NOWHERE = f"{SUBNET}99"
 NO_DEFAULT_TOKEN: Settings = {"acl": {"tokens": {"default": None}}}
-# Keeps the limit of connections full from an address, and goes on connecting.
+# Holds as many connections from one address as the agent allows, and keeps trying to open more.
 HOLDER = """
 import contextlib, select, socket, sys, time
 held = []
@@ -81,30 +84,30 @@ def set_token(kind: str, name: str) -> Callable[[Cluster], object]:
     return lambda cluster: cluster.ask(f"agent/token/{kind}", CLIENT, {"Token": secret(name)})
 
 
-@trouble("dns-denied", "NXDOMAIN", mend=set_token("default", "dns"))
+@reported("dns-denied", "NXDOMAIN", mend=set_token("default", "dns"))
 def dns_without_token(cluster: Cluster) -> str:
-    """#1038, #3015, #10723, #10896"""
+    """Consul's issues 1038, 3015, 10723, 10896."""
     cluster.form(QUICK, n4=NO_DEFAULT_TOKEN)
     query(cluster, "consul.service.consul")
     return "client"
 
 
-@trouble("dns-denied", "ACLs keep its DNS", only_ours="they keep no conditions")
+@reported("dns-denied", "ACLs keep its DNS", only_ours="they keep no conditions")
 def dns_without_token_seen_from_a_server(cluster: Cluster) -> str:
     cluster.form(QUICK, n4=NO_DEFAULT_TOKEN)
     query(cluster, "consul.service.consul")
     return "n1"
 
 
-@trouble("dns-denied", "no query was seen")
+@reported("dns-denied", "no query was seen")
 def unused_dns_without_token(cluster: Cluster) -> str:
     cluster.form(QUICK, n4=NO_DEFAULT_TOKEN)
     return "client"
 
 
-@trouble("dns-recursor-failing", "does not answer", mend=stop_load)
+@reported("dns-recursor-failing", "does not answer", mend=stop_load)
 def recursor_dead(cluster: Cluster) -> str:
-    """#4426, #12834"""
+    """Consul's issues 4426, 12834."""
     cluster.form(QUICK, n4={"recursors": [NOWHERE]})
     query(cluster, "outside.test")
     return "client"
@@ -115,68 +118,68 @@ def open_ports(cluster: Cluster) -> None:
         ip("-n", cluster.lab.namespace(host), batch=["route flush table 9"])
 
 
-@trouble("gossip-udp-blocked", "n2: gossip", mend=open_ports)
+@reported("gossip-udp-blocked", "n2: gossip", mend=open_ports)
 def udp_blocked_at_a_server(cluster: Cluster) -> str:
-    """#2200, #19965"""
+    """Consul's issues 2200, 19965."""
     cluster.form(QUICK)
     cluster.drop([*SERVERS, CLIENT], ["n2"], "ipproto udp dport 8301")
     return "client"
 
 
-@trouble("gossip-udp-blocked", f"{JOINER}: ")
+@reported("gossip-udp-blocked", f"{JOINER}: ")
 def udp_blocked_at_a_joiner(cluster: Cluster) -> str:
-    """#5195, #16601"""
+    """Consul's issues 5195, 16601."""
     cluster.drop([*SERVERS, CLIENT], [JOINER], "ipproto udp dport 8301")
     join(cluster, {})
     return "client"
 
 
-@trouble("gossip-key-mismatch", "No installed keys", mend=rejoin)
+@reported("gossip-key-mismatch", "No installed keys", mend=rejoin)
 def wrong_key(cluster: Cluster) -> str:
-    """#719, #4163, #8129"""
+    """Consul's issues 719, 4163, 8129."""
     join(cluster, {"encrypt": KEYS[1]})
     return "tunnel"
 
 
-@trouble("gossip-key-mismatch", "not encrypted")
+@reported("gossip-key-mismatch", "not encrypted")
 def no_key(cluster: Cluster) -> str:
-    """#5590, #6226, #6994"""
+    """Consul's issues 5590, 6226, 6994."""
     join(cluster, {"encrypt": None})
     return "tunnel"
 
 
-@trouble("gossip-key-mismatch", f"{JOINER}: ")
+@reported("gossip-key-mismatch", f"{JOINER}: ")
 def wrong_key_at_the_joiner(cluster: Cluster) -> str:
-    """#1013. Without servers, an agent knows only its recovery token."""
+    """Consul's issue 1013. The doctor's token is the recovery token, the only one known without servers."""
     join(cluster, {"encrypt": KEYS[1], "acl": {"tokens": {"agent_master": secret("read-only")}}})
     return JOINER
 
 
-@trouble("join-failed", "refused")
+@reported("join-failed", "refused")
 def wrong_join_address(cluster: Cluster) -> str:
-    """#1615, and "I/O timeouts" in Consul's page of common errors."""
+    """Consul's issue 1615, and "I/O timeouts" in Consul's page of common errors."""
     cluster.configure(JOINER, {"acl": {"tokens": {"agent_master": secret("read-only")}}})
     cluster.start(JOINER)
     return JOINER
 
 
-@trouble("wrong-datacenter", f"{JOINER}: ", mend=rejoin)
+@reported("wrong-datacenter", f"{JOINER}: ", mend=rejoin)
 def wrong_datacenter(cluster: Cluster) -> str:
-    """#647, #727"""
+    """Consul's issues 647, 727."""
     join(cluster, {"datacenter": "dc1"})
     return "tunnel"
 
 
-@trouble("advertised-address-unreachable", NOWHERE)
+@reported("advertised-address-unreachable", NOWHERE)
 def wrong_advertise_address(cluster: Cluster) -> str:
-    """#1465, #2142"""
+    """Consul's issues 1465, 2142."""
     join(cluster, {"advertise_addr": NOWHERE})
     return "client"
 
 
-@trouble("duplicate-identity", "node ID")
+@reported("duplicate-identity", "node ID")
 def node_id_cloned(cluster: Cluster) -> str:
-    """#7396, #8232, #8720"""
+    """Consul's issues 7396, 8232, 8720."""
     cluster.form(QUICK)
     cluster.configure(
         JOINER, {"node_id": until("the client answers", lambda: cluster.ask("agent/self", CLIENT))["Config"]["NodeID"]}
@@ -185,41 +188,41 @@ def node_id_cloned(cluster: Cluster) -> str:
     return "tunnel"
 
 
-@trouble("connection-limit", "too many", mend=stop_load)
+@reported("connection-limit", "too many", mend=stop_load)
 def connections_used_up(cluster: Cluster) -> str:
-    """#7259, #7527, #7668, #11030"""
+    """Consul's issues 7259, 7527, 7668, 11030."""
     cluster.form(QUICK)
     cluster.stop("writer")
     cluster.spawn("load", CLIENT, ["python3", "-c", HOLDER, "127.0.0.1"])
     return "client"
 
 
-@trouble("connection-limit", "too many")
+@reported("connection-limit", "too many")
 def connections_nearly_used_up(cluster: Cluster) -> str:
     cluster.form(QUICK, n4={"limits": {"http_max_conns_per_client": 205}})
     cluster.spawn("load", CLIENT, ["python3", "-c", HOLDER, "127.0.0.1"])
     return "client"
 
 
-@trouble("connection-limit", "too many", only_ours="it neither logs nor counts them", mend=stop_load)
+@reported("connection-limit", "too many", only_ours="it neither logs nor counts them", mend=stop_load)
 def connections_used_up_by_another_address(cluster: Cluster) -> str:
-    """#12487"""
+    """Consul's issue 12487."""
     cluster.form(QUICK)
     cluster.spawn("load", CLIENT, ["python3", "-c", HOLDER, "127.0.0.2"])
     return "client"
 
 
-@trouble("rate-limit", "exceed")
+@reported("rate-limit", "exceed")
 def requests_beyond_the_rate(cluster: Cluster) -> str:
-    """#3140"""
+    """Consul's issue 3140."""
     cluster.form(QUICK, n4={"limits": {"rpc_rate": 5, "rpc_max_burst": 50}})
     cluster.write(pause=0.02)
     return "client"
 
 
-@trouble("agent-token-refused", "ACL not found")
+@reported("agent-token-refused", "ACL not found")
 def agent_token_unknown(cluster: Cluster) -> str:
-    """#4085, #4406, #5472, #5818, #22408"""
+    """Consul's issues 4085, 4406, 5472, 5818, 22408."""
     cluster.form(QUICK, n4={"acl": {"tokens": {"agent": secret("never issued")}}})
     cluster.record("client")
     return "client"
@@ -231,7 +234,7 @@ def keep_asking(cluster: Cluster) -> str:
     return "tunnel"
 
 
-@trouble("tls-mismatch", f"{JOINER}: ")
+@reported("tls-mismatch", f"{JOINER}: ")
 def certificate_of_another_ca(cluster: Cluster) -> str:
     """The section "TLS and Certificates" in Consul's page of common errors."""
     other = cluster.directory / "other"
@@ -244,48 +247,48 @@ def certificate_of_another_ca(cluster: Cluster) -> str:
     return keep_asking(cluster)
 
 
-@trouble("service-down", "0 of 3 instances pass")
+@reported("service-down", "0 of 3 instances pass")
 def all_instances_critical(cluster: Cluster) -> str:
-    """#1872, #11745"""
+    """Consul's issues 1872, 11745."""
     check = {"tcp": "127.0.0.1:1", "interval": "1s"}
     cluster.form(QUICK, n4={"services": [{"name": "web", "id": f"web-{it}", "check": check} for it in range(3)]})
     return "client"
 
 
-@trouble("server-leaves-on-stop", "n1")
+@reported("server-leaves-on-stop", "n1")
 def servers_leave_on_terminate(cluster: Cluster) -> str:
-    """#454, #993, #1958"""
+    """Consul's issues 454, 993, 1958."""
     cluster.form(QUICK | {"leave_on_terminate": True})
     return "tunnel"
 
 
-@trouble("path-failed", "requests to the servers fail", mend=open_ports)
+@reported("path-failed", "requests to the servers fail", mend=open_ports)
 def client_cut_off_from_the_rpc_port(cluster: Cluster) -> str:
     cluster.form(QUICK)
     cluster.drop([CLIENT], SERVERS, "ipproto tcp dport 8300")
     return "client"
 
 
-@trouble("path-failed", "n2: gossip over TCP fails", mend=open_ports)
+@reported("path-failed", "n2: gossip over TCP fails", mend=open_ports)
 def gossip_tcp_blocked(cluster: Cluster) -> str:
     cluster.form(QUICK)
     cluster.drop([*SERVERS, CLIENT], ["n2"], "ipproto tcp dport 8301")
     return "client"
 
 
-@trouble("dns-mismatch", "go.micro.srv.auth: ")
+@reported("dns-mismatch", "go.micro.srv.auth: ")
 def service_name_with_dots(cluster: Cluster) -> str:
     cluster.form(QUICK, n4={"services": [{"name": "go.micro.srv.auth"}]})
     return "client"
 
 
-@trouble("service-address-unusable", "web: registered at 127.0.0.1")
+@reported("service-address-unusable", "web: registered at 127.0.0.1")
 def service_at_loopback(cluster: Cluster) -> str:
     cluster.form(QUICK, n4={"services": [{"name": "web", "address": "127.0.0.1"}]})
     return "client"
 
 
-@trouble("query-empty", "primary-db: ")
+@reported("query-empty", "primary-db: ")
 def query_for_a_missing_tag(cluster: Cluster) -> str:
     cluster.form(QUICK, n4={"services": [{"name": "db", "tags": ["master"]}]})
     body = json.dumps({"Name": "primary-db", "Service": {"Service": "db", "Tags": ["primary"]}})
@@ -299,13 +302,13 @@ def let_anybody_register(cluster: Cluster) -> str:
     return "client"
 
 
-trouble("script-checks-open", CLIENT)(let_anybody_register)
-trouble("access-without-token", "service:write")(let_anybody_register)
+reported("script-checks-open", CLIENT)(let_anybody_register)
+reported("access-without-token", "service:write")(let_anybody_register)
 
 
-@trouble("certificate-expiring", "built-in CA: it has expired")
+@reported("certificate-expiring", "built-in CA: it has expired")
 def ca_root_expired(cluster: Cluster) -> str:
-    """The root was made almost a day ago, for one day."""
+    """Plants a CA root that was made almost a day ago, and is valid for one day."""
     key = cluster.directory / "root.key"
     cluster.run("n1", "openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", str(key))
     past = ["env", f"LD_PRELOAD={glob.glob('/usr/lib/*/faketime/libfaketime.so.1')[0]}", "FAKETIME=-86370"]
@@ -318,7 +321,7 @@ def ca_root_expired(cluster: Cluster) -> str:
     return "client"
 
 
-@trouble("too-many-records", "5,000 of 5,000 sessions belong to worker")
+@reported("too-many-records", "5,000 of 5,000 sessions belong to worker")
 def sessions_leaked(cluster: Cluster) -> str:
     cluster.form(QUICK)
     with ThreadPoolExecutor(8) as pool:
@@ -330,7 +333,7 @@ def repeat(cluster: Cluster, path: str, token: str, value_bytes: int) -> None:
     cluster.spawn("load", CLIENT, ["python3", "-c", embedded_in(REPEATER), path, secret(token), str(value_bytes)])
 
 
-@trouble("heavy-load", "app/state: ", mend=stop_load)
+@reported("heavy-load", "app/state: ", mend=stop_load)
 def one_key_rewritten(cluster: Cluster) -> str:
     cluster.form(QUICK)
     for number in range(300):
@@ -339,18 +342,18 @@ def one_key_rewritten(cluster: Cluster) -> str:
     return "client"
 
 
-@trouble("heavy-load", f"{CLIENT}: it runs")
+@reported("heavy-load", f"{CLIENT}: it runs")
 def watches_piled_up(cluster: Cluster) -> str:
-    """hashicorp/consul-helm#650"""
+    """Issue 650 of hashicorp/consul-helm."""
     cluster.form(QUICK, n4={"limits": {"http_max_conns_per_client": 3500}})
     cluster.ask("kv/app/flags", body="1")
     cluster.spawn("load", CLIENT, ["python3", "-c", WATCHER, secret("application")])
     return "client"
 
 
-@trouble("path-slow", "PUT /v1/agent/service/register took")
+@reported("path-slow", "PUT /v1/agent/service/register took")
 def client_disk_stalls(cluster: Cluster) -> str:
-    """#6998"""
+    """Consul's issue 6998."""
     cluster.configure(CLIENT, QUICK)
     cluster.start(CLIENT, [*SLOW_SYNC, "inject=fsync,fdatasync:delay_enter=1500ms"])
     cluster.form(QUICK)
@@ -366,11 +369,11 @@ def writes_refused(cluster: Cluster) -> str:
     return "client"
 
 
-trouble("log-error", "/v1/kv/app/state", only_theirs="they report the caller", mend=stop_load)(writes_refused)
-trouble("caller-refused", "/v1/kv/", only_ours="they keep no conditions", mend=stop_load)(writes_refused)
+reported("log-error", "/v1/kv/app/state", only_theirs="they report the caller", mend=stop_load)(writes_refused)
+reported("caller-refused", "/v1/kv/", only_ours="they keep no conditions", mend=stop_load)(writes_refused)
 
 
-@trouble("agent-token-refused", "ACL not found")
+@reported("agent-token-refused", "ACL not found")
 def agent_token_deleted(cluster: Cluster) -> str:
     cluster.form(QUICK)
     accessor = next(it["AccessorID"] for it in cluster.ask("acl/tokens") if it["Description"] == CLIENT)
@@ -378,44 +381,44 @@ def agent_token_deleted(cluster: Cluster) -> str:
     return "client"
 
 
-@trouble("request-finds-nothing", "payment.service.consul")
+@reported("request-finds-nothing", "payment.service.consul")
 def misspelt_service_name(cluster: Cluster) -> str:
     cluster.form(QUICK, n4={"services": [{"name": "payments"}]})
     query(cluster, "payment.service.consul")
     return "client"
 
 
-@trouble("request-finds-nothing", "consul.service.gone.consul")
+@reported("request-finds-nothing", "consul.service.gone.consul")
 def query_for_a_removed_datacenter(cluster: Cluster) -> str:
-    """The doctor's own query begins with the same labels."""
+    """Plants a DNS query that begins with the same labels as the doctor's own, and must still be reported."""
     cluster.form(QUICK)
     query(cluster, "consul.service.gone.consul")
     return "client"
 
 
-@trouble("request-finds-nothing", "/v1/kv/app/seldom", mend=stop_load)
+@reported("request-finds-nothing", "/v1/kv/app/seldom", mend=stop_load)
 def missing_key_read_seldom(cluster: Cluster) -> str:
-    """At a Consul agent, no watch of the doctor sees this lookup twice."""
+    """Reads a missing key so seldom that the doctor, watching a Consul agent, never sees the read twice."""
     cluster.form(QUICK)
     get = f"curl -s -H 'X-Consul-Token: {secret('application')}' 127.0.0.1:8500/v1/kv/app/seldom"
     cluster.spawn("load", CLIENT, ["sh", "-c", f"while sleep 8; do {get}; done"])
     return "client"
 
 
-@trouble("request-finds-nothing", "ignores this parameter", only_ours="Consul does not tell what it ignores")
+@reported("request-finds-nothing", "ignores this parameter", only_ours="Consul does not tell what it ignores")
 def catalog_asked_for_passing_instances(cluster: Cluster) -> str:
     cluster.form(QUICK)
     cluster.ask("catalog/service/consul?passing", CLIENT)
     return "client"
 
 
-@trouble("settings-differ", "n4: DNSOnlyPassing is true", only_ours="the servers' HTTP API is out of reach")
+@reported("settings-differ", "n4: DNSOnlyPassing is true", only_ours="the servers' HTTP API is out of reach")
 def one_agent_has_other_dns_settings(cluster: Cluster) -> str:
     cluster.form(QUICK, n4={"dns_config": {"only_passing": True}})
     return "client"
 
 
-@trouble(
+@reported(
     "configuration-not-applied", "n4: its configuration has changed", only_ours="Consul does not tell what it has read"
 )
 def reload_forgotten(cluster: Cluster) -> str:
@@ -424,13 +427,13 @@ def reload_forgotten(cluster: Cluster) -> str:
     return "client"
 
 
-@trouble("service-address-unusable", "nothing accepts connections")
+@reported("service-address-unusable", "nothing accepts connections")
 def unchecked_service_is_dead(cluster: Cluster) -> str:
     cluster.form(QUICK, n4={"services": [{"name": "web", "port": 1}]})
     return "client"
 
 
-@trouble("log-repeats", "Deregistered service")
+@reported("log-repeats", "Deregistered service")
 def service_comes_and_goes(cluster: Cluster) -> str:
     cluster.form(QUICK)
     put = f"curl -sX PUT -H 'X-Consul-Token: {secret('application')}' 127.0.0.1:8500/v1/agent/service"
@@ -439,9 +442,9 @@ def service_comes_and_goes(cluster: Cluster) -> str:
     return "client"
 
 
-@trouble("member-left", CLIENT)
+@reported("member-left", CLIENT)
 def client_left(cluster: Cluster) -> str:
-    """#7511"""
+    """Consul's issue 7511."""
     cluster.form(QUICK)
     cluster.stop(CLIENT, signal.SIGTERM)
     return "n1"
