@@ -2,8 +2,11 @@
 //! reason to refuse its successor.
 //!
 //! Each server gets a ping over TCP. A Quorate agent puts its tags into the ack, so a successor with the same name and
-//! address does not answer for its predecessor. A listed server is also pinged over UDP, for firewalls that pass only
-//! that; any other would send the gossip of its own pool with the ack.
+//! address does not answer for its predecessor.
+//!
+//! A server that this agent lists is also pinged over UDP, for firewalls that pass only UDP. An unlisted server would
+//! send the gossip of its own pool with the ack. An ack over UDP has no tags, so a server whose name and address are
+//! listed for a member of another cluster, such as its successor, is not pinged over UDP either.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -80,8 +83,15 @@ struct Check {
 struct ServerPing {
     server: Server,
     seq: u32,
-    has_udp_ack: bool,
+    udp: UdpPing,
     tcp: TcpPing,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum UdpPing {
+    NotSent,
+    Pending,
+    Acked,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +109,7 @@ impl ServerPing {
         match self.tcp {
             TcpPing::Acked => true,
             TcpPing::Replaced => false,
-            TcpPing::Pending | TcpPing::Failed | TcpPing::Refused => self.has_udp_ack,
+            TcpPing::Pending | TcpPing::Failed | TcpPing::Refused => self.udp == UdpPing::Acked,
         }
     }
 }
@@ -110,8 +120,11 @@ impl LivenessChecks {
     }
 
     pub(super) fn on_udp_ack(&mut self, seq: u32) {
-        if let Some((_, ping)) = self.ping(seq) {
-            ping.has_udp_ack = true;
+        // Each process counts from 1, so a late ack for the predecessor at this address can have the same number.
+        if let Some((_, ping)) = self.ping(seq)
+            && ping.udp == UdpPing::Pending
+        {
+            ping.udp = UdpPing::Acked;
         }
     }
 
@@ -143,11 +156,12 @@ impl Swim {
         let seq = self.next_seq();
         let source = Some(PingSource { address: self.config.address, node: &self.me });
         let ping = Message::Ping(Ping { seq, node: &server.name, source }).to_bytes();
-        if self.is_listed(&server) {
+        let udp = if self.is_listed_in_its_cluster(&server) { UdpPing::Pending } else { UdpPing::NotSent };
+        if udp == UdpPing::Pending {
             out.packets.push(Packet { to: server.address, bytes: pack(std::slice::from_ref(&ping), false) });
         }
         let is_dialed = self.dial(server.address, ping, ANSWER_TIMEOUT, DialPurpose::LivenessCheck { seq }, out);
-        ServerPing { server, seq, has_udp_ack: false, tcp: if is_dialed { TcpPing::Pending } else { TcpPing::Failed } }
+        ServerPing { server, seq, udp, tcp: if is_dialed { TcpPing::Pending } else { TcpPing::Failed } }
     }
 
     pub(super) fn on_liveness_response(&mut self, now: Moment, seq: u32, response: PingResponse<'_>, out: &mut Output) {

@@ -176,8 +176,7 @@ impl Swim {
         let mut outcome = Ok(());
         for (alive, server) in self.strangers_in(members, exchange) {
             let is_gone = liveness.is_some_and(|liveness| liveness.gone.contains(&server));
-            let is_sender = matches!(exchange, Exchange::OwnPreflight { to, .. } if to == server.address);
-            if self.is_server() && is_gone && !is_sender {
+            if self.is_server() && is_gone && !has_sent_state(&server, members, exchange) {
                 if outcome.is_ok() && self.is_only_out_of_reach(&server, members, liveness) {
                     outcome = Err(Rejection::OutOfReach { name: server.name.to_string() });
                 }
@@ -194,8 +193,8 @@ impl Swim {
         outcome
     }
 
-    /// Whether a stranger is silent, although the pool with this state has no doubt about it. In the WAN pool silence is
-    /// enough: it has no clients to take over, and suspects a member only after many seconds.
+    /// Whether a stranger is silent, although the peer's state `members` lists it as alive. In the WAN pool a silent
+    /// server counts as gone: that pool has no clients to take over, and suspects a member only after many seconds.
     fn is_only_out_of_reach(
         &self,
         server: &Server,
@@ -362,6 +361,13 @@ impl Swim {
         self.members.get(&server.name).is_some_and(|member| member.address == server.address)
     }
 
+    /// Whether the listed member with the server's name and address is that server, and not its successor or
+    /// predecessor.
+    pub(super) fn is_listed_in_its_cluster(&self, server: &Server) -> bool {
+        let listed = self.clusters.servers.get(&server.name).and_then(Option::as_ref);
+        self.is_listed(server) && listed.is_some_and(|listed| listed.cluster == server.cluster)
+    }
+
     fn servers(&self) -> impl Iterator<Item = (&Member, &Server)> {
         self.clusters.servers.iter().filter_map(|(name, server)| Some((self.members.get(name)?, server.as_ref()?)))
     }
@@ -378,4 +384,14 @@ impl Swim {
     pub(super) fn remaining_own_servers(&self) -> impl Iterator<Item = &Server> {
         self.own_servers().filter(|(member, _)| member.status != MemberStatus::Left).map(|(_, server)| server)
     }
+}
+
+/// Whether the server itself has answered this agent's preflight with the state `members`, which proves that it runs.
+/// An agent that has got the address of a stopped server may list both itself and that server as alive.
+fn has_sent_state(server: &Server, members: &[(Alive<'_>, State)], exchange: Exchange) -> bool {
+    let is_at_join_address = matches!(exchange, Exchange::OwnPreflight { to, .. } if to == server.address);
+    let shares_address = members
+        .iter()
+        .any(|(alive, state)| *state == State::Alive && alive.address == server.address && alive.node != &*server.name);
+    is_at_join_address && !shares_address
 }

@@ -2,17 +2,18 @@
 //! whole pools.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use shared_events::Pool;
 use shared_events::consul_server::JOINS_TAG;
 use shared_time::Moment;
 
-use crate::admission::AdmissionPolicy;
+use crate::admission::{AdmissionPolicy, Rejection};
 use crate::codec::{Alive, Message, State};
 use crate::member::to_meta;
 use crate::stream::{self, StreamMessage};
 use crate::timing::Timing;
-use crate::{Config, Dial, Input, LogEvent, Notice, Operation, Output, Swim, VERSIONS};
+use crate::{Config, Dial, Input, LogEvent, Notice, Operation, Output, PushPullError, Swim, VERSIONS};
 
 const CLIENT: &str = "role=node";
 const CONSUL: &str = "";
@@ -111,6 +112,22 @@ impl Agent {
         self.handle(Input::Operation(join)).dials.remove(0)
     }
 
+    /// Joins host 8, which lists the `pool` as alive. Each ping of the liveness check is acked over UDP, and gets no
+    /// response over TCP in time.
+    fn join_with_slow_tcp(&mut self, pool: &[(u8, &str)]) -> Output {
+        let preflight = self.begin_join(8, false);
+        let state = self.state(pool);
+        let mut out = Output::default();
+        self.swim.handle(NOW, Input::DialAnswered { dial: preflight.id, bytes: &state }, &mut out);
+        for dial in std::mem::take(&mut out.dials) {
+            let Ok(StreamMessage::Bare(Message::Ping(ping))) = StreamMessage::read(&dial.bytes) else { continue };
+            let ack = Message::Ack { seq: ping.seq, payload: &[] }.to_bytes();
+            self.swim.handle(NOW, Input::Packet { from: dial.to, bytes: &ack }, &mut out);
+        }
+        self.swim.handle(NOW + Duration::from_secs(2), Input::Wake, &mut out);
+        out
+    }
+
     fn target_cluster(&self) -> Option<&str> {
         self.swim.config.tags.get(JOINS_TAG).map(String::as_str)
     }
@@ -118,6 +135,14 @@ impl Agent {
     fn hosts(&self) -> String {
         self.swim.member_states().into_iter().map(|member| member.name).collect()
     }
+}
+
+/// The reason for which a join has ended, if it has been refused.
+fn join_rejection(out: Output) -> Option<Rejection> {
+    out.notices.into_iter().find_map(|notice| match notice {
+        Notice::JoinEnded { outcome: Err(PushPullError::Rejected(rejection)), .. } => Some(rejection),
+        _ => None,
+    })
 }
 
 #[test]
@@ -188,6 +213,49 @@ fn a_server_joins_a_pool_that_still_lists_its_stopped_predecessors() {
         let mut server = Agent::new(OURS);
         assert!(server.accepts_list(&[(8, CLIENT), (9, predecessor)]), "{predecessor}");
         assert_eq!(server.hosts(), "08");
+    }
+}
+
+#[test]
+fn the_udp_ack_of_a_successor_does_not_count_for_its_predecessor() {
+    for (own, predecessor) in [(NEW, CONSUL), (OURS, CONSUL), (OURS, OTHER)] {
+        let mut server = Agent::new(own);
+        assert!(server.accepts(&[(1, own)]));
+        let out = server.join_with_slow_tcp(&[(8, CLIENT), (1, predecessor)]);
+        assert_eq!(join_rejection(out), Some(Rejection::OutOfReach { name: "1".to_owned() }), "{predecessor}");
+    }
+}
+
+#[test]
+fn the_udp_ack_of_a_listed_server_counts() {
+    let mut server = Agent::new(OURS);
+    server.accepts(&[(1, OURS), (2, OURS)]);
+    server.accepts(&[(2, OTHER)]);
+    let rejection = join_rejection(server.join_with_slow_tcp(&[(8, CLIENT), (2, OTHER)]));
+    assert!(matches!(rejection, Some(Rejection::OtherCluster(_))), "{rejection:?}");
+}
+
+#[test]
+fn a_consul_server_at_the_join_address_counts_unless_another_agent_has_that_address() {
+    let address = config(1, "").address;
+    let consul = to_meta(&config(1, CONSUL).tags);
+    let client = to_meta(&config(2, CLIENT).tags);
+    let alive = |node, meta| (Alive { incarnation: 1, node, address, meta, versions: VERSIONS }, State::Alive);
+    let foreign_server = Rejection::ForeignServer { name: "1".to_owned(), datacenter: "dc1".to_owned() };
+    for (members, expected) in [
+        (vec![alive("1", &consul[..])], Some(foreign_server)),
+        (vec![alive("1", &consul[..]), alive("2", &client[..])], None),
+    ] {
+        let mut server = Agent::new(NEW);
+        let preflight = server.begin_join(1, false);
+        let state = stream::decompress_message(stream::push_pull(false, members.into_iter(), &[])).unwrap();
+        let out = server.handle(Input::DialAnswered { dial: preflight.id, bytes: &state });
+        let is_joining = out.dials.iter().any(|dial| {
+            let bytes = stream::decompress_message(dial.bytes.clone()).unwrap();
+            matches!(StreamMessage::read(&bytes), Ok(StreamMessage::PushPull(ours)) if ours.join)
+        });
+        assert_eq!(is_joining, expected.is_none());
+        assert_eq!(join_rejection(out), expected);
     }
 }
 
