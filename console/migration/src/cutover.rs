@@ -29,13 +29,14 @@ impl<H: Hosts> Watch<'_, H> {
         self.conclude(result).await
     }
 
-    /// Continues after a time in which nobody watched the servers.
+    /// Resumes an interrupted migration. Nobody has watched the servers in the meantime.
     pub(crate) async fn resume(&mut self, undoes: bool) -> Ending {
         if self.journal.has_running_commands() {
             self.operator.report(Mark::Quiet, t!("waiting for the commands of the interrupted run").to_owned());
             self.within(self.step_limit, |watch| !watch.journal.has_running_commands()).await;
         }
-        // The proof of the fence ended with the watch.
+        // An interrupted migration that is still reversible is undone, because the proof that no write is lost held
+        // only while the servers were watched.
         if undoes || self.record.stage == Stage::Reversible {
             return self.undo().await;
         }
@@ -48,6 +49,10 @@ impl<H: Hosts> Watch<'_, H> {
         if let Err(fault) = result {
             self.report(&fault);
             self.await_late_leader().await;
+            // After another fault, a new server may not have had the time to start.
+            if matches!(fault, Fault::TimedOut { .. } | Fault::Command) && !self.has_formed() {
+                self.report_stopped_new_servers();
+            }
         }
         if self.has_formed() {
             return self.complete().await;
@@ -65,7 +70,20 @@ impl<H: Hosts> Watch<'_, H> {
         self.operator.report(Mark::Failed, fault.to_string());
     }
 
-    /// Precedes the pause. The journal's placeholder also replaces a snapshot of an earlier attempt on each host.
+    /// Points to the logs, because a server that has exited has no API that could tell the console why.
+    fn report_stopped_new_servers(&self) {
+        let stopped = self.servers(|server| self.record.started.contains(&server) && self.is_stopped(server));
+        if stopped.is_empty() {
+            return;
+        }
+        let nodes = self.record.names(&stopped);
+        let text =
+            t!("not running after --start: {nodes}; the agent's log on each of these hosts has the cause", nodes);
+        self.operator.report(Mark::Failed, text);
+    }
+
+    /// Tries the operator's commands with a placeholder snapshot, before writes are paused. The placeholder also
+    /// replaces the snapshot of an earlier attempt on each host.
     async fn try_commands(&mut self, has_trial: bool) -> Result<(), Fault> {
         self.operator.report(Mark::Quiet, t!("trying --copy with a placeholder").to_owned());
         self.journal.save(&self.record)?;
@@ -82,14 +100,15 @@ impl<H: Hosts> Watch<'_, H> {
         let followers = self.servers(|server| server != leader);
         let (spare, needed) = followers.split_at(self.record.servers.len() - self.record.quorum());
         self.stop(spare).await?;
-        // A server may close its HTTP port before it stops voting.
+        // Also wait for the stop commands to end, because a server may close its HTTP port before it stops voting.
         self.until(t!("the commands end"), Self::is_idle).await?;
         let confirmed = self.confirm_leader().await?;
         self.stop(needed).await?;
         let paused_at = Instant::now();
         self.await_step_down().await?;
         let snapshot = self.hosts.save_snapshot(leader).await?;
-        // The old leader answers stale reads, and so DNS, for as long as possible.
+        // Copy the snapshot before the old leader is stopped, so that it answers stale reads, and so DNS, for as long
+        // as possible.
         self.copy().await?;
         fence::prove(confirmed, self.hosts.raft_stats(leader).await?, &snapshot)?;
         let index = snapshot.index;
@@ -182,6 +201,7 @@ impl<H: Hosts> Watch<'_, H> {
         if !is_decided {
             self.report(&self.timed_out(t!("all servers follow the leader")));
         }
+        self.report_stopped_new_servers();
         self.operator.report(Mark::Warning, Fault::Formed.to_string());
         Ending::Unfinished
     }

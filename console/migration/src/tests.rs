@@ -25,7 +25,7 @@ const LIMIT: Duration = Duration::from_secs(5);
 enum Process {
     Old,
     Stopped,
-    /// With the index of its snapshot.
+    /// A new server runs, with the index of the snapshot that it has started from.
     New(Option<u64>),
 }
 
@@ -71,7 +71,7 @@ impl World {
         if expects_all { running == self.processes.len() } else { running > self.processes.len() / 2 }
     }
 
-    /// Each leader takes a write.
+    /// Advances the simulation by one step, in which each leader takes a write.
     fn advance(&mut self) {
         let due: Vec<_> = self.restarts.extract_if(.., |(at, _)| *at <= Instant::now()).collect();
         due.into_iter().for_each(|(_, server)| self.apply(Command::UndoStop, server));
@@ -272,6 +272,8 @@ async fn a_defeated_fence_or_a_wrong_start_is_named_and_undone() {
         (InjectedFault::DoesNothing(Command::Stop), "the servers stop"),
         (InjectedFault::DoesNothing(Command::Copy), "n0 has not started from this snapshot"),
         (InjectedFault::DoesNothing(Command::Start), "the first new server answers; n0 is stopped"),
+        (Fault::DoesNothing(Command::Start), "not running after --start: n0; the agent's log"),
+        (Fault::Fails(Command::Start, 0), "not running after --start: n0; the agent's log"),
     ] {
         for (to, count) in clusters() {
             let simulation = Simulation::new(to, count, &[fault]);
