@@ -19,6 +19,8 @@ from .workload import Workload
 OTHER = {"quorate": "consul", "consul": "quorate"}
 NXDOMAIN = "3"
 RUN_SECONDS = 600
+# An agent logs more than a dozen lines of its shutdown after the cause.
+EXIT_LOG_LINES = 40
 
 # The operator's commands, by flag.
 Commands = dict[str, str]
@@ -33,6 +35,7 @@ class Site(Cluster):
         self.servers = (*SERVERS, *FAR_SERVERS)[:count]
         self.vantage = "ssh" if self.servers == SERVERS else "https"
         self.workload = Workload(self)
+        self.unexpected_exits: list[str] = []
         # The callers are another user.
         self.directory.chmod(0o711)
         self.workload.token_file.write_text(secret("application"))
@@ -43,13 +46,25 @@ class Site(Cluster):
         if failure and isinstance(failure[1], Exception):
             for host in self.processes.keys() & self.servers:
                 failure[1].add_note(f"{host}:\n{self.log_tail(host)}")
+            for host in (*self.servers, CLIENT, OPERATOR):
+                self.record_unexpected_exit(host)
+            for report in self.unexpected_exits:
+                failure[1].add_note(report)
         super().__exit__()
+
+    def record_unexpected_exit(self, host: str) -> None:
+        """Keeps the end of the log of an agent that has exited by itself, before its successor appends to that log."""
+        process = self.processes.get(host)
+        if process and process.poll() is not None and process not in self.expected_exits:
+            tail = self.log_tail(host, EXIT_LOG_LINES)
+            self.unexpected_exits.append(f"{host} has exited by itself with {process.returncode}:\n{tail}")
 
     def unit(self, host: str) -> str:
         file = self.directory / f"{host}.unit"
         return file.read_text().strip() if file.exists() else "consul"
 
     def start(self, host: str, wrapper: Sequence[str] = (), agent: str | None = None) -> None:
+        self.record_unexpected_exit(host)
         is_our_server = self.unit(host) == "quorate" and host in self.servers
         flags = [f"-bootstrap-snapshot={self.directory}/{host}.snap"] if is_our_server else []
         self.start_agent(host, agent or self.programs[self.unit(host)], *flags, wrapper=self.lab.command(host, wrapper))

@@ -123,8 +123,8 @@ class Launcher:
     def log(self, name: str) -> str:
         return self.log_file(name).read_text(errors="replace")
 
-    def log_tail(self, name: str) -> str:
-        return "\n".join(line[:400] for line in self.log(name).splitlines()[-LOG_TAIL_LINES:])
+    def log_tail(self, name: str, lines: int = LOG_TAIL_LINES) -> str:
+        return "\n".join(line[:400] for line in self.log(name).splitlines()[-lines:])
 
 
 def wait_for(
