@@ -1,8 +1,8 @@
-//! How long a key takes to be a frame, with 10,000 members, 50,000 events and 50,000 service instances, and
-//! what memory that takes: `cargo bench -p console`.
+//! Measures the time from a key press to the finished frame, and the memory in use, with 10,000 members, 50,000 events
+//! and 50,000 service instances: `cargo bench -p console`.
 //!
-//! Prints the median and the worst of many strokes beside the budget of each; judges nothing, since the
-//! machine it runs on may be busy.
+//! Prints the median and the worst of many key presses beside the budget of each. It never fails, since the machine may
+//! be busy.
 
 #![expect(clippy::disallowed_methods, reason = "a bench measures with a clock")]
 #![expect(clippy::print_stdout, reason = "its result is what it prints")]
@@ -85,7 +85,7 @@ fn large(members: u32) -> Model {
 
 fn press(model: &mut Model, terminal: &mut Terminal<TestBackend>, code: KeyCode) -> u128 {
     let begun = Instant::now();
-    // The program tells the time before each key. These come ten to a second.
+    // The main loop sends a tick before each key. The benchmark simulates ten keys a second.
     update(model, Msg::Tick { now: WallTime::from_micros(model.now.micros() + 100_000) });
     if let Some(action) = keymap::action(model, KeyEvent::new(code, KeyModifiers::NONE)) {
         update(model, Msg::Action(action));
@@ -142,7 +142,7 @@ fn entry(n: u32) -> InstanceEntry {
     serde_json::from_value(told).expect("an instance")
 }
 
-/// How long one thing takes on a console that is on this screen.
+/// One measured operation, on a console that shows a given screen.
 struct Case {
     what: &'static str,
     before: Vec<KeyCode>,

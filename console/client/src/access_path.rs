@@ -1,4 +1,5 @@
-//! Decides to whom the responses at an address are attributed, for one connection.
+//! The access path of one connection: whether its address leads to one agent, a proxy or a load balancer, and so to
+//! which node the responses are attributed.
 
 use std::collections::BTreeSet;
 
@@ -11,16 +12,18 @@ use shared_client::Client;
 use crate::agent_session::REQUEST_TIMEOUT;
 use crate::route::{self, Sample};
 
-/// Nodes that are remembered of a balancer.
+/// The most names of nodes behind a load balancer that are carried over from earlier connections.
 const NODES_MAX: usize = 64;
 
 #[derive(Clone, Debug)]
 pub struct AccessPath {
-    /// Behind a balancer before Quorate's agents, it names one node.
+    /// The HTTP client for this connection. If a load balancer stands in front of Quorate agents, all its requests name
+    /// one node, so that one agent answers them.
     pub client: Client,
     pub route: Route,
-    /// Set if no single agent of the displayed datacenter answers: behind a balancer before HashiCorp's agents, and
-    /// with `?dc=`. Such an address counts as a client that asks any server, and has neither log nor metrics.
+    /// The identity under which the address is shown if no single agent of the displayed datacenter answers there: with
+    /// a load balancer in front of HashiCorp's agents, and with `?dc=`. Such an address is treated like a client that
+    /// asks any server, and has neither log nor metrics.
     pub intermediary: Option<Identity>,
 }
 
@@ -29,7 +32,8 @@ impl AccessPath {
         Self { client, route: Route::Direct, intermediary: None }
     }
 
-    /// `known` are the nodes that have answered at this address before, if it was a balancer.
+    /// Finds out what the client's address leads to. `known` has the nodes that answered there on earlier connections,
+    /// if the address was a load balancer.
     pub fn find<'a>(client: &'a Client, known: &'a BTreeSet<String>) -> BoxFuture<'a, Result<Self, ConnectionError>> {
         async move {
             if let Some(datacenter) = address::datacenter(client.address()) {

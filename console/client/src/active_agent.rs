@@ -8,9 +8,9 @@ use tokio::sync::watch;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Selection {
-    /// Chosen by the operator, or last in use.
+    /// The agent that the operator has chosen, or else the one that was last in use.
     preferred: AgentId,
-    /// Connected and in use.
+    /// The agent that is connected and in use, if there is one.
     active: Option<AgentId>,
     /// The preferred agent failed, so every agent may be used.
     is_failing_over: bool,
@@ -44,7 +44,7 @@ impl ActiveAgent {
     }
 
     pub(crate) async fn wait_until(&mut self, holds: impl Fn(&Selection) -> bool) {
-        // Cannot fail: `self` owns the sender.
+        // The wait cannot fail, because `self` owns the sender of the channel.
         let _ = self.receiver.wait_for(|selection| holds(selection)).await;
     }
 
@@ -69,7 +69,7 @@ impl ActiveAgent {
         });
     }
 
-    /// Switches to this agent.
+    /// Makes this agent the preferred one, so that the console switches to it.
     pub(crate) fn prefer(&self, agent: AgentId) {
         self.sender.send_replace(Selection { preferred: agent, active: None, is_failing_over: false });
     }

@@ -30,5 +30,5 @@ pub fn parse_raft_stats(response: &Value) -> Option<BTreeMap<String, String>> {
     Some(raft.chain(leader.map(|address| (LEADER_ADDRESS.to_owned(), text(address)))).collect())
 }
 
-/// The key in `Stats.consul`. Empty without a leader.
+/// The key of `Stats.consul` that has the leader's address. Its value is empty while there is no leader.
 const LEADER_ADDRESS: &str = "leader_addr";

@@ -30,11 +30,11 @@ const SHARED_CONNECTIONS: usize = 2;
 /// How long a task waits for space in the main loop's queue before it closes its connection.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A decoded list.
+/// The decoded response to a request for a list.
 #[derive(Debug, Default)]
 pub(crate) struct Rows<T> {
     pub(crate) data: T,
-    /// ACLs left rows out. Consul says so from 1.11 on, and only to a request with a token.
+    /// Whether ACLs have hidden rows of the list. Consul reports that from 1.11 on, and only to a request with a token.
     is_filtered: bool,
 }
 
@@ -57,7 +57,8 @@ impl<T> From<T> for Rows<T> {
 }
 
 impl<T: Default> Rows<T> {
-    /// Status 404, which Consul also answers if ACLs hide all keys of a folder.
+    /// The empty list that a response with status 404 stands for. Consul also answers 404 if ACLs hide all keys of a
+    /// folder.
     pub(crate) fn missing(answer: &Answer) -> Self {
         Self { is_filtered: is_filtered(answer), data: T::default() }
     }
@@ -71,12 +72,12 @@ fn is_filtered(answer: &Answer) -> bool {
 pub(crate) struct AgentSession {
     agent: AgentId,
     access_path: AccessPath,
-    /// The nodes that have answered on this connection. A second one ends it.
+    /// The nodes that have answered on this connection. If a second node answers, the connection is ended.
     nodes: watch::Sender<BTreeSet<String>>,
     messages: mpsc::Sender<Msg>,
     refresh: watch::Receiver<u64>,
     interest: watch::Receiver<CatalogWatch>,
-    /// Polling periods of the configuration file, which replace those of the code.
+    /// The polling periods that `console.toml` sets. Each overrides the built-in period of its endpoint.
     periods: Arc<Periods>,
     shared_connections: Semaphore,
     /// Log lines dropped because the queue was full, and not yet reported as [`StreamFrame::Lagged`].
@@ -111,7 +112,7 @@ impl AgentSession {
         }
     }
 
-    /// Begins a new connection.
+    /// Sets the access path of a new connection, and forgets which nodes have answered on the previous one.
     pub(crate) fn set_access_path(&mut self, access_path: AccessPath) {
         self.access_path = access_path;
         self.nodes.send_replace(BTreeSet::new());
@@ -149,10 +150,12 @@ impl AgentSession {
         Ok(())
     }
 
-    /// Completes only if this endpoint's responses, which do not name their node, are all from one agent.
+    /// Waits forever if several agents may answer at this address, after reporting the endpoint as not offered. It
+    /// guards endpoints whose responses do not name their node.
     pub(crate) async fn attributable(&self, source: Source) {
         if self.intermediary().is_some() {
-            // The other polls end the connection if the queue is full.
+            // An error means that the queue is full. It can be ignored here, because the other polls then end the
+            // connection.
             let _ = self.report_poll_error(source, PollError::NotOffered).await;
             std::future::pending::<()>().await;
         }
@@ -187,7 +190,7 @@ impl AgentSession {
 
     /// Waits for one of the shared connections. Dropping the permit releases it.
     pub(crate) async fn shared_connection(&self) -> Option<SemaphorePermit<'_>> {
-        // The semaphore is never closed.
+        // Acquiring cannot fail, because the semaphore is never closed.
         self.shared_connections.acquire().await.ok()
     }
 
@@ -197,7 +200,7 @@ impl AgentSession {
         let answer = request.send_any().await?;
         let now = clock::now();
         let rtt_us = Some(now.micros_since(begun));
-        // Dropped when the queue is full: the next round trip follows soon.
+        // If the queue is full, this measurement is dropped, since the next one follows soon.
         let _ = self.messages.try_send(Msg::Contact { agent: self.agent, at: now, rtt_us });
         Ok(answer)
     }
@@ -210,7 +213,8 @@ impl AgentSession {
         Ok(self.send_checked(request).await?.json().await?)
     }
 
-    /// As [`Self::fetch`], for a list that can be large, or of which ACLs can hide rows.
+    /// Sends a request on a connection of its own, and decodes a list that can be large, or of which ACLs can hide
+    /// rows.
     pub(crate) async fn fetch_rows<T: DeserializeOwned + Send + 'static>(
         &self,
         request: Request<'_>,
@@ -218,7 +222,7 @@ impl AgentSession {
         Ok(Rows::read(self.send_checked(request).await?).await?)
     }
 
-    /// As [`Self::send`], with the usual timeout. A status without success is an error.
+    /// Sends a request with the usual timeout, and turns a response with an unsuccessful status into an error.
     fn send_checked<'a>(&'a self, request: Request<'a>) -> BoxFuture<'a, Result<Answer, RequestError>> {
         async move {
             let answer = self.send(request.within(REQUEST_TIMEOUT)).await?;
@@ -230,7 +234,7 @@ impl AgentSession {
         .boxed()
     }
 
-    /// As [`Self::fetch`], on a shared connection.
+    /// Sends a request on one of the shared connections, and decodes the response.
     pub(crate) async fn fetch_shared<T: DeserializeOwned + Send + 'static>(
         &self,
         request: Request<'_>,
@@ -248,7 +252,7 @@ impl AgentSession {
                 Err(mpsc::error::SendTimeoutError::Timeout(_)) => {
                     Err(ConnectionError::Other("sent data faster than this console could process it".to_owned()))
                 }
-                // The loop has ended, and this task is about to be aborted.
+                // The main loop has ended, so this task is about to be aborted.
                 Err(mpsc::error::SendTimeoutError::Closed(_)) => std::future::pending().await,
             }
         }
@@ -260,7 +264,7 @@ impl AgentSession {
         let _ = self.messages.send(Msg::Connection { agent: self.agent, at: clock::now(), state }).await;
     }
 
-    /// Reports that the agent sent something that is no event.
+    /// Reports that the agent is alive: it has sent something other than a known event, such as a keep-alive comment.
     pub(crate) async fn report_contact(&self) -> Result<(), ConnectionError> {
         self.report(Msg::Contact { agent: self.agent, at: clock::now(), rtt_us: None }).await
     }
@@ -273,11 +277,11 @@ impl AgentSession {
         self.report(Msg::Polled { agent: self.agent, at: clock::now(), polled }).await
     }
 
-    /// Reports a list, after the news that ACLs now hide rows of it, or no longer.
+    /// Reports a list to the main loop. If ACLs have begun or ceased to hide rows of the list, that is reported first.
     pub(crate) async fn report_rows(&self, rows: Rows<Polled>) -> Result<(), ConnectionError> {
         let Rows { data: polled, is_filtered } = rows;
         if let Polled::Services(catalog) = &polled {
-            // The model forgets the same lists when it gets this response.
+            // Forget the filtered lists of removed services, as the model does when it gets this response.
             self.filtered.send_modify(|lists| lists.retain(|list| !list.is_of_removed_service(catalog)));
         }
         let changed = polled.listing().filter(|list| self.filtered.borrow().contains(list) != is_filtered);
@@ -326,7 +330,7 @@ impl AgentSession {
         self.refresh.clone()
     }
 
-    /// Completes at once, or never if services and checks are not wanted.
+    /// Returns the purpose for which services and checks are wanted. Never completes if they are not wanted.
     pub(crate) async fn catalog_wanted(&self) -> CatalogPurpose {
         let purpose = self.interest.borrow().purpose;
         if purpose == CatalogPurpose::None {

@@ -1,4 +1,4 @@
-//! Reads a cluster in the form of a backup.
+//! Reads the live data of a cluster into the form that a backup has, so that the two can be compared.
 
 use console_ui::subjects::keys::backup::contents::{Entries, Entry, Section};
 use console_ui::subjects::keys::restore::query::Selection;

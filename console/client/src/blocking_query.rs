@@ -20,7 +20,8 @@ use crate::request_error::{RequestError, poll_error};
 
 /// How long the agent may hold a request.
 const WAIT: Duration = Duration::from_secs(60);
-/// Pause when the response has no index. Without one, the next response comes at once.
+/// The pause after a response without an index. A request without an index does not block, so the query would otherwise
+/// spin.
 const NO_INDEX_PAUSE: Duration = Duration::from_secs(1);
 /// Pause after a response, as a multiple of the time it took to read it: at most a tenth of the time is spent on data
 /// that change constantly.
@@ -38,10 +39,10 @@ pub(crate) struct BlockingQuery {
     watch: Watch,
     refresh: Receiver<u64>,
     is_offered: bool,
-    /// The least pause after a response.
+    /// The shortest pause between a response and the next request.
     pause_min: Duration,
     pause_max: Duration,
-    /// Status 404 means that there are no data, not that the agent lacks the endpoint.
+    /// Whether status 404 means that the data do not exist, instead of that the agent lacks the endpoint.
     has_missing: bool,
 }
 
@@ -59,17 +60,19 @@ impl BlockingQuery {
         }
     }
 
-    /// For data that cost the agent more than the length of the response shows.
+    /// Sets the shortest pause between requests, for data that cost the agent more than the length of the response
+    /// suggests.
     pub(crate) fn with_pause(self, pause_min: Duration) -> Self {
         Self { pause_min, ..self }
     }
 
-    /// For paths that name a thing, such as a key: status 404 is reported as empty data.
+    /// A query of a path that names one object, such as a key. Status 404 is reported as empty data.
     pub(crate) fn of_optional(session: &AgentSession, source: Source) -> Self {
         Self { has_missing: true, ..Self::new(session, source) }
     }
 
-    /// For all keys with their values, which any write of a key sends again.
+    /// A query of all keys with their values. It pauses longer, because any write of a key makes the agent send them
+    /// all again.
     pub(crate) fn of_key_scan(session: &AgentSession, source: Source) -> Self {
         Self { pause_min: PAUSE_MAX, pause_max: KEY_SCAN_PAUSE_MAX, ..Self::of_optional(session, source) }
     }
@@ -102,7 +105,8 @@ impl BlockingQuery {
     ) -> BoxFuture<'a, Result<(), ConnectionError>> {
         async move {
             if !self.is_offered {
-                // Only a new connection can reach another version of the agent.
+                // The agent lacks the endpoint. Only a new connection can reach another version of it, so this poll
+                // never retries.
                 return std::future::pending().await;
             }
             let outcome = tokio::select! {
@@ -129,7 +133,7 @@ impl BlockingQuery {
     }
 }
 
-/// Returns how long it took to read the response.
+/// Sends one request and reports its data. Returns how long it took to read the response.
 async fn send(
     session: &AgentSession,
     watch: &mut Watch,

@@ -26,7 +26,7 @@ pub fn read(client: &Client, limit: Duration) -> BoxFuture<'_, Result<Vec<AgentM
         let checks = by_node(&checks);
         let servers = by_node(&servers);
         let member = |node: Node| {
-            // External nodes have no such check.
+            // An external node has no `serfHealth` check, and is left out because it is no member.
             let is_alive = checks.get(node.node.as_str())?["Status"] == "passing";
             Some(AgentMember {
                 tags: tags(&node, servers.get(node.node.as_str()).copied()),
@@ -51,7 +51,7 @@ fn by_node(rows: &[Value]) -> HashMap<&str, &Value> {
     rows.iter().filter_map(|row| Some((row["Node"].as_str()?, row))).collect()
 }
 
-/// `server` is the node's instance of the service `consul`.
+/// Reconstructs the gossip tags of a node from the catalog. `server` is the node's instance of the service `consul`.
 fn tags(node: &Node, server: Option<&Value>) -> BTreeMap<String, String> {
     let role = if server.is_some() { "consul" } else { "node" };
     let mut tags = vec![("role", role.to_owned()), ("id", node.id.clone()), ("dc", node.datacenter.clone())];

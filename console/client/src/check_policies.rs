@@ -21,7 +21,7 @@ use crate::event_stream::{EVENT_BYTES_MAX, is_event_stream};
 /// Delay before the first request. Rows that the cursor only passes are not requested.
 const SELECTION_DELAY: Duration = Duration::from_millis(200);
 const PERIOD: Duration = Duration::from_secs(30);
-/// Checks kept of one node. The policies of further checks stay unknown.
+/// The most checks of one node whose policies are kept. The policies of further checks stay unknown.
 const CHECKS_MAX: usize = 5_000;
 
 /// Reports the check policies of `node` until the task is aborted.
@@ -39,7 +39,8 @@ pub(crate) async fn follow(settings: Settings, agent: AgentId, node: String, mes
     }
 }
 
-/// None if the agent of another node answers, or if the agent has no event stream.
+/// Reads the checks of `node` from the snapshot of its event stream. Returns `None` if the agent of another node
+/// answers, or if the agent has no event stream.
 async fn read_snapshot(client: &Client, node: &str) -> Option<Vec<CheckState>> {
     let request = client.get("/v1/agent/events").query("kind", "agent,check").header("accept", "text/event-stream");
     let mut answer = request.streaming().send_any().await.ok().filter(is_event_stream)?;

@@ -21,7 +21,7 @@ use crate::agent_session::REQUEST_TIMEOUT;
 use crate::request_error::classify;
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// Larger member lists are polled less often.
+/// A member list with more entries than this is polled less often.
 const LARGE_POOL: usize = 2_000;
 
 /// Reports the view of one agent until the task is aborted.
@@ -56,9 +56,9 @@ async fn fetch(client: &Client) -> Result<AgentView, ConnectionError> {
     let stats = parse_raft_stats(&response).unwrap_or_default();
     let members: Option<Vec<AgentMember>> =
         get(client.get("/v1/agent/members")).await.map_err(|error| classify(&error))?;
-    // Without permission for one of these, only its line is unknown.
+    // If the token may not read one of the following endpoints, only that line of the comparison is unknown.
     let leader: Option<String> = get(client.get("/v1/status/leader")).await.ok();
-    // Without `stale`, an agent that knows no leader refuses this.
+    // Without `stale`, an agent that knows no leader would refuse to return the Raft configuration.
     let configuration = client.get("/v1/operator/raft/configuration").query("stale", "");
     let configuration: Option<RaftConfiguration> = get(configuration).await.ok();
     let catalog = client.get("/v1/catalog/services").query("stale", "").within(REQUEST_TIMEOUT).send_any().await;

@@ -11,12 +11,13 @@ use crate::agent_session::AgentSession;
 use crate::poll_timer::PollTimer;
 use crate::request_error::RequestError;
 
-/// The servers poll the agents as often.
+/// The polling period of the conditions. It equals the period at which the servers collect them from the agents.
 const PERIOD: Duration = Duration::from_secs(3);
-/// Counts and evidence change with most responses. Reporting each would fill the history and the recording.
+/// The most polls in a row that are not reported because only counts and evidence have changed. These change with most
+/// responses, and reporting each would fill the history and the recording.
 const UNREPORTED_POLLS_MAX: u32 = 9;
 
-/// For Quorate agents only. An earlier release answers 404, which ends the polls.
+/// Polls the conditions of a Quorate agent. An earlier release answers 404, which ends the polling.
 pub(crate) async fn follow(session: &AgentSession) -> ConnectionError {
     session.catalog_wanted().await;
     let mut timer = PollTimer::new(session, Source::Conditions, PERIOD);
@@ -46,7 +47,8 @@ pub(crate) async fn follow(session: &AgentSession) -> ConnectionError {
     }
 }
 
-/// The response without the fields that change while the same troubles last.
+/// Returns the response without the fields that keep changing while the same conditions last, so that two responses can
+/// be compared.
 fn substance(conditions: &Conditions) -> Conditions {
     let mut substance = conditions.clone();
     for condition in &mut substance.conditions {

@@ -31,7 +31,8 @@ pub(crate) struct Connector {
     http: watch::Receiver<shared_client::Client>,
     active_agent: ActiveAgent,
     log_level: watch::Receiver<Level>,
-    /// The nodes behind the address, if it has been a balancer. It stays one while only one of them is up.
+    /// The nodes behind the address, if it has been a balancer. They keep the address classified as a balancer while
+    /// only one of them is up.
     balanced_nodes: BTreeSet<String>,
     backoff: Backoff,
     /// Why the last attempt failed; none after a success.
@@ -63,7 +64,8 @@ impl Connector {
         }
     }
 
-    /// For a server that is reached through another agent, and so cannot replace it.
+    /// Makes this connector only observe its server. A server that is reached through another agent cannot replace that
+    /// agent.
     pub(crate) async fn only_observe(mut self) {
         let mut http = self.http.clone();
         loop {
@@ -120,7 +122,7 @@ impl Connector {
         }
     }
 
-    /// Forgets the vantage of the last connection, and returns the client for the address as it was given.
+    /// Forgets the access path of the last connection, and returns the client for the address as it was given.
     fn begin_connection(&mut self) -> shared_client::Client {
         self.balanced_nodes.extend(self.session.balanced_nodes());
         let client = self.http.borrow().clone();
@@ -133,7 +135,8 @@ impl Connector {
         let access_path = match found {
             Ok(access_path) => access_path,
             Err(error) if !self.balanced_nodes.is_empty() => return Err(error),
-            // Other requests name the cause better, and some work with a token that may not read the agent.
+            // Go on without an access path: the following requests name the cause of a failure better, and some of them
+            // work with a token that may not read the agent.
             Err(_) => return Ok(()),
         };
         self.balanced_nodes.clear();
@@ -142,7 +145,8 @@ impl Connector {
         self.session.report(Msg::Route { agent: self.session.agent(), at: clock::now(), route }).await
     }
 
-    /// Most addresses are one agent's, so its first requests do not wait for the route.
+    /// Detects the kind of agent and the access path at the same time, since most addresses lead to one agent. Behind a
+    /// balancer or an intermediary, the detection is then repeated.
     async fn detect(&mut self) -> Result<DetectedAgent, ConnectionError> {
         let level = *self.log_level.borrow_and_update();
         let client = self.begin_connection();
@@ -183,7 +187,7 @@ impl Connector {
             }
             DetectedAgent::HashiCorp(first) => {
                 self.session.report_state(ConnectionState::Live { kind: AgentKind::HashiCorp }).await;
-                // The position belongs to the Quorate agent that was at this address before.
+                // Discard the stream position, which belongs to the Quorate agent that was at this address before.
                 self.position = StreamPosition::default();
                 poll::follow(&self.session, first).await
             }
@@ -211,12 +215,12 @@ impl Connector {
     }
 }
 
-/// Attempts are cheap and an agent that is down may return at any moment. The other failures last until the operator
-/// changes something, so they are retried less often.
+/// The longest pause between two attempts to connect. It is short for an agent that is down, which may return at any
+/// moment. Other failures last until the operator changes something, so they are retried less often.
 fn longest_pause(session: &AgentSession, reason: &ConnectionError) -> Duration {
     let is_indirect = *session.route() != Route::Direct || address::node(session.http().address()).is_some();
     match reason {
-        // A proxy reports an agent that is down in its own ways.
+        // A proxy reports an agent that is down with errors of its own, so these get the short pause too.
         ConnectionError::Unreachable(_) | ConnectionError::Other(_) if is_indirect => RECONNECT_PAUSE_MAX,
         ConnectionError::Refused | ConnectionError::Ended | ConnectionError::TimedOut => RECONNECT_PAUSE_MAX,
         _ => backoff::LONGEST_PAUSE,

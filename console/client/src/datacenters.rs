@@ -18,12 +18,13 @@ use tokio::time::Instant;
 use crate::member_status::ALIVE;
 use crate::request_error::classify;
 
-/// Far above the round trip to another continent.
+/// The timeout of each request, which is far above the round trip to another continent.
 pub const REQUEST_LIMIT: Duration = Duration::from_secs(3);
-/// Servers of another datacenter that are asked about the way back.
+/// The most servers of another datacenter that are asked whether they can reach the local one.
 const ASKED_MAX: usize = 3;
 
-/// The own one first, then by distance. `service` may be empty. `limit` is for each request.
+/// Reads the state of each datacenter: the local one first, then the others by distance. `service` names a service
+/// whose instances are counted, and may be empty. `limit` is the timeout of each request.
 pub fn read<'a>(
     client: &'a Client,
     service: &'a str,
@@ -63,7 +64,7 @@ pub fn read<'a>(
                 round_trip_us: if leader.is_ok() { round_trip_us } else { None },
                 error: leader.as_ref().err().map(reason).unwrap_or_default(),
                 leader: leader.unwrap_or_default(),
-                // An unhealthy cluster answers with an error status.
+                // The tolerance stays unknown for an unhealthy cluster, which answers with an error status.
                 failure_tolerance: health.ok().and_then(|health| health["FailureTolerance"].as_u64()),
                 servers_alive: (!servers.is_empty()).then(|| servers.iter().filter(|it| it["Status"] == ALIVE).count()),
                 reverse_error: None,
@@ -89,7 +90,7 @@ async fn lag(client: &Client, status: &Replication, limit: Duration) -> Option<u
         return None;
     }
     let get = |path| client.get(path).query("dc", &status.source_datacenter).query("stale", "").within(limit);
-    // No token has this role, so the list is short.
+    // Only the index of the list of tokens is needed. Filtering by a role that no token has keeps the response short.
     let tokens = get("/v1/acl/tokens").query("role", "ffffffff-ffff-ffff-ffff-ffffffffffff");
     let (policies, roles, tokens) =
         tokio::try_join!(get("/v1/acl/policies").send(), get("/v1/acl/roles").send(), tokens.send()).ok()?;
@@ -110,7 +111,7 @@ pub fn reverse_error<'a>(
             let names = client.get("/v1/catalog/datacenters").within(limit).json::<Vec<String>>();
             let leader = client.get("/v1/status/leader").query("dc", local_datacenter).within(limit).json::<String>();
             let (names, leader) = tokio::join!(names, leader);
-            // Another agent may be at that port.
+            // Check the datacenter of the responder, because an unrelated agent may listen at that address and port.
             (names.ok()?.first()? == name).then(|| leader.as_ref().err().map(reason).unwrap_or_default())
         };
         join_all(servers.iter().take(ASKED_MAX).map(ask)).await.into_iter().flatten().min()
@@ -150,7 +151,7 @@ pub fn servers<'a>(
     async move {
         let client = Client::new(agent)?;
         let at = |host: &str| agent.at(at_host(&agent.address, host));
-        // Only servers have this list, and it needs no answer from the datacenter.
+        // Prefer the WAN member list, which needs no answer from the other datacenter. Only servers have that list.
         let members = client.get("/v1/agent/members").query("wan", 1).within(limit).json::<Vec<AgentMember>>().await;
         let is_there = |it: &&AgentMember| it.status == ALIVE && it.tags.get("dc").is_some_and(|dc| dc == name);
         let listed: Vec<_> = members.iter().flatten().filter(is_there).map(|it| at(&it.addr)).collect();

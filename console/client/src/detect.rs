@@ -18,7 +18,7 @@ use crate::poll::{self, FirstAnswers};
 use crate::request_error::{RequestError, classify, summary, unknown_token};
 
 pub(crate) enum DetectedAgent {
-    /// With its open event stream.
+    /// A Quorate agent, with its event stream already open.
     Quorate(Answer),
     HashiCorp(FirstAnswers),
 }
@@ -37,7 +37,8 @@ pub(crate) async fn detect(
             Err(RequestError::Connection(reason)) => return Err(reason),
             members => members.ok(),
         };
-        // Reports why nothing answers behind it.
+        // Without members it is not certain that an agent answers at this address. This request fails with the reason
+        // if none does.
         if members.is_none() {
             session.get("/v1/status/leader").within(REQUEST_TIMEOUT).send().await.map_err(|error| classify(&error))?;
         }
@@ -100,7 +101,7 @@ pub(crate) async fn detect_hashicorp(session: &AgentSession) -> Result<Option<Va
                 Err(_) => Err(ConnectionError::Forbidden),
             }
         }
-        // Possibly an agent with a temporary problem.
+        // A server error may come from an agent with a temporary problem, so it does not prove that this is no agent.
         500..600 => Err(ConnectionError::Other(format!("returned {}", summary(&answer.into_error().await)))),
         _ => {
             let server = answer.header("server").unwrap_or("it").to_owned();
@@ -109,7 +110,8 @@ pub(crate) async fn detect_hashicorp(session: &AgentSession) -> Result<Option<Va
     }
 }
 
-/// Whether the status of a request for the event stream leaves open if the agent has one.
+/// Whether this status of a request for the event stream is temporary, and so does not tell whether the agent has a
+/// stream.
 pub(crate) fn is_temporary(status: u16) -> bool {
     matches!(status, 421 | 429 | 502..=504)
 }
@@ -119,8 +121,8 @@ fn is_plain_http_refusal(error: &Error) -> bool {
     matches!(error, Error::Status { code: 400, body } if body.contains("HTTP request to an HTTPS server"))
 }
 
-/// Other TLS servers close the connection or send bytes that are not HTTP. A TLS handshake shows whether the port
-/// expects TLS.
+/// Classifies a failed request, and tries a TLS handshake to find out whether the port expects TLS. TLS servers other
+/// than Go's answer plain HTTP by closing the connection, or with bytes that are not HTTP.
 async fn classify_or_detect_tls(session: &AgentSession, error: &Error) -> ConnectionError {
     let is_ambiguous = matches!(error.failure(), Some(Failure::NotHttp(_) | Failure::Closed | Failure::Broken(_)));
     match session.plain_authority() {

@@ -26,18 +26,19 @@ use crate::request_error::classify;
 use crate::route::{self, Sample};
 use crate::server_proof;
 
-/// Servers asked at once.
+/// The most servers that one search asks.
 pub(crate) const SERVERS_MAX: usize = 32;
-/// A host that is in reach accepts or refuses within this time.
+/// The timeout of a probe of a Raft port. A reachable host accepts or refuses a connection within this time.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Finds a way to each server, from the agent with these settings.
+/// Finds an HTTP address for each server, starting from the agent with these settings.
 pub fn find(agent: &Settings, servers: Vec<ListedServer>, with_token: bool) -> BoxFuture<'_, Vec<DiscoveredServer>> {
     async move { join_all(servers.iter().take(SERVERS_MAX).map(|server| find_one(agent, server, with_token))).await }
         .boxed()
 }
 
-/// Prefers the server's own address, which still works when the agent in use has failed.
+/// Finds an HTTP address for one server. Its own address is preferred to a relay, because it still works when the agent
+/// in use has failed.
 async fn find_one(agent: &Settings, server: &ListedServer, with_token: bool) -> DiscoveredServer {
     let ListedServer { node, host } = server;
     let mut direct = pin!(ask_directly(agent, server, with_token));
@@ -95,7 +96,8 @@ pub fn settings_at_host(agent: &Settings, host: &str, is_accepted: bool) -> Resu
     Ok(if is_accepted { agent.accepted_at(&address) } else { agent.at(address) })
 }
 
-/// Returns the name that the server has proven, if it got the token for that.
+/// Asks a server at its own address. If the server got the token because its certificate proves a name, that name is
+/// returned too.
 async fn ask_directly(
     agent: &Settings,
     server: &ListedServer,
@@ -120,7 +122,7 @@ async fn identify(settings: &Settings, server: &ListedServer) -> Result<(), Conn
 }
 
 async fn ask_through(agent: &Settings, node: &str) -> Option<Sample> {
-    // A node of this name in the agent's own datacenter would answer.
+    // Do not relay for another datacenter: a node of the same name in the agent's own datacenter would answer instead.
     if address::datacenter(&agent.address).is_some() {
         return None;
     }

@@ -20,7 +20,8 @@ use crate::monitor::is_own_request;
 use crate::request_error::classify;
 use crate::{conditions, poll};
 
-/// The agent sends at least a comment every 10 s. The connection is dead after two of them are missing.
+/// The silence after which the event stream counts as dead. The agent sends at least a comment every 10 s, so two of
+/// them are missing by then.
 const SILENCE: Duration = Duration::from_secs(25);
 /// Pause before a stream that lagged is resumed, in which a burst of events can end.
 const LAGGED_PAUSE: Duration = Duration::from_millis(100);
@@ -28,7 +29,7 @@ const LAGGED_PAUSE: Duration = Duration::from_millis(100);
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// An agent hangs if it neither responds nor sends events for this long.
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(3);
-/// Longer events are skipped. The largest one is a Raft configuration.
+/// The size limit of one event; longer ones are skipped. The largest real event is a Raft configuration.
 pub(crate) const EVENT_BYTES_MAX: usize = 1 << 20;
 
 /// Events that only the server itself can report, so they are also taken from servers that are not in use.
@@ -38,7 +39,8 @@ const ELECTION_KINDS: [&str; 3] = ["election", "raft", "replication"];
 #[derive(Debug, Default)]
 pub(crate) struct StreamPosition {
     last_event_id: Option<String>,
-    /// The snapshot was received to its end. Before that, a resumed stream would lack the rest of it.
+    /// Whether the opening snapshot was received to its end. A stream that is resumed earlier would lack the rest of
+    /// the snapshot.
     has_snapshot: bool,
 }
 
@@ -171,7 +173,8 @@ async fn read(
     }
 }
 
-/// Reads one stream. Returns without an error to resume: at another log level, or before events that were dropped.
+/// Reads one event stream. Returns `Ok` if the caller should resume the stream: at another log level, or from before
+/// events that the agent has dropped.
 async fn read_one(
     session: &AgentSession,
     mut answer: Answer,
@@ -211,7 +214,8 @@ async fn read_one(
     }
 }
 
-/// An open stream that breaks was closed by the agent, whatever error the HTTP library returns for it.
+/// Classifies the error of an event stream that was already open. Such a stream counts as closed by the agent, whatever
+/// error the HTTP library returns.
 fn classify_broken_stream(error: &Error) -> ConnectionError {
     match classify(error) {
         reason @ (ConnectionError::Unreachable(_) | ConnectionError::TimedOut | ConnectionError::TlsFailed(_)) => {
@@ -247,7 +251,8 @@ async fn report_item(session: &AgentSession, position: &mut StreamPosition, item
                 let event = Box::new(event);
                 session.report(Msg::Event { agent: session.agent(), at: clock::now(), event }).await?;
             }
-            // Newer agents may send kinds and types that this console does not know. The format allows to skip them.
+            // Skip an event that does not decode: newer agents may send kinds and types that this console does not
+            // know.
             Err(_) => session.report_contact().await?,
         },
     }
@@ -262,7 +267,8 @@ async fn report_item(session: &AgentSession, position: &mut StreamPosition, item
 /// `/v1/agent/self` is answered from memory. `/v1/status/leader` would also measure the way to the servers.
 async fn ping(session: &AgentSession) -> ConnectionError {
     let mut refresh = session.refresh_signal();
-    // The Raft state of the first ping since the stream's last chunk, and the pings that have had another one.
+    // `known` is the Raft state at the first ping since the stream's last chunk. `unreported` counts the later pings
+    // that showed another state, which the stream should have reported.
     let mut known = None;
     let mut unreported = 0;
     loop {
@@ -288,7 +294,8 @@ async fn ping(session: &AgentSession) -> ConnectionError {
             Err(error) if is_silent(&error) => return ConnectionError::TimedOut,
             Err(_) => {}
         }
-        // Behind a balancer, the stream may be relayed by an agent that hangs while others relay the pings.
+        // The Raft state has changed and the stream is silent, so the stream is dead. Behind a balancer, a hanging
+        // agent may relay the stream while others relay the pings.
         if unreported > 1 {
             return ConnectionError::TimedOut;
         }

@@ -27,11 +27,12 @@ use crate::{Client, QUEUE_CAPACITY, REQUEST_TIMEOUT};
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Servers that have not answered this long after the first agent are out of reach.
 const REACH_DEADLINE: Duration = Duration::from_secs(2);
-/// Attempts after a failure that may pass. Their pauses take three seconds at most.
+/// The most attempts to connect after a failure that may be temporary. Their pauses take three seconds at most.
 const ATTEMPTS_MAX: u32 = 3;
-/// Conditions of time are checked this often while nothing arrives.
+/// The interval at which deadlines are checked while no message arrives.
 const TICK: Duration = Duration::from_millis(100);
-/// Size of the screen that the model believes in: the instances of as many services are requested.
+/// The screen size that the headless model assumes. It is tall because instances are requested only for the services
+/// that fit on the screen.
 const SCREEN: (u16, u16) = (200, 1_000);
 
 /// The agents that a command connects to.
@@ -46,7 +47,7 @@ pub struct Observer {
     client: Client,
     messages: mpsc::Receiver<Msg>,
     pub model: Model,
-    /// Endpoints that answered, or refused to.
+    /// The endpoints that have answered or refused a request.
     seen: BTreeSet<Source>,
 }
 
@@ -56,12 +57,12 @@ impl Observer {
         Self::start(target, screen, CatalogPurpose::Display, DEADLINE)
     }
 
-    /// The same for servers, verdict and members, without services and checks.
+    /// Connects, and returns when servers, verdict and members are known. Services and checks are not requested.
     pub fn quorum(target: &Target) -> Result<Self> {
         Self::start(target, Screen::Raft, CatalogPurpose::None, DEADLINE)
     }
 
-    /// The same with the data of the Overview, as far as they arrive within `data_timeout` of the first answer.
+    /// Connects, and waits for the data of the Overview, but no longer than `data_timeout` after the first answer.
     pub fn within(target: &Target, data_timeout: Duration) -> Result<Self> {
         let mut observer = Self::start(target, Screen::Raft, CatalogPurpose::Display, data_timeout)?;
         observer.model.place.screen = Screen::Overview;
@@ -95,7 +96,7 @@ impl Observer {
 
     fn start(target: &Target, screen: Screen, purpose: CatalogPurpose, data_timeout: Duration) -> Result<Self> {
         let mut observer = Self::new(target, screen, purpose)?;
-        // The other agents are tried when the first one has timed out.
+        // With several agents, allow two timeouts, because the others are tried only after the first has timed out.
         let limit = REQUEST_TIMEOUT * if target.agents.len() > 1 { 2 } else { 1 };
         observer.wait(Instant::now() + limit, |observer| observer.model.cluster.is_live())?;
         let began = Instant::now();
@@ -129,7 +130,7 @@ impl Observer {
         true
     }
 
-    /// Waits for more messages, for as long as it takes.
+    /// Waits for the next messages without a deadline, and applies them.
     pub fn follow(&mut self) {
         let tick = Instant::now() + Duration::from_secs(1);
         if !self.next(tick) {
@@ -137,7 +138,7 @@ impl Observer {
         }
     }
 
-    /// Follows the cluster until it is done or the deadline has passed, and returns whether it is done.
+    /// Follows the cluster until `is_done` holds or the deadline has passed. Returns whether `is_done` holds.
     pub fn follow_until(&mut self, deadline: WallTime, mut is_done: impl FnMut(&Self) -> bool) -> bool {
         while !is_done(self) {
             let left = Duration::from_micros(deadline.micros_since(clock::now()));
@@ -193,7 +194,8 @@ impl Observer {
             Msg::PollFailed { source, .. } => {
                 self.seen.insert(*source);
             }
-            // The snapshot contains what other agents answer to polls.
+            // The snapshot of an event stream has the leader, members and Raft configuration, for which other agents
+            // are polled.
             Msg::Frame { frame: StreamFrame::SnapshotEnd, .. } => {
                 self.seen.extend([Source::Leader, Source::Members, Source::RaftConfiguration]);
             }
@@ -206,12 +208,12 @@ impl Observer {
         update(&mut self.model, Msg::Tick { now: clock::now() });
         let _guard = self.executor.enter();
         for effect in refresh_derived(&mut self.model) {
-            // The other effects need a screen.
+            // Effects that the client does not perform need a screen, and are dropped.
             self.client.perform(effect);
         }
     }
 
-    /// Every server has reported or is known to be out of reach.
+    /// Whether every server has reported its state or is known to be out of reach.
     pub fn has_all_reports(&self) -> bool {
         let Cluster { agents, discovery, .. } = &self.model.cluster;
         let is_settled = |agent: &Agent| {
@@ -223,7 +225,8 @@ impl Observer {
         agents.iter().all(is_settled) && !discovery.is_probing && discovery.attempts.values().all(|it| !it.is_running)
     }
 
-    /// The leader is known or known to be missing, and so is its view of the followers if the agent in use can ask it.
+    /// Whether the leader is known or known to be missing. If the agent in use can ask the leader, the leader's view of
+    /// its followers must be known too.
     fn is_raft_complete(&self) -> bool {
         let Cluster { raft, servers, .. } = &self.model.cluster;
         let is_unverified = |row: &ServerRow| row.up.is_none() && row.progress.may_be_repeated;
@@ -275,7 +278,8 @@ impl Observer {
         let mut errors = Vec::new();
         for agent in &self.model.cluster.agents {
             match &agent.connection {
-                // A balancer answers 503 until it has noticed which of its agents are down.
+                // Keep retrying for a few attempts: a balancer answers 503 until it has noticed which of its agents are
+                // down.
                 ConnectionState::Lost { error: ConnectionError::Other(_), attempt: ..ATTEMPTS_MAX, .. } => {
                     return Ok(());
                 }

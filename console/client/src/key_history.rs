@@ -18,7 +18,8 @@ pub(crate) async fn list(client: &Client, keys: &Selection, view: View) -> Resul
     request.json_if_found().await?.ok_or_else(|| JobError::Refused(not_offered.to_owned()))
 }
 
-/// The smallest folder with all keys of a write. A larger one would also undo the later changes of its other keys.
+/// The smallest folder that contains all keys of a bulk write. Restoring a larger folder would also undo later changes
+/// of its other keys.
 pub(crate) async fn folder_of(client: &Client, write: &BulkWrite) -> Result<Selection, JobError> {
     let ends = write.last_key.rmatch_indices('/').map(|(at, _)| at + 1).filter(|end| *end > write.folder.len());
     for folder in ends.map(|end| Selection::prefix(&write.last_key[..end])) {

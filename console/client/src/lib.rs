@@ -93,7 +93,7 @@ pub struct Client {
     active_agent: ActiveAgent,
     /// One sender per agent. Each value sent is a request to refresh.
     refresh: Vec<watch::Sender<u64>>,
-    /// One sender per agent. A new client has another token.
+    /// The HTTP client of each agent. It is replaced when the operator enters another token.
     http: Vec<watch::Sender<shared_client::Client>>,
     /// Number of agents that were given at the start.
     configured: usize,
@@ -179,7 +179,8 @@ impl Client {
 
     /// Uses this token for the trusted agents, and connects to them again. `named` is the agent in the prompt.
     pub fn authenticate(&mut self, token: &Secret, named: AgentId) -> Result<(), shared_client::Error> {
-        // The prompt has shown this address, which the operator may not have given.
+        // Trust the address that the prompt has shown, even if the console has discovered it by itself: the operator
+        // has entered the token for it.
         if let Some(agent) = self.agents_starting_with(named).first() {
             self.requests.accept(&agent.address);
         }
@@ -189,7 +190,7 @@ impl Client {
             }
         }
         self.follow_log(self.node_log.watch().cloned());
-        // Ends the pauses after failures.
+        // Request a refresh, which ends the pauses after earlier failures.
         self.refresh.iter().for_each(|refresh| refresh.send_modify(|count| *count += 1));
         Ok(())
     }
@@ -219,7 +220,7 @@ impl Client {
             Effect::Run { agent, job } => self.requests.run(agent, job),
             Effect::Apply { agent, proposal } => self.requests.apply(agent, proposal),
             Effect::StopPlan => self.requests.stop_plan(),
-            // Only a recording has the answer.
+            // Leave this lookup to the caller, because only a recording has the history of checks.
             Effect::Lookup { lookup: Lookup::CheckHistory { .. }, .. } => return Some(effect),
             Effect::Lookup { agent, lookup } => self.requests.look_up(agent, self.contexts.clone(), lookup),
             Effect::Query { agent, query } => self.requests.query(agent, query),
@@ -244,7 +245,7 @@ impl Client {
         if usize::from(agent.0) > self.refresh.len() {
             return;
         }
-        // The address was built from valid settings.
+        // Errors are not reported here, because the address was built from valid settings.
         if let Some(settings) = self.requests.set_agent(agent, like, address, with_token, proven_name) {
             self.disconnect(agent);
             let _ = self.start_connector(agent, &settings);
@@ -256,7 +257,7 @@ impl Client {
         let Some(connector) = self.connectors.get(at) else { return };
         connector.abort();
         while self.agents.try_join_next().is_some() {}
-        // The idle connections end with the last clone of the HTTP client.
+        // Replace the HTTP client by an unused one. Its idle connections close when its last clone is dropped.
         let unused = self.requests.settings(agent, None).and_then(|it| shared_client::Client::new(&it).ok());
         if let Some((http, unused)) = self.http.get(at).zip(unused) {
             http.send_replace(unused);

@@ -14,7 +14,8 @@ use shared_text::format;
 use crate::request_error::{classify, decode_error};
 use crate::{Contexts, REQUEST_TIMEOUT, datacenters, inquiry};
 
-/// An error becomes a line. A replay has no agent.
+/// Performs a lookup, and returns its details. An error becomes a line of the details. `settings` is `None` in a
+/// replay, which has no agent.
 pub(crate) async fn find(settings: Option<&Settings>, contexts: &Contexts, lookup: Lookup) -> Msg {
     if let Some(settings) = settings
         && let Lookup::Question { question, argument } = &lookup
@@ -32,7 +33,7 @@ async fn fields(settings: Option<&Settings>, lookup: &Lookup) -> Vec<Field> {
     let Some(settings) = settings else { return Vec::new() };
     match ask(settings, lookup).await {
         Ok(details) => details,
-        // The palette does without them.
+        // Keys and datacenters are only suggestions for the palette, which works without them.
         Err(_) if matches!(lookup, Lookup::Keys | Lookup::Datacenters) => Vec::new(),
         Err(error) => vec![Field::new("?", format!("{} {}", settings.address, classify(&error).text()))],
     }

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::agent_session::AgentSession;
 use crate::poll_timer::PollTimer;
 
-/// The time to store entries, of a leader and of a follower.
+/// The metrics of the time that it takes to store log entries, on a leader and on a follower.
 const SYNCS: [&str; 3] = [".raft.leader.dispatchLog", ".raft.rpc.appendEntries.storeLogs", "quorate.raft.sync"];
 
 pub(crate) fn follow(session: &AgentSession) -> BoxFuture<'_, ConnectionError> {
@@ -34,7 +34,8 @@ pub(crate) fn follow(session: &AgentSession) -> BoxFuture<'_, ConnectionError> {
     .boxed()
 }
 
-/// Names are matched by their ends: the prefix is configurable, and gauges have the host's name after it.
+/// Extracts the figures that the console draws. Metrics are matched by the ends of their names, because the prefix is
+/// configurable, and gauges have the host's name after it.
 pub fn sample(metrics: &Value) -> Sample {
     let values = |list: &str, field: &str, is_wanted: &dyn Fn(&str) -> bool| -> Vec<f64> {
         let series = metrics[list].as_array().into_iter().flatten();

@@ -19,7 +19,7 @@ use crate::backoff::{Backoff, LONGEST_PAUSE};
 use crate::poll_timer::FORBIDDEN_PAUSE_MAX;
 use crate::request_error::{RequestError, poll_error};
 
-/// Longer lines are cut.
+/// The length at which a line of the log is cut.
 const LINE_BYTES_MAX: usize = 8 << 10;
 /// Timeout for the response head.
 /// Consul: 1.8.7 sends it with the first log line. This console's own requests soon cause one.
@@ -49,14 +49,14 @@ const POLLED_PATHS: &[&str] = &[
     "/v1/status/leader",
     "/v1/status/peers",
 ];
-/// One endpoint per service or session, and those of other nodes.
+/// The prefixes of the polled paths that end in a name, such as that of a service, a session or another node.
 const POLLED_PREFIXES: &[&str] = &["/v1/health/service/", "/v1/session/info/", "/v1/node/"];
 
 /// Selects the log lines to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lines {
     All,
-    /// Raft, autopilot and gossip: all that is shown of an agent that is not in use.
+    /// Only the lines of Raft, autopilot and gossip. Nothing else is shown of an agent that is not in use.
     Cluster,
 }
 
@@ -75,7 +75,8 @@ pub(crate) fn follow(session: &AgentSession, selected: Lines) -> BoxFuture<'_, C
                     read(session, answer, selected).await;
                     Ok(opened.elapsed())
                 }
-                // The polls of leader and members decide whether the agent is lost.
+                // A broken log stream counts only as a failed poll. The polls of leader and members decide whether the
+                // agent is lost.
                 Err(RequestError::Connection(_)) => Err(PollError::Failed),
                 Err(RequestError::Endpoint(poll_error)) => Err(poll_error),
             };
@@ -165,7 +166,7 @@ pub(crate) fn is_own_request(line: &str) -> bool {
         "Request finished: method=GET url=",
         "Request error: method=GET url=",
         "http: Request GET ",
-        // Consul: since 1.20, for ordinary requests too.
+        // Consul: since 1.20, this line is logged for ordinary requests too.
         "request content-type is not supported: request-path=",
         "response content-type header not explicitly set.: request-path=",
     ];
@@ -243,7 +244,7 @@ mod tests {
 
     #[test]
     fn every_polled_endpoint_is_hidden() {
-        // These send single requests. Every other file of the package counts as polling.
+        // The source files that send single requests. Every other file of the package counts as polling.
         const NOT_POLLING: &[&str] = &[
             "backup_comparison.rs",
             "datacenters.rs",
@@ -254,8 +255,8 @@ mod tests {
             "permissions.rs",
             "plan",
         ];
-        // To hide the console's reads of keys would hide those of all applications. Only the read of the whole
-        // store is hidden, which the list of locks polls.
+        // The polled paths whose log lines stay visible, because hiding the console's reads of keys would also hide
+        // those of all applications. Only the read of the whole store is hidden, which the list of locks polls.
         const VISIBLE: [&str; 1] = ["kv/NAME"];
 
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");

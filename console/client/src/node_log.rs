@@ -25,7 +25,7 @@ use crate::monitor::{LASTING, LineSplitter, is_own_request};
 use crate::request_error::classify;
 use crate::{past_events, route};
 
-/// A quiet log looks like a dead host, so the agent is asked this often.
+/// The interval at which the agent is asked whether it is alive, since a quiet log cannot be told from a dead host.
 const LIVENESS_PERIOD: Duration = Duration::from_secs(10);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 
@@ -41,7 +41,7 @@ impl LogTask {
         self.watch.as_ref()
     }
 
-    /// Ends the task before.
+    /// Starts to follow the watched log, if there is one, and ends the previous task.
     pub(crate) fn start(&mut self, watch: Option<LogWatch>, agent: Option<Settings>, messages: &mpsc::Sender<Msg>) {
         *self = Self { watch: watch.clone(), task: JoinSet::new() };
         if let Some((watch, agent)) = watch.zip(agent) {
@@ -67,7 +67,7 @@ impl Follower {
             match through {
                 Ok(client) => failures.push((address, self.follow(&client).await)),
                 Err(error) if error.is_denial() => failures.push((address, error)),
-                // Most nodes are not reached this way.
+                // Other errors are not reported, because most nodes cannot be reached through the agent in use.
                 Err(_) => {}
             }
             for settings in ways_to_host(&self.agent, &self.watch) {
@@ -82,7 +82,7 @@ impl Follower {
         }
     }
 
-    /// Succeeds if the agent in use relays requests to the node, or is its agent.
+    /// Returns a client for the node's log, if the agent in use is the node's own or relays requests to it.
     async fn through_agent(&self) -> Result<Client, ConnectionError> {
         let gateway = self.agent.at(address::gateway(&self.agent.address));
         let named = Client::new(&gateway).map_err(|error| classify(&error))?.for_node(&self.watch.node);
@@ -93,7 +93,7 @@ impl Follower {
         }
     }
 
-    /// Succeeds if only the agent of the node answers at this address.
+    /// Returns a client for these settings, if the node's agent is the only one that answers at their address.
     async fn connect(&self, settings: &Settings) -> Result<Client, ConnectionError> {
         let client = Client::new(settings).map_err(|error| classify(&error))?;
         match route::find(&client).await? {
@@ -117,7 +117,8 @@ impl Follower {
             events.retain(|event| !is_about_own_request(event));
             self.report(LogReport::Past(events)).await;
         }
-        // Consul: 1.8 sends the head of the response only with the first line.
+        // Consul: 1.8 sends the head of the response only with the first line, so the link is reported as open before
+        // the response arrives.
         self.report(LogReport::Link(Link::Open { address: client.address().to_owned() })).await;
         let error = tokio::select! {
             error = self.stream(client) => error,
@@ -160,7 +161,8 @@ impl Follower {
         }
     }
 
-    /// Waits while the queue is full. The agent then drops lines, and logs how many.
+    /// Sends a report to the main loop, and waits while its queue is full. The agent then drops lines, and logs how
+    /// many.
     async fn report(&self, report: LogReport) {
         let _ = self.messages.send(Msg::NodeLog { at: clock::now(), node: self.watch.node.clone(), report }).await;
     }
@@ -186,7 +188,7 @@ mod tests {
 
     use super::*;
 
-    /// Expects each address, and whether it gets the token and a login.
+    /// Asserts the addresses that are tried, and for each whether it gets the token and an ssh login.
     #[track_caller]
     fn check(address: &str, host: &str, consent: Consent, expected: &[(&str, bool)]) {
         let agent = Settings { address: address.to_owned(), token: Some("t".to_owned()), ..Settings::default() };

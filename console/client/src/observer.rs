@@ -32,7 +32,7 @@ pub(crate) async fn follow(session: &AgentSession, position: &mut StreamPosition
     };
     if is_event_stream(&answer) {
         session.report_state(ConnectionState::Observed { kind: AgentKind::Quorate }).await;
-        // Its events name the node only once something happens.
+        // Read the identity of the server now, because its stream names the node only when an event occurs.
         if let Ok(Some(response)) = detect::detect_hashicorp(session).await
             && let Some(identity) = parse_identity(&response)
             && let Err(reason) = session.report_polled(Polled::Identity(identity)).await
@@ -41,12 +41,13 @@ pub(crate) async fn follow(session: &AgentSession, position: &mut StreamPosition
         }
         return event_stream::follow_elections(session, answer, position).await;
     }
-    // A server that has just started may not know the token yet. A relay leads only to agents that have a stream.
+    // Some refusals do not prove that the agent lacks a stream: a server that has just started may not know the token
+    // yet, and a relay leads only to agents that have one.
     let is_relayed = address::node(session.http().address()).is_some() && answer.status() != 404;
     if is_relayed || detect::is_temporary(answer.status()) {
         return classify(&answer.into_error().await);
     }
-    // Closes the connection.
+    // Dropping the response closes its connection.
     drop(answer);
     if let Some(node) = address::node(session.http().address()) {
         let Err(reason) = behind_balancer(session, node).await;
@@ -54,7 +55,7 @@ pub(crate) async fn follow(session: &AgentSession, position: &mut StreamPosition
     }
     let response = match detect::detect_hashicorp(session).await {
         Ok(Some(response)) => response,
-        // Without the node's name its log cannot be attributed.
+        // Without the node's name, the lines of its log could not be attributed to a server.
         Ok(None) => return ConnectionError::Forbidden,
         Err(reason) => return reason,
     };
@@ -83,7 +84,8 @@ async fn behind_balancer(session: &AgentSession, node: &str) -> Result<Infallibl
     }
 }
 
-/// Ends when the server does not answer, so that its log is requested again as soon as it returns.
+/// Polls the server's own Raft state. Returns when the server does not answer, so that its log is requested again as
+/// soon as it is back.
 async fn raft_state(session: &AgentSession) -> ConnectionError {
     loop {
         tokio::time::sleep(STATS_PERIOD).await;

@@ -1,4 +1,5 @@
-//! The way for a change that concerns the agent that receives it: leave, join, maintenance, deregistration.
+//! Makes sure that the right agent gets a change that acts on the receiving agent itself: leave, join, maintenance,
+//! deregistration.
 //!
 //! Quorate's agents refuse a request that names another node. Others get it only at an address of their own.
 
@@ -31,13 +32,14 @@ impl Uncertain {
     }
 }
 
-/// A client whose requests below `/v1/agent` reach the agent of `node` or none, and that agent.
+/// Returns a client whose requests below `/v1/agent` reach either the agent of `node` or no agent at all, and the
+/// identity of that agent.
 pub(crate) fn reach<'a>(settings: &'a Settings, node: &'a str) -> BoxFuture<'a, Result<(Client, Identity), Uncertain>> {
     async move {
         let unusable = |error| Uncertain::Unreachable(classify(&error));
         let mut client = Client::new(settings).map_err(unusable)?;
         if address::node(&settings.address).is_some() {
-            // An agent relays reads only.
+            // An agent relays only reads, so the change must go to the address itself, without a node name.
             client = client.gateway();
         }
         let (route, first) = route::find(&client).await.map_err(Uncertain::Unreachable)?;
@@ -52,7 +54,7 @@ pub(crate) fn reach<'a>(settings: &'a Settings, node: &'a str) -> BoxFuture<'a, 
         if route != Route::Direct {
             return Err(Uncertain::Proxy);
         }
-        // The next lookup of a name may give another host.
+        // Pin the client to the IP address that has answered, because the next lookup of a name may give another host.
         Ok((Client::pinned(settings, first.peer).map_err(unusable)?.gateway(), first.identity))
     }
     .boxed()

@@ -12,25 +12,27 @@ use crate::agent_session::{AgentSession, REQUEST_TIMEOUT};
 use crate::event_stream::{EVENT_BYTES_MAX, is_event_stream};
 use crate::poll;
 
-/// Events that are requested.
+/// The number of past events that are requested.
 const COUNT: usize = 1_000;
 pub const PATH: &str = "/v1/agent/events";
 
-/// Reports them once, and then the unregistered clients. Completes only if the connection is lost.
+/// Reports the past events once, and then watches for unregistered clients. Completes only if the connection is lost.
 pub(crate) async fn report(session: &AgentSession) -> ConnectionError {
-    // The progress of replication is frequent, and has no line in the event log.
+    // Leave out the events about replication, which are frequent and have no line in the event log.
     let kinds: Vec<&str> = KINDS.into_iter().filter(|kind| *kind != "replication").collect();
     let permit = session.shared_connection().await;
     let events = read(session.get(PATH).within(REQUEST_TIMEOUT), &kinds.join(",")).await;
     drop(permit);
     match session.report_polled(Polled::PastEvents(events)).await {
-        // A client that has just joined is not late with its registration, and only these events tell.
+        // Registrations are watched only after the past events, which tell that a client has just joined and so is not
+        // late with its registration.
         Ok(()) => poll::registrations(session).await,
         Err(reason) => reason,
     }
 }
 
-/// Completes a request for [`PATH`]. None if the agent does not provide them.
+/// Sends a request for [`PATH`], and returns the buffered events of these kinds. `None` if the agent does not provide
+/// them.
 pub fn read<'a>(request: Request<'a>, kinds: &'a str) -> BoxFuture<'a, Option<Vec<Event>>> {
     async move {
         let mut answer =
@@ -42,7 +44,8 @@ pub fn read<'a>(request: Request<'a>, kinds: &'a str) -> BoxFuture<'a, Option<Ve
             parser.feed(&chunk, &mut items);
             for item in items.drain(..) {
                 let Item::Frame(frame) = item else { continue };
-                // Earlier versions ignore the parameter and open a live stream.
+                // Earlier versions ignore the request for past events and open a live stream, so stop at the end of its
+                // snapshot.
                 if frame.event == SNAPSHOT_END || events.len() > COUNT {
                     return None;
                 }

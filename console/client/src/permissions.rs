@@ -13,7 +13,7 @@ pub(crate) async fn may_write_any(client: &Client, resources: &[(&str, &str)]) -
     let request = client.post("/v1/internal/acl/authorize").json_body(&questions).within(REQUEST_TIMEOUT);
     match request.json::<Vec<Value>>().await {
         Ok(decisions) => Ok(decisions.iter().any(|decision| decision["Allow"] == true)),
-        // Consul: ACLs are off.
+        // Consul: 401 means that ACLs are off, so everything is allowed.
         Err(Error::Status { code: 401, .. }) => Ok(true),
         // The token is unknown, or `allow_write_http_from` refuses every POST from here.
         Err(Error::Status { code: 403, .. }) => Ok(false),
@@ -21,7 +21,8 @@ pub(crate) async fn may_write_any(client: &Client, resources: &[(&str, &str)]) -
     }
 }
 
-/// Whether the token may write one of the kinds that the console changes. A rule for single names is not found.
+/// Whether the token may write one of the kinds that the console changes. A rule that grants this only for single names
+/// is not detected.
 pub(crate) async fn may_write(client: &Client, node: &str) -> Result<bool, Error> {
     let of_node = ["agent", "node", "session"].map(|resource| (resource, node));
     let others = ["operator", "keyring", "service", "key"].map(|resource| (resource, ""));

@@ -29,18 +29,18 @@ use crate::request_error::{RequestError, poll_error, unknown_token};
 use crate::{catalog_members, changes, key_values, metrics, monitor, resources, selection, services};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// Round trips change slowly.
+/// The polling period of network coordinates, which change slowly.
 const COORDINATES_PERIOD: Duration = Duration::from_secs(15);
 /// Autopilot's configuration is polled once for this many polls of its health.
 const HEALTH_POLLS_PER_CONFIGURATION: u64 = 15;
-/// Larger member lists are polled less often.
+/// A member list with more entries than this is polled less often.
 const LARGE_POOL: usize = 2_000;
 
 /// The first data of a HashiCorp agent.
 pub(crate) struct FirstAnswers {
-    /// `/v1/agent/self`, unless the token may not read it.
+    /// The response of `/v1/agent/self`, unless the token may not read it.
     pub(crate) agent_self: Option<Value>,
-    /// None if they could not be read: they are polled anyway.
+    /// The members, or `None` if they could not be read. They are polled later in either case.
     pub(crate) members: Option<Rows<Vec<AgentMember>>>,
 }
 
@@ -54,7 +54,8 @@ pub(crate) async fn follow(session: &AgentSession, first: FirstAnswers) -> Conne
         reason = leader(session) => reason,
         reason = members(session, &servers_changed) => reason,
         reason = registrations(session) => reason,
-        // Quorate's agents up to 0.2.0 have only the addresses of remote servers in a stale answer.
+        // Another datacenter is not read with `stale`, because Quorate agents up to 0.2.0 put only the addresses of
+        // remote servers in a stale answer.
         reason = raft_configuration(session, &servers_changed, !is_remote(session)) => reason,
         reason = raft_stats(session) => reason,
         reason = common(session, AgentKind::HashiCorp) => reason,
@@ -62,7 +63,7 @@ pub(crate) async fn follow(session: &AgentSession, first: FirstAnswers) -> Conne
     }
 }
 
-/// Polls what no event stream has, on both kinds of agent.
+/// Polls the data that no event stream carries, on Quorate and HashiCorp agents alike.
 pub(crate) fn common(session: &AgentSession, kind: AgentKind) -> BoxFuture<'_, ConnectionError> {
     let polls = [
         checks(session, kind).boxed(),
@@ -102,7 +103,8 @@ pub(crate) async fn foreign_servers(session: &AgentSession) -> ConnectionError {
     while interest.wait_for(|interest| interest.has_foreign_servers).await.is_ok() {
         tokio::select! {
             reason = leader(session) => return reason,
-            // Such a client has only the addresses of the servers in a stale answer.
+            // The read is not stale, because a Quorate client of Consul servers has only their addresses in a stale
+            // answer.
             reason = raft_configuration(session, &never, false) => return reason,
             _ = interest.wait_for(|interest| !interest.has_foreign_servers) => {}
         }
@@ -115,7 +117,8 @@ async fn leader(session: &AgentSession) -> ConnectionError {
     loop {
         let outcome = async {
             let address: String = match session.fetch(session.get("/v1/status/leader")).await {
-                // The agent reaches no server, so its last answer no longer holds.
+                // Report that there is no leader: the agent reaches no server of the other datacenter, so its last
+                // answer no longer holds.
                 Err(RequestError::Endpoint(PollError::Failed)) if is_remote(session) => String::new(),
                 response => response?,
             };
@@ -146,7 +149,7 @@ async fn members(session: &AgentSession, servers_changed: &Notify) -> Connection
             }
             Err(error) => Err(error),
         };
-        // One after the other, so that both pools share a connection.
+        // The WAN members are read after the LAN members, so that both polls share one connection.
         if outcome.is_ok() && has_wan_pool {
             match wan_members(session).await {
                 Ok(()) => {}
@@ -156,7 +159,8 @@ async fn members(session: &AgentSession, servers_changed: &Notify) -> Connection
                     if let Err(reason) = session.report_poll_error(Source::WanMembers, poll_error).await {
                         return reason;
                     }
-                    // Client agents have no WAN pool. Tokens that may read only the LAN pool are rare.
+                    // Stop asking for WAN members: client agents have no WAN pool, and tokens that may read only the
+                    // LAN pool are rare.
                     has_wan_pool = false;
                 }
             }
@@ -177,8 +181,8 @@ fn server_statuses(members: &[AgentMember]) -> BTreeMap<String, u8> {
     servers.map(|server| (server.name.clone(), server.status)).collect()
 }
 
-/// A token that was deleted meanwhile ends the connection. Other endpoints cannot decide that: the servers do not
-/// know an agent's recovery token, which may read the members.
+/// Reads the members. Only this poll ends the connection if the token has been deleted. Other endpoints cannot decide
+/// that, because the servers do not know an agent's recovery token, which may read the members.
 pub(crate) fn read_members(session: &AgentSession) -> BoxFuture<'_, Result<Rows<Vec<AgentMember>>, RequestError>> {
     async move {
         let refused = |error| unknown_token(&error).map_or_else(|| error.into(), RequestError::Connection);
@@ -194,7 +198,7 @@ pub(crate) fn read_members(session: &AgentSession) -> BoxFuture<'_, Result<Rows<
     .boxed()
 }
 
-/// Consul lists members in random order. Sorted, an unchanged list is recognised, and not recorded again.
+/// Sorts members by name. Consul lists them in random order, so an unchanged list would otherwise be recorded again.
 fn by_name(mut members: Rows<Vec<AgentMember>>) -> Rows<Vec<AgentMember>> {
     members.data.sort_by(|a, b| a.name.cmp(&b.name));
     members
@@ -222,13 +226,14 @@ async fn coordinates(session: &AgentSession) -> ConnectionError {
     }
 }
 
-/// Also polls when a server's status changes: one that left would count as a lost voter until the next poll.
+/// Polls the Raft configuration, also at once when a server's status changes: a server that has left would otherwise
+/// count as a lost voter until the next poll.
 async fn raft_configuration(session: &AgentSession, servers_changed: &Notify, is_stale: bool) -> ConnectionError {
     let mut timer = PollTimer::new(session, Source::RaftConfiguration, 5 * SECOND);
     loop {
         let outcome = async {
             let request = session.get("/v1/operator/raft/configuration");
-            // Otherwise a server that is cut off would wait for a leader.
+            // Without `stale`, a server that is cut off would wait for a leader.
             let request = if is_stale { request.query("stale", "") } else { request };
             let configuration = session.fetch_shared(request).await?;
             Ok(session.report_polled(Polled::RaftConfiguration(configuration)).await?)
@@ -261,7 +266,7 @@ async fn autopilot(session: &AgentSession) -> ConnectionError {
             let request = session.get("/v1/operator/autopilot/health").within(REQUEST_TIMEOUT);
             let answer = session.send(request).await?;
             match answer.status() {
-                // Consul: 429 means that a server is unhealthy. The body is the same.
+                // Consul: 429 means that a server is unhealthy, and has the same body as 200.
                 200 | 429 => {}
                 code => return Err(RequestError::Endpoint(poll_error(code))),
             }
@@ -286,11 +291,11 @@ async fn autopilot(session: &AgentSession) -> ConnectionError {
 }
 
 fn decode<T: DeserializeOwned>(value: Value) -> Result<T, RequestError> {
-    // `from_value` would compile a second decoder for the type.
+    // Decode from text, because `from_value` would compile a second decoder for the type.
     serde_json::from_slice(value.to_string().as_bytes()).map_err(|_| RequestError::Endpoint(PollError::Failed))
 }
 
-/// Consul: Go encodes an empty list as null.
+/// Removes the nulls from a response. Consul: Go encodes an empty list as null.
 fn without_nulls(value: Value) -> Value {
     match value {
         Value::Object(map) => {
@@ -307,7 +312,7 @@ async fn raft_stats(session: &AgentSession) -> ConnectionError {
     session.attributable(Source::Stats).await;
     let mut timer = PollTimer::new(session, Source::Stats, SECOND);
     loop {
-        // `follow` has just reported the first response.
+        // Sleep before the first poll, because `follow` has just reported the first response.
         timer.sleep().await;
         let response = session.fetch_shared::<Value>(session.get("/v1/agent/self")).await;
         if let Ok(response) = &response
@@ -404,7 +409,8 @@ async fn checks(session: &AgentSession, kind: AgentKind) -> ConnectionError {
     }
 }
 
-/// A failure is ignored: servers of Consul and of earlier releases have no ages, and the screens then show bounds.
+/// Reads how long each check has had its status. A failure is ignored: servers of Consul and of earlier releases have
+/// no such ages, and the screens then show lower bounds.
 async fn check_ages(session: &AgentSession) -> Result<(), ConnectionError> {
     match session.fetch(session.get("/v1/changes/checks").query("stale", "")).await {
         Ok(ages) => session.report_polled(Polled::CheckAges(ages)).await,

@@ -21,7 +21,7 @@ pub(crate) const FORBIDDEN_PAUSE_MAX: Duration = Duration::from_secs(15 * 60);
 pub(crate) struct PollTimer {
     source: Source,
     period: Duration,
-    /// The period of the configuration file.
+    /// The polling period that `console.toml` sets for this endpoint, if any.
     configured: Option<Duration>,
     backoff: Backoff,
     forbidden_pause: Duration,
@@ -81,8 +81,8 @@ impl PollTimer {
 
     /// Whether this failure means that the agent itself is lost.
     ///
-    /// Only two endpoints decide that. The agent lists members by itself, so a timeout there means that it hangs.
-    /// For the leader it asks a server, so a timeout there can be the server's.
+    /// Only the polls of members and leader decide that. The agent lists members by itself, so a timeout there means
+    /// that it hangs. For the leader it asks a server, so a timeout there can be the server's.
     pub(crate) fn is_fatal(&self, reason: &ConnectionError) -> bool {
         match self.source {
             Source::Members => true,
@@ -98,7 +98,8 @@ impl PollTimer {
     ) -> Result<Duration, ConnectionError> {
         session.report_poll_error(self.source, poll_error).await?;
         Ok(match poll_error {
-            // Only a new connection can reach another version of the agent.
+            // The agent lacks the endpoint. Only a new connection can reach another version of it, so this poll never
+            // retries.
             PollError::NotOffered => std::future::pending().await,
             PollError::Forbidden => {
                 self.forbidden_pause = (2 * self.forbidden_pause).clamp(FORBIDDEN_PAUSE_MIN, FORBIDDEN_PAUSE_MAX);

@@ -1,7 +1,7 @@
-//! Watches the process of one of HashiCorp's servers, which reports no start time.
+//! Detects the restart of a HashiCorp server, which reports no start time.
 //!
-//! Only a new process lowers Go's count of allocations, but after a young process it may not. A closed port shows every
-//! stop, but may be missed on a slow link. Either one counts.
+//! Either of two signs counts. Go's count of allocations falls only with a new process, but may not fall if the old
+//! process was young. A closed port shows every stop, but may be missed on a slow link.
 
 use std::time::Duration;
 
@@ -14,12 +14,13 @@ use tokio::time::sleep;
 
 use crate::agent_session::REQUEST_TIMEOUT;
 
-/// Consul samples the count this often.
+/// The polling period of the allocation count, which Consul samples once a second.
 const COUNT_PERIOD: Duration = Duration::from_secs(1);
-/// Shorter than the start of a server.
+/// The period at which the server's port is probed. It is shorter than the start of a server, so that a restart is
+/// seen.
 const PORT_PERIOD: Duration = Duration::from_millis(100);
 
-/// Reports until the task is aborted.
+/// Reports the allocation count and the closed port of an agent until the task is aborted.
 pub(crate) async fn follow(settings: Settings, agent: AgentId, messages: mpsc::Sender<Msg>) {
     let Ok(client) = Client::new(&settings) else { return };
     let counts = async {

@@ -12,10 +12,10 @@ use tokio::time::timeout;
 
 use crate::discovery::{SERVERS_MAX, settings_at_host};
 
-/// For both requests to a server. A round waits this long for one that hangs.
+/// The time limit for both requests to one server. A round of requests waits this long for a server that hangs.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// Asks the hosts of these Raft addresses, at the port of the agent with these settings.
+/// Asks the hosts of these Raft addresses for their leader and peers, at the HTTP port of the agent `like`.
 pub(crate) async fn read(like: Settings, servers: Vec<String>) -> Msg {
     let requests = servers.into_iter().take(SERVERS_MAX).map(|server| timeout(LIMIT, read_one(&like, server)));
     let statuses = join_all(requests).await.into_iter().flatten().flatten().collect();

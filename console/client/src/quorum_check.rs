@@ -1,8 +1,8 @@
-//! Evidence about the servers that is newer than the question, for `console wait` and a rolling restart.
+//! Checks that the servers have a quorum now, for `console wait` and a rolling restart.
 //!
-//! A consistent read shows that the leader has a quorum now. Autopilot's health is older than its response, and
-//! Consul from 1.9 on repeats the figures of a server that it cannot ask. So a follower counts only with a contact that
-//! was measured, and took place, after the roll call began.
+//! A consistent read shows that the leader has a quorum. Autopilot's health is older than its response, and Consul from
+//! 1.9 on repeats the figures of a server that it cannot ask. So a follower counts only with a contact that was
+//! measured, and took place, after the check began.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,15 +16,16 @@ use tokio::time::{Instant, sleep};
 
 use crate::REQUEST_TIMEOUT;
 
-/// Autopilot measures every two seconds, and the evidence takes two or three measurements.
+/// The time limit of a quorum check. Autopilot measures every two seconds, and the check needs two or three
+/// measurements.
 const LIMIT: Duration = Duration::from_secs(10);
 const PERIOD: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// A quorum, and this many more voters.
+    /// A quorum must answer, and this many voters in addition.
     Spare(usize),
-    /// Every server, and one voter more than a quorum.
+    /// Every server must answer, and there must be at least one voter more than a quorum.
     All,
 }
 
@@ -49,7 +50,8 @@ pub fn run(client: &Client, wanted: Wanted) -> BoxFuture<'_, Result<(), Unconfir
                 if wanted != Wanted::Spare(0) {
                     measurements.add(&health(client).await?, asked, wanted)?;
                 }
-                // Any token may ask for this short list.
+                // A consistent read proves that the leader has a quorum. This list is short, and any token may ask for
+                // it.
                 client.get("/v1/catalog/service/consul").query("consistent", "").within(REQUEST_TIMEOUT).send().await?;
                 Ok(())
             };
@@ -69,7 +71,7 @@ async fn health(client: &Client) -> Result<OperatorHealth, Error> {
     if matches!(answer.status(), 200 | 429) { answer.json().await } else { Err(answer.into_error().await) }
 }
 
-/// Autopilot's figures under one leader. Times count from the beginning of the roll call.
+/// Autopilot's measurements of the followers under one leader. Times count from the beginning of the quorum check.
 #[derive(Debug, Default)]
 struct Measurements {
     leader: Option<String>,
@@ -78,7 +80,8 @@ struct Measurements {
 
 #[derive(Debug)]
 struct Contact {
-    /// Two real measurements never have the same nanoseconds.
+    /// Autopilot's `LastContact` as text. Two real measurements never agree to the nanosecond, so an unchanged text is
+    /// a repeated figure.
     text: String,
     /// The start of the last request that returned `text`.
     asked: Duration,
@@ -88,7 +91,8 @@ struct Contact {
 }
 
 impl Measurements {
-    /// Takes the response to a request that began at `asked`.
+    /// Adds autopilot's response to a request that began at `asked`. Succeeds if the wanted servers have now all had a
+    /// new contact.
     fn add(&mut self, health: &OperatorHealth, asked: Duration, wanted: Wanted) -> Result<(), Unconfirmed> {
         let leader = health.servers.iter().find(|server| server.leader).map(|server| server.id.clone());
         if self.leader != leader {

@@ -5,7 +5,7 @@ use console_ui::connection::ConnectionError;
 use console_ui::msg::PollError;
 use shared_client::{Client, Error, Failure};
 
-/// Characters kept of the reason for an unknown token.
+/// The most characters that are kept of an agent's explanation for an unknown token.
 const REASON_MAX: usize = 200;
 
 /// Why a request returned no data.
@@ -13,7 +13,7 @@ const REASON_MAX: usize = 200;
 pub(crate) enum RequestError {
     /// This endpoint failed. Others may work.
     Endpoint(PollError),
-    /// No response, or this console could not keep up with the data.
+    /// The whole connection has failed: there was no response, or this console could not keep up with the data.
     Connection(ConnectionError),
 }
 
@@ -68,7 +68,7 @@ pub fn classify(error: &Error) -> ConnectionError {
     }
 }
 
-/// Keeps a 403 from being blamed on a token that this client has not sent.
+/// Corrects the error of a 403 if this client has withheld the token, so that the operator does not blame the token.
 pub(crate) fn explain_denial(client: &Client, error: ConnectionError) -> ConnectionError {
     match error {
         ConnectionError::Forbidden if client.withholds_secrets() => ConnectionError::Withheld,

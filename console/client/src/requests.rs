@@ -38,15 +38,15 @@ use crate::{
 
 /// Timeout of a change request. A join tries several addresses, and a leave is gossiped before the agent responds.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Tasks that may run when a change request starts. Further ones fail at once.
+/// The most tasks that may be running when a change request starts. Beyond that, the request fails at once.
 const TASKS_MAX: usize = 16 + JOIN_ADDRESSES_MAX;
 /// Delay before a typed address is probed or a typed name is planned, so that this does not follow each letter.
 const TYPING_PAUSE: Duration = Duration::from_millis(250);
-/// A login by ssh may take longer than one request.
+/// The most attempts to probe an address. There are several because a login by ssh may take longer than one request.
 const PROBE_ATTEMPTS_MAX: usize = 3;
-/// Files with the same name, told apart by a number.
+/// The most saved files with the same name, which are told apart by a number.
 const FILES_MAX: u32 = 100;
-/// Characters kept of a response.
+/// The most characters that are kept of a response's body.
 const TEXT_MAX: usize = 1_000;
 
 #[derive(Debug)]
@@ -61,7 +61,7 @@ pub(crate) struct RequestTasks {
     query: Option<AbortHandle>,
     forecast: Option<AbortHandle>,
     new_key: jobs::NewKey,
-    /// Ends the running plan before its next transaction.
+    /// When set, the running plan ends before its next transaction.
     is_plan_stopped: Arc<AtomicBool>,
     /// Tasks that poll the compared agents.
     compared: Vec<AbortHandle>,
@@ -149,7 +149,8 @@ impl RequestTasks {
         }
     }
 
-    /// Without a response, the last result stands.
+    /// Asks whether the token may write, and reports the result. After a failure nothing is reported, so the last
+    /// result stands.
     pub(crate) fn authorize(&mut self, agent: AgentId, node: String) {
         self.reap();
         let Some(Ok(client)) = self.settings(agent, None).as_ref().map(Client::new) else { return };
@@ -201,7 +202,7 @@ impl RequestTasks {
         });
     }
 
-    /// The model runs one job at a time.
+    /// Runs a job in a task of its own. The model starts only one job at a time.
     pub(crate) fn run(&mut self, agent: AgentId, job: Job) {
         self.reap();
         let Some(settings) = self.settings(agent, None) else { return };
@@ -216,7 +217,7 @@ impl RequestTasks {
         });
     }
 
-    /// The model applies one plan at a time.
+    /// Applies a plan in a task of its own. The model starts only one plan at a time.
     pub(crate) fn apply(&mut self, agent: AgentId, proposal: Arc<Proposal>) {
         self.reap();
         let Some(settings) = self.settings(agent, None) else { return };
@@ -225,7 +226,7 @@ impl RequestTasks {
         let messages = self.messages.clone();
         self.tasks.spawn(async move {
             let mut progress = |journal: &Journal| {
-                // A full queue drops the count, which the next one replaces.
+                // If the queue is full, this progress report is dropped, and the next one replaces it.
                 let _ = messages.try_send(Msg::Plan { at: clock::now(), event: PlanEvent::Progress(journal.done()) });
                 if is_stopped.load(Ordering::Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             };
@@ -238,7 +239,7 @@ impl RequestTasks {
         self.is_plan_stopped.store(true, Ordering::Relaxed);
     }
 
-    /// The settings of the agent in use, then those of the first `given` ones.
+    /// The settings of the agent in use, followed by those of the `given` agents that were named at the start.
     pub(crate) fn starting_with(&self, in_use: AgentId, given: usize) -> Vec<Settings> {
         let in_use = usize::from(in_use.0);
         let order = std::iter::once(in_use).chain((0..given).filter(|at| *at != in_use));
@@ -337,7 +338,7 @@ enum SaveError {
     Task(#[from] tokio::task::JoinError),
 }
 
-/// Never overwrites a file: appends a number to the name if it exists.
+/// Writes a new file, and returns its path. If the name is taken, a number is appended to it.
 fn write_new_file(name: &str, text: &str) -> Result<PathBuf, SaveError> {
     let directory = std::env::current_dir().unwrap_or_default();
     for number in 0..FILES_MAX {
@@ -386,7 +387,8 @@ async fn send_change(settings: &Settings, node: Option<&str>, change: &ChangeReq
     }
 }
 
-/// Sends nothing while an address lacks trust: an answer without the token says nothing about a request with it.
+/// Probes the addresses of a dialog. Nothing is sent while an address is not trusted with the token, because an answer
+/// without the token says nothing about a request with it.
 async fn check_addresses(settings: Option<&Settings>, probe: &AddressProbe) -> ProbeResult {
     let mut withheld = probe.recipients();
     withheld.retain(|address| settings.is_some_and(|settings| settings.at(address).withholds_secrets()));

@@ -39,7 +39,8 @@ async fn watch(session: &AgentSession, kind: &'static ObjectKind, request: ListR
             } else {
                 joined(session, answer, request).await?
             };
-            // The list is of use without the mark.
+            // Mark the token in use in the list of tokens. A failure is ignored, because the list is useful without the
+            // mark.
             if kind == &TOKENS
                 && let Ok(accessor) = own_accessor(session.get(OWN_TOKEN).query("stale", "")).await
             {
@@ -56,7 +57,7 @@ async fn watch(session: &AgentSession, kind: &'static ObjectKind, request: ListR
     selection::follow_with(session, query, select, |()| (get(), Box::new(decode))).await
 }
 
-/// The rows of the first response, and those of the other endpoints.
+/// Joins the rows of the first response with those of the request's further endpoints.
 async fn joined(session: &AgentSession, first: Answer, request: ListRequest) -> Result<ListResponse, Error> {
     let mut rows = first.json::<Option<Vec<Value>>>().await?.unwrap_or_default();
     for path in request.more_paths {

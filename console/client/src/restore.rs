@@ -21,7 +21,8 @@ async fn try_answer(settings: &Settings, query: &Query) -> Result<Reply, JobErro
     })
 }
 
-/// Refuses a name with which a read would be redirected to another key.
+/// The path of an endpoint for these keys. Fails for a name with which the agent would redirect the read to another
+/// key.
 pub(crate) fn path(endpoint: &str, keys: &Selection) -> Result<String, JobError> {
     let path = format!("{endpoint}{}", keys.name);
     let is_normalized = !path.contains("//") && !path.split('/').any(|part| matches!(part, "." | ".."));

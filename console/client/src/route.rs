@@ -21,15 +21,17 @@ use crate::agent_session::REQUEST_TIMEOUT;
 use crate::detect::is_temporary;
 use crate::request_error::{classify, explain_denial};
 
-/// New connections that test an address for a balancer. Later polls find one that they miss.
+/// The number of new connections that test whether an address is a load balancer. If all reach the same node, later
+/// polls can still find the balancer.
 const SAMPLES: usize = 6;
-/// A balancer may hold a connection for seconds while it tries an agent that is down.
+/// The timeout of one sample. A balancer may hold a connection for seconds while it tries an agent that is down.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Once a balancer is recognised, its other nodes are awaited this long.
+/// Once an address is recognised as a balancer, the remaining samples are awaited only this long.
 const LATE_SAMPLE: Duration = Duration::from_millis(500);
 /// An address that answers as the same node this often in a row leads to no other one.
 const REPEATS_MAX: usize = 10;
-/// The longest pause between two attempts. Callers in step would get the same agent of a round robin each time.
+/// The longest random pause between two attempts. Without it, callers that run in step would get the same agent of a
+/// round-robin balancer each time.
 const JITTER_MS_MAX: u64 = 20;
 
 /// One response of `/v1/agent/self`.
@@ -46,7 +48,7 @@ pub fn sample(client: &Client, limit: Duration) -> BoxFuture<'_, Result<Sample, 
     async move {
         let answer = client.get("/v1/agent/self").within(limit).send().await;
         let answer = answer.map_err(|error| explain_denial(client, classify(&error)))?;
-        // With `HTTP_PROXY`, the connection ends at a proxy that goes where the URL says.
+        // Prefer the IP address in the URL to the connection's peer, which with `HTTP_PROXY` is only the proxy.
         let literal = address::host(client.address()).parse().ok().map(|ip| SocketAddr::new(ip, client.port()));
         let peer = if address::is_ssh(client.address()) { None } else { literal.or(answer.peer_address()) };
         let response: Value = answer.json().await.map_err(|error| classify(&error))?;
@@ -106,7 +108,8 @@ pub(crate) async fn sample_node(balancer: &Client, node: &str) -> Result<Sample,
             match others.iter().rev().take_while(|other| Some(*other) == others.last()).count() {
                 0 | 1 => {}
                 REPEATS_MAX.. => return None,
-                // It balances connections, not requests.
+                // The same node keeps answering, so the balancer distributes connections, not requests. Open a new
+                // connection.
                 _ => balancer.reconnect(),
             }
             sleep(Duration::from_millis(rng.random_range(0..JITTER_MS_MAX))).await;
@@ -137,7 +140,8 @@ impl Sample {
     }
 }
 
-/// A name may have several addresses, and the host of ssh may run a balancer at the agents' port.
+/// Whether the address certainly leads to a single agent. It may not if it is a name with several addresses, or if the
+/// host of an ssh tunnel runs a balancer at the agents' port.
 fn is_one_agent(client: &Client, sample: &Sample) -> bool {
     let is_one_socket = sample.peer.is_some() && client.host().parse::<IpAddr>().is_ok();
     is_one_socket && is_own_listener(client, sample)
@@ -180,11 +184,12 @@ mod tests {
             ("10.9.9.9:8500", "10.9.9.9:8500", false, true),
             ("127.0.0.1:8500", "127.0.0.1:8500", true, true),
             ("[::]:8500", "127.0.0.1:8500", true, true),
-            // A balancer on another host, on another port, and beside an agent on loopback.
+            // Balancers that do not pass for the agent: on another host, on another port, and beside an agent on
+            // loopback.
             ("0.0.0.0:8500", "10.0.0.9:8500", false, false),
             ("0.0.0.0:8500", "10.0.0.1:80", true, false),
             ("127.0.0.1:8500", "10.0.0.1:8500", true, false),
-            // A tunnel with the usual port.
+            // A tunnel that listens on the usual port does not pass for the agent either.
             ("127.0.0.1:8500", "127.0.0.1:8500", false, false),
         ] {
             let sample = Sample {

@@ -26,9 +26,9 @@ use toml::Spanned;
 use crate::options::with_port;
 use crate::user_commands::CommandEntry;
 
-/// Printed by `console config`.
+/// The default configuration with its explanations, which `console config` prints.
 pub const DEFAULTS: &str = include_str!("defaults.toml");
-/// Endpoints with a period, by their names in the file.
+/// The endpoints whose polling period can be configured, by their names in `console.toml`.
 const POLLED: [(&str, Source); 7] = [
     ("leader", Source::Leader),
     ("members", Source::Members),
@@ -38,7 +38,7 @@ const POLLED: [(&str, Source); 7] = [
     ("metrics", Source::Metrics),
     ("coordinates", Source::Coordinates),
 ];
-/// Marks, by their names in the file.
+/// The marks whose colour can be configured, by their names in `console.toml`.
 const MARKS: [(&str, Mark); 8] = [
     ("good", Mark::Good),
     ("leader", Mark::Leader),
@@ -52,7 +52,7 @@ const MARKS: [(&str, Mark); 8] = [
 /// Shortest and longest polling period in seconds.
 const PERIODS: Range<f64> = 0.5..3_600.0;
 
-/// The content of the file, checked.
+/// The validated content of `console.toml`.
 #[derive(Clone, Debug, Default)]
 pub struct Configuration {
     pub read_only: bool,
@@ -60,7 +60,7 @@ pub struct Configuration {
     pub colors: MarkColors,
     pub periods: BTreeMap<Source, Duration>,
     contexts: BTreeMap<String, Context>,
-    /// Why the file was not used.
+    /// Why `console.toml` was ignored in favour of the defaults, if it was.
     pub fault: Option<String>,
 }
 
@@ -79,16 +79,16 @@ struct File {
     contexts: BTreeMap<String, Context>,
 }
 
-/// A cluster by name.
+/// A named cluster of `console.toml`, with the settings to reach its agents.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Context {
     pub addresses: Vec<String>,
     pub token: Option<Secret>,
-    /// Counts before `token`.
+    /// A file with the token. It takes precedence over `token`.
     pub token_file: Option<PathBuf>,
     pub ca_file: Option<PathBuf>,
-    /// A directory of certificates.
+    /// A directory of CA certificates.
     pub ca_path: Option<PathBuf>,
     pub client_cert: Option<PathBuf>,
     pub client_key: Option<PathBuf>,
@@ -97,7 +97,8 @@ pub struct Context {
 }
 
 impl Context {
-    /// The settings of its agents. Nothing comes from the environment: a token there may belong to another cluster.
+    /// The settings for the agents of this context. Nothing comes from the environment, because a token there may
+    /// belong to another cluster.
     pub fn settings(&self) -> Settings {
         Settings {
             token: self.token.as_ref().map(|token| token.reveal().to_owned()),
@@ -120,7 +121,7 @@ fn expand_home(path: &Path) -> PathBuf {
     }
 }
 
-/// Why the file is not used.
+/// Why `console.toml` cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
     #[error(transparent)]
@@ -133,7 +134,7 @@ pub enum FileError {
     Whole(Fault),
 }
 
-/// A mistake in the file.
+/// A mistake in `console.toml`.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
     #[error("{}", .0.message().lines().next().unwrap_or_default())]
@@ -163,7 +164,7 @@ pub enum Fault {
 }
 
 impl Configuration {
-    /// Reads the file at `path`, or the user's. Only a file that was named must exist.
+    /// Reads the file at `path`, or else the user's default file. A missing file is an error only if `path` names it.
     pub fn load(path: Option<&Path>) -> Result<Self> {
         let Some(place) = path.map(Path::to_owned).or_else(default_path) else { return Ok(Self::default()) };
         let is_optional = path.is_none() && !place.is_symlink();
@@ -176,11 +177,12 @@ impl Configuration {
         text.and_then(|text| Self::parse(&text)).wrap_err_with(|| place.display().to_string())
     }
 
-    /// For the screen, which shows the fault of a file and the cluster that it has opened instead.
+    /// Reads the configuration for the screen. A faulty file gives the defaults in read-only mode, and the screen shows
+    /// the fault.
     pub fn load_or_default(path: Option<&Path>) -> Result<Self> {
         match Self::load(path) {
             Err(error) if error.is::<FileError>() => Ok(Self {
-                // The file may have asked for it.
+                // Be read-only, because the faulty file may have asked for that.
                 read_only: true,
                 fault: Some(format!("{error:#}; the defaults are used, read-only")),
                 ..Self::default()

@@ -22,7 +22,7 @@ pub struct Options {
     pub token: Option<Secret>,
     pub token_file: Option<PathBuf>,
     pub ca_file: Option<PathBuf>,
-    /// A directory of certificates.
+    /// A directory of CA certificates.
     pub ca_path: Option<PathBuf>,
     pub client_cert: Option<PathBuf>,
     pub client_key: Option<PathBuf>,
@@ -33,14 +33,14 @@ pub struct Options {
     pub read_only: bool,
     pub mouse: bool,
     pub json: bool,
-    /// Admits the rows that a list verb prints.
+    /// The filter that selects the rows that a list verb prints.
     pub filter: Option<String>,
     /// Print new events as they arrive.
     pub follow: bool,
-    /// The token may go to servers that the member list names.
+    /// Whether the token may be sent to servers that only the member list names.
     pub send_token: bool,
     pub no_discover: bool,
-    /// The console may log in to those servers, as it does to the given host.
+    /// Whether the console may log in by ssh to the servers of the member list, as it does to the given host.
     pub ssh_servers: bool,
     /// The datacenter to show instead of that of the given agents.
     pub datacenter: Option<String>,
@@ -52,9 +52,9 @@ pub struct Options {
     pub size: Option<String>,
     /// The backup to open.
     pub snapshot: Option<PathBuf>,
-    /// Where a replay starts.
+    /// The time at which a replay starts.
     pub at: Option<String>,
-    /// The conditions of `console wait`.
+    /// The number of voters that the cluster must be able to lose before `console wait` succeeds.
     pub can_lose: Option<usize>,
     pub leader: bool,
     pub service: Option<String>,
@@ -70,18 +70,18 @@ pub struct Options {
     /// Only rehearse the migration.
     pub check: bool,
     pub migration: console_migration::Options,
-    /// A plan needs no confirmation.
+    /// Whether a plan is applied without asking for confirmation.
     pub yes: bool,
     /// The kinds of objects and the folders of keys to export, plan or apply.
     pub kinds: Vec<String>,
     pub folders: Vec<String>,
-    /// A plan also deletes the objects that have no file.
+    /// Whether a plan also deletes the objects that have no file.
     pub prune: bool,
     /// The ID of the only plan that may be applied.
     pub plan: Option<String>,
     /// How far a report reaches back.
     pub since: Option<Duration>,
-    /// The given flags that only some verbs obey, each with these verbs.
+    /// The flags on this command line that only some verbs obey, each with those verbs.
     pub restricted: Vec<(&'static str, &'static [&'static str])>,
     /// The configuration file.
     pub config: Option<PathBuf>,
@@ -100,9 +100,9 @@ pub struct Flag {
     /// Placeholder of the value; `None` for a switch.
     pub value: Option<&'static str>,
     pub help: &'static str,
-    /// The verbs that obey it; empty for a flag that all accept.
+    /// The verbs that obey this flag; empty for a flag that all verbs accept.
     verbs: &'static [&'static str],
-    /// Stores a value. Switches get one of Go's booleans.
+    /// Stores the flag's value in the options. A switch gets a boolean in one of Go's spellings.
     set: fn(&mut Options, &str) -> Result<()>,
 }
 
@@ -135,7 +135,7 @@ macro_rules! sets {
     };
 }
 
-/// The verb, and the screen with its `:migrate`.
+/// The verbs that obey the flags of a migration: `migrate`, and the screen (the empty verb) for its command `:migrate`.
 const MIGRATING: &[&str] = &["migrate", ""];
 
 const WITH_FILES: &[&str] = &["export", "plan", "apply"];
@@ -440,7 +440,7 @@ static GO_FLAGS: LazyLock<Vec<flags::Flag>> = LazyLock::new(|| {
     rows.collect()
 });
 
-/// The console's texts, with the next step, for those of Go.
+/// Replaces the error texts of Go's flag parser by the console's own, which name the next step.
 fn reword(error: flags::Error) -> Report {
     match error {
         flags::Error::Undefined(name) => eyre!("unknown flag --{name}; see console --help"),
@@ -454,7 +454,8 @@ impl Options {
     pub fn parse(arguments: &[String]) -> Result<Self> {
         let mut options = Self::default();
         let mut rest = arguments.to_vec();
-        // Unlike Go's, these flags may follow the arguments.
+        // Go's parser stops at the first argument. Flags may follow arguments here, so parsing continues after each
+        // one.
         while !rest.is_empty() {
             let parsed = flags::parse(&[&GO_FLAGS], &rest).map_err(reword)?;
             for (name, value) in parsed.in_order() {
@@ -477,7 +478,7 @@ impl Options {
         Ok(options)
     }
 
-    /// Fails if a rehearsal, or a migration without one, would ignore a flag.
+    /// Fails if a given flag would be ignored: by a rehearsal, or by a migration that skips the rehearsal.
     fn check_rehearsal(&self) -> Result<()> {
         for (flag, _) in self.restricted.iter().filter(|(flag, _)| *flag != "check") {
             let is_for_rehearsal = matches!(*flag, "server-config" | "dns-addr");
@@ -540,7 +541,7 @@ impl Options {
     /// The agents to connect to: one for each `--addr`, or the one that `environment` names. Flags win over the
     /// environment.
     pub fn agents(&self, environment: Settings) -> Vec<Settings> {
-        // A token of the flags also wins over a file of the environment, and the other way round.
+        // A token or token file of the flags replaces both the token and the token file of the environment.
         let (token, token_file) = match (&self.token, &self.token_file) {
             (None, None) => (environment.token.clone(), environment.token_file.clone()),
             (token, file) => (token.as_ref().map(|token| token.reveal().to_owned()), file.clone()),
@@ -604,7 +605,7 @@ fn parse_count(value: &str) -> Result<usize> {
     value.parse().map_err(|_| eyre!("must be a number from 0 on, not {value:?}"))
 }
 
-/// Go's notation, and days.
+/// Parses a duration in Go's notation, or a number of days.
 fn parse_duration(value: &str) -> Result<Duration> {
     let parsed = shared_go::duration::parse(value).ok().or_else(|| console_recording::parse_age(value).ok());
     parsed.ok_or_else(|| eyre!("must be a time with its unit, such as 90s, 10m or 2d, not {value:?}"))

@@ -23,7 +23,7 @@ pub(crate) struct CommandEntry {
 }
 
 impl CommandEntry {
-    /// `others` are the commands that were checked before.
+    /// Validates a user's command. `others` are the commands that were validated before it.
     pub(crate) fn check(self, name: String, others: &[UserCommand]) -> Result<UserCommand, Fault> {
         let is_word = !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "-_".contains(c));
         if !is_word || commands::action_named(&name).is_some_and(|action| commands::name(action) == name) {

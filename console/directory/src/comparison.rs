@@ -48,7 +48,8 @@ pub(crate) fn compare(declaration: &Declaration, current: &Current, prunes: bool
     Ok(Comparison { plan, extra })
 }
 
-/// Consul: a name that differs only by case is that of the same policy, role or query.
+/// Matches the declared objects that have names with those of the cluster. Consul: a name that differs only by case is
+/// that of the same policy, role or query.
 fn match_names(declaration: &Declaration, current: &Current) -> Result<Wanted, Error> {
     let folded = |name: &Name| (name.kind, name.text.to_lowercase());
     let documents = current.state.keys().filter(|name| name.kind != Kind::Key);
@@ -64,7 +65,8 @@ fn match_names(declaration: &Declaration, current: &Current) -> Result<Wanted, E
     Ok(wanted)
 }
 
-/// An edited rule must replace the old one, which would otherwise go on granting until a prune.
+/// Matches the declared binding rules with those of the cluster. An edited rule must replace the old one, which would
+/// otherwise go on granting until a prune.
 fn match_binding_rules(declared: &[Value], current: &Current, wanted: &mut Wanted) {
     let mut unmatched: Vec<&Value> = declared.iter().collect();
     let existing: Vec<_> = current.state.iter().filter(|(name, _)| name.kind == Kind::BindingRule).collect();
@@ -112,7 +114,8 @@ fn resolve_links(current: &Current, wanted: &mut Wanted) -> Result<(), Error> {
     Ok(())
 }
 
-/// Only what a step changes is checked: the cluster may have names and rules that this version would not accept.
+/// Validates the fields that a step changes. Others are not checked, because the cluster may have names and rules that
+/// this version would not accept.
 fn validate(step: &Step, current: &Current) -> Result<(), ObjectError> {
     let Some(Content::Document(new)) = &step.after else { return Ok(()) };
     let old = step.before.as_ref().map_or(&Value::Null, |stored| document_of(&stored.content));

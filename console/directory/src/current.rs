@@ -19,20 +19,20 @@ use crate::Error;
 use crate::document::{self, InvalidField, Source};
 use crate::scope::{Scope, folder_name, is_acl};
 
-/// Requests at a time. Each takes one of the connections that an agent allows this host.
+/// The most requests in flight. Each takes one of the connections that an agent allows this host.
 const IN_FLIGHT_MAX: usize = 4;
-/// Consul: the IDs of the built-in policies begin with this. Their rules differ between versions, and cannot change.
+/// The prefix of the IDs of Consul's built-in policies. Their rules differ between versions, and cannot change.
 const BUILT_IN: &str = "00000000-0000-0000-0000-0000000000";
 
 #[derive(Debug, Default)]
 pub(crate) struct Current {
-    /// Policies and roles refer to each other, so it has both if the scope has one of them.
+    /// The objects that were read. Roles refer to policies, so both kinds are read if the scope has either.
     pub(crate) state: State,
     /// Built-in policies, and queries that end with a session. They are neither exported nor pruned.
     pub(crate) unmanaged: BTreeSet<Name>,
-    /// The queries with a token, each with whether the token in use may read that.
+    /// The prepared queries that have a stored token, each with whether the token in use may read that token.
     pub(crate) query_tokens: BTreeMap<Name, bool>,
-    /// In lower case.
+    /// The names of the auth methods, in lower case.
     pub(crate) auth_methods: BTreeSet<String>,
     /// The kinds of which ACLs hide objects, or may do so.
     pub(crate) partial: BTreeMap<Kind, Visibility>,
@@ -88,7 +88,8 @@ impl Current {
 
     pub(crate) fn add(&mut self, kind: Kind, objects: &[Value]) -> Result<(), InvalidField> {
         let mut versions = objects.iter().map(|it| Ok((to_stored(kind, it)?, it))).collect::<Result<Vec<_>, _>>()?;
-        // The numbers in the names of binding rules, and so their order in a file, must not depend on IDs.
+        // Sort by content, because the numbers in the names of binding rules, and so their order in a file, must not
+        // depend on IDs.
         versions.sort_by_cached_key(|(stored, _)| document_of(&stored.content).to_string());
         for (stored, fields) in versions {
             let is_used = |text: &str| self.state.contains_key(&Name { kind, text: text.to_owned() });
@@ -110,7 +111,7 @@ impl Current {
         Ok(())
     }
 
-    /// The objects that files stand for.
+    /// The objects of the scope that an export writes to files, and that a plan may change or prune.
     pub(crate) fn managed<'a>(&'a self, scope: &'a Scope) -> impl Iterator<Item = (&'a Name, &'a Stored)> {
         self.state.iter().filter(|(name, _)| scope.has(name) && !self.unmanaged.contains(name))
     }
@@ -145,7 +146,7 @@ pub(crate) fn to_stored(kind: Kind, fields: &Value) -> Result<Stored, InvalidFie
     Ok(Stored { id: document::text(fields, "ID").to_owned(), ..Stored::new(content, index) })
 }
 
-/// `Null` for the value of a key.
+/// The document of an object, or `Null` for the value of a key.
 pub(crate) fn document_of(content: &Content) -> &Value {
     match content {
         Content::Document(document) => document,
@@ -153,12 +154,13 @@ pub(crate) fn document_of(content: &Content) -> &Value {
     }
 }
 
-/// A query that only its ID finds. A template without a name matches every name.
+/// Whether a prepared query can be found only by its ID. A template without a name is not nameless, because it matches
+/// every name.
 fn is_nameless(fields: &Value) -> bool {
     document::text(fields, "Name").is_empty() && document::text(&fields["Template"], "Type").is_empty()
 }
 
-/// `None` for keys.
+/// The object type of a kind, or `None` for keys.
 pub(crate) fn object_type(kind: Kind) -> Option<ObjectType> {
     match kind {
         Kind::Key => None,
@@ -169,7 +171,7 @@ pub(crate) fn object_type(kind: Kind) -> Option<ObjectType> {
     }
 }
 
-/// Consul: the list of policies lacks their rules.
+/// Lists the objects of a type. Consul: the list of policies lacks their rules, so those are read separately.
 pub(crate) async fn list_with_rules(client: &Client, object: ObjectType) -> Result<Listed, JobError> {
     let mut listed = list(client, object).await?;
     if object == ObjectType::Policy {
@@ -195,7 +197,8 @@ async fn list(client: &Client, object: ObjectType) -> Result<Listed, JobError> {
     }
 }
 
-/// `None` for the kinds of ACLs, which a token reads completely or not at all.
+/// The ACL resource whose rules can hide objects of this kind. `None` for the kinds of ACLs, which a token reads
+/// completely or not at all.
 fn resource(kind: Kind) -> Option<Resource> {
     match kind {
         Kind::Key => Some(Resource::Key),

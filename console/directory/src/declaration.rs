@@ -20,10 +20,11 @@ use crate::tree::Tree;
 
 #[derive(Debug, Default)]
 pub struct Declaration {
-    /// The place of its objects, and of those that `--prune` deletes. The file of `kv export` may have no folder.
+    /// The kinds and folders that contain the declared objects, and in which `--prune` deletes. For the file of
+    /// `kv export`, it may have no folder.
     pub(crate) scope: Scope,
     pub(crate) objects: BTreeMap<Name, Content>,
-    /// They have no names until they are matched with those of a cluster.
+    /// The declared binding rules. They have no names until they are matched with those of a cluster.
     pub(crate) binding_rules: Vec<Value>,
     /// The queries that had a token when they were exported.
     pub(crate) queries_with_token: BTreeSet<Name>,
@@ -35,12 +36,12 @@ pub struct Declaration {
     root: PathBuf,
     /// The files of a directory, each with its key, object or auth method.
     files: Vec<(Name, PathBuf)>,
-    /// The files and folders that were not read because of their names, below the root.
+    /// The paths below the root of the files and folders that were skipped because of their names.
     foreign: BTreeSet<String>,
 }
 
 impl Declaration {
-    /// `selection` narrows it to some kinds and folders.
+    /// Reads a directory, or the file of `kv export`. `selection` restricts the result to some kinds and folders.
     pub fn read(path: &Path, selection: Option<Scope>) -> Result<Self, Error> {
         if std::fs::metadata(path).at(path)?.is_dir() {
             Self::of_directory(path, selection)
@@ -65,7 +66,8 @@ impl Declaration {
         files.map(|(_, path)| path.as_path()).collect()
     }
 
-    /// Fails if a file that was not read would stand for this object, if only its name were escaped.
+    /// Fails if a skipped file seems to be meant for this object, but its name lacks the escapes. Pruning the object
+    /// would then surprise the user.
     pub(crate) fn refuse_unread_file(&self, name: &Name) -> Result<(), Error> {
         for path in &self.foreign {
             let logical = file_name::decode(path).unwrap_or_else(|| path.clone());
@@ -168,7 +170,8 @@ impl Declaration {
         layout::to_document(name, &query)
     }
 
-    /// Consul: the names of policies, roles and queries are unique without regard to case.
+    /// Fails if two files name the same object. Consul: the names of policies, roles and queries are unique without
+    /// regard to case.
     fn refuse_twins(&self, tree: &Tree) -> Result<(), Error> {
         let mut known = BTreeMap::new();
         for Name { kind, text } in self.objects.keys().filter(|name| name.kind != Kind::Key) {
@@ -181,7 +184,7 @@ impl Declaration {
     }
 }
 
-/// Names the files that somebody may take for objects.
+/// Notes about the skipped files that a user may mistake for declared objects.
 fn unread(root: &Path, claim: &Scope, foreign: &BTreeSet<String>) -> Vec<String> {
     let unclaimed = KINDS.into_iter().filter(|kind| !claim.kinds.contains(kind)).map(folder_name);
     let unclaimed = unclaimed.filter(|folder| root.join(folder).is_dir());

@@ -10,10 +10,11 @@ use shared_values::secret::Hidden;
 use crate::current::document_of;
 use crate::document::text;
 
-/// A plan may create thousands of keys, whose values the reader has in the files.
+/// The most lines that are shown of a new value. A plan may create thousands of keys, whose values the reader has in
+/// the files.
 const NEW_VALUE_LINES_MAX: usize = 3;
 const CHANGED_VALUE_LINES_MAX: usize = 100;
-/// A longer line would flood the terminal.
+/// The length at which a line of a diff is cut, so that it does not flood the terminal.
 const LINE_BYTES_MAX: usize = 1_000;
 const HIDDEN: &str = "(hidden: may be a secret)";
 
@@ -31,12 +32,12 @@ pub(crate) fn lines(step: &Step) -> Vec<String> {
         Some(Content::Document(new)) => {
             let old = before.map_or(&Value::Null, document_of);
             let mut lines = changed_lines(&fields(old), &fields(new), Hidden::Nothing, false);
-            // The row of the step has the name already.
+            // Omit the name of a new object, which the row of the step already shows.
             lines.retain(|line| before.is_some() || !line.starts_with("+ Name = "));
             lines.extend(changed_lines(text(old, "Rules"), text(new, "Rules"), Hidden::Nothing, true));
             lines
         }
-        // Its name does not tell a binding rule from its neighbours.
+        // Show the fields of a deleted binding rule, because its name does not tell it from its neighbours.
         None if step.name.kind == Kind::BindingRule => {
             changed_lines(&fields(before.map_or(&Value::Null, document_of)), "", Hidden::Nothing, false)
         }
@@ -65,13 +66,14 @@ fn of_value(key: &str, before: Option<&[u8]>, new: &[u8]) -> Vec<String> {
         let more = lines.split_off(lines_max).len();
         lines.push(format!("more lines: {more}"));
     }
-    // A final newline is a surprise only in a value of one line.
+    // Do not point out the final newline of a new value with several lines. It is a surprise only in a value of one
+    // line.
     let is_new_text_file = before.is_none() && new_text.ends_with('\n') && new_text.lines().nth(1).is_some();
     lines.extend(invisible_changes(old_text, if is_new_text_file { new_text.trim_end() } else { new_text }));
     lines
 }
 
-/// Editors make these changes unasked, and no diff of lines shows them.
+/// Describes changes that no diff of lines shows, such as those of line ends. Editors make such changes unasked.
 fn invisible_changes(old: &str, new: &str) -> Vec<String> {
     let change = |what: &str, has: fn(&str) -> bool| match (has(old), has(new)) {
         (false, true) => Some(format!("the value gains {what}")),
@@ -87,7 +89,8 @@ fn invisible_changes(old: &str, new: &str) -> Vec<String> {
     if changes.is_empty() && old.lines().eq(new.lines()) { vec!["only line ends differ".to_owned()] } else { changes }
 }
 
-/// `has_context`: a change follows its preceding line, which in rules names the resource.
+/// The changed lines between two texts. With `has_context`, each change is preceded by the line before it, which in ACL
+/// rules names the resource.
 fn changed_lines(old: &str, new: &str, hidden: Hidden, has_context: bool) -> Vec<String> {
     let shown = |sign: char, line: &str| {
         format!("{sign} {}", if hidden.includes(line) { HIDDEN.into() } else { format::clean(line) })

@@ -20,23 +20,23 @@ pub enum InvalidField {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// A response may have fields of later versions.
+    /// A response of the API, which may have unknown fields of later versions.
     Api,
-    /// An unknown field of a file is a typing mistake, which could drop a grant.
+    /// A file, in which an unknown field is an error: it is a typing mistake, which could drop a grant.
     File,
 }
 
 #[derive(Clone, Copy)]
 enum Shape {
-    /// Dropped, so that a file may be a pasted response.
+    /// A field that the servers assign. It is dropped, so that a file may be a pasted response.
     Assigned,
     Text,
-    /// A text whose line ends do not count.
+    /// A text of ACL rules, in which the kind of line ends does not count.
     Rules,
     Bool,
     Number,
     TextMap,
-    /// A name, or an object with one.
+    /// A link to another object: its name, or a JSON object with that name.
     Link,
     List(&'static Shape),
     /// A list whose order does not count.
@@ -124,7 +124,8 @@ pub(crate) fn policy_names(role: &Value) -> impl Iterator<Item = &str> {
     role["Policies"].as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
-/// A binding rule has no name, so its auth method and its grant stand for one. `is_used` tells the names of others.
+/// The name of a binding rule, made of its auth method and its grant, since the rule has none of its own. `is_used`
+/// tells which names other rules have taken.
 pub(crate) fn rule_name(rule: &Value, is_used: impl Fn(&str) -> bool) -> String {
     let first = format!("{} ({}:{})", text(rule, "AuthMethod"), text(rule, "BindType"), text(rule, "BindName"));
     let mut name = first.clone();
@@ -176,7 +177,7 @@ impl Shape {
     }
 }
 
-/// Consul: the case of a field's name does not count.
+/// The normal form of a JSON object. Consul: the names of fields match regardless of case.
 fn normalize_record(
     fields: &[(&'static str, Shape)],
     given: &Map<String, Value>,
@@ -207,7 +208,7 @@ fn normalize_record(
     Ok(normal.into())
 }
 
-/// Go's zero values, which mean the same as a missing field.
+/// Whether a value is one of Go's zero values, which mean the same as a missing field.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null => true,

@@ -19,14 +19,15 @@ use crate::manifest::{MANIFEST, Manifest};
 use crate::scope::{KINDS, Scope, folder_name, is_acl, label};
 use crate::tree::{self, Tree};
 
-/// Keeps git from converting the line ends of values. It overrides the attributes of the folders above.
+/// The git attribute that keeps git from converting the line ends of values. It overrides the attributes of the folders
+/// above.
 const NO_CONVERSION: &str = "* -text";
 
 #[derive(Debug, Default)]
 pub struct Exported {
     /// The number of objects of each exported kind.
     pub counts: BTreeMap<Kind, usize>,
-    /// The paths below the directory.
+    /// The paths of the written files, below the directory.
     pub written: Vec<String>,
     pub removed: Vec<String>,
     pub notes: Vec<(Mark, String)>,
@@ -36,12 +37,13 @@ pub struct Exported {
 pub(crate) struct Destination {
     root: PathBuf,
     manifest: Manifest,
-    /// The part that the export refreshes. The rest of the claim stays as it is.
+    /// The kinds and folders that this export refreshes. The rest of what the directory claims stays as it is.
     scope: Scope,
     tree: Tree,
 }
 
-/// Without a `selection`, exports the claim of the directory, or everything into a new one.
+/// Exports the objects of `selection`. Without one, it exports what the directory already claims, or everything into a
+/// new directory.
 pub fn export<'a>(
     client: &'a Client,
     root: &'a Path,
@@ -82,12 +84,13 @@ impl Destination {
         Ok(Self { root: root.to_owned(), manifest, scope, tree })
     }
 
-    /// The owners of the files in the scope.
+    /// The names of the objects that have files in the scope.
     fn names(&self) -> impl Iterator<Item = Name> {
         self.tree.files.keys().filter_map(|logical| layout::owner(logical).ok()).filter(|name| self.scope.has(name))
     }
 
-    /// Only a complete list proves that an object is gone, so the others remove no file.
+    /// Writes the files of the objects. Only a complete list proves that an object is gone, so no file is removed for a
+    /// kind whose list may be incomplete.
     pub(crate) fn write(&self, current: &Current) -> Result<Exported, Error> {
         let claim = self.manifest.claim.union(&self.scope);
         let is_replaced = |name: &Name| self.scope.has(name) && !current.may_hide(name);
@@ -109,7 +112,8 @@ impl Destination {
         let partial = self.partial_kinds(current, &claim);
         let manifest = Manifest { claim, partial, flags, long_names: update.long_names.clone() };
 
-        // An interrupted export must not pass for a complete one, or --prune would delete the rest.
+        // Mark the export as unfinished first. An interrupted export must not pass for a complete one, or `--prune`
+        // would delete the rest.
         let mut unfinished = manifest.clone();
         unfinished.partial.extend(&self.scope.kinds);
         unfinished.long_names.extend(self.manifest.long_names.iter().cloned());
@@ -124,7 +128,7 @@ impl Destination {
         Ok(Exported { counts, written, removed: update.removed, notes: self.notes(current) })
     }
 
-    /// The content of [`GIT_ATTRIBUTES`], if it has to change. The lines that it has stay.
+    /// The new content of [`GIT_ATTRIBUTES`], or `None` if it needs no change. Existing lines are kept.
     fn new_attributes(&self) -> Result<Option<Vec<u8>>, Error> {
         if !self.scope.kinds.contains(&Kind::Key) {
             return Ok(None);

@@ -13,17 +13,19 @@ use unicode_normalization::UnicodeNormalization;
 pub(crate) const LONG: &str = "%long-";
 const NOTHING: &str = "%_";
 const SEGMENT_BYTES_MAX: usize = 255;
-/// macOS allows 1,024 bytes, which include the path of the directory itself.
+/// The longest escaped path below the directory. macOS allows 1,024 bytes, which include the path of the directory
+/// itself.
 const PATH_BYTES_MAX: usize = 640;
 
-/// Windows forbids most of these. A tilde marks its short names, and the backups of editors.
+/// The characters that are escaped in file names. Windows forbids most of them; a tilde marks its short names, and the
+/// backups of editors.
 const SPECIAL: &str = "%\\:*?\"<>|~";
 const DEVICES: [&str; 6] = ["con", "prn", "aux", "nul", "conin$", "conout$"];
 const FOREIGN_NAMES: [&str; 7] =
     ["readme", "readme.md", "readme.txt", "readme.rst", "readme.adoc", "thumbs.db", "desktop.ini"];
 const FOREIGN_ENDINGS: [&str; 8] = ["~", ".bak", ".orig", ".rej", ".swp", ".swo", ".tmp", ":zone.identifier"];
 
-/// Returns the path on disk of each logical path. It depends on the neighbours, which could collide with it.
+/// Returns the path on disk of each logical path. Each depends on its neighbours, with which it could collide.
 pub(crate) fn encode_all<'a>(paths: impl Iterator<Item = &'a str> + Clone) -> BTreeMap<&'a str, String> {
     let mut folders = BTreeSet::new();
     let mut spellings: BTreeMap<(&str, String), BTreeSet<&str>> = BTreeMap::new();
@@ -71,7 +73,7 @@ pub(crate) fn long_name(path: &str) -> String {
     format!("{folder}/{LONG}{}", hex(&Sha256::digest(path)[..16]))
 }
 
-/// Whether a file or folder belongs to git, an editor, the system or the reader. No escaped name does.
+/// Whether a file or folder belongs to git, an editor, the system or the reader. An escaped name is never foreign.
 pub(crate) fn is_foreign(name: &str) -> bool {
     has_foreign_start(name) || has_foreign_ending(name)
 }
@@ -83,7 +85,7 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// Each segment, after its parent with the slash.
+/// The segments of a path, each paired with the path of its parent, including the final slash.
 fn segments(path: &str) -> impl Iterator<Item = (&str, &str)> {
     path.split('/').scan(0, |start, segment| {
         let parent = &path[..*start];
@@ -92,12 +94,14 @@ fn segments(path: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// macOS and Windows ignore the case of names, and macOS also the composition of accents.
+/// The form in which two names collide on disk: macOS and Windows ignore case, and macOS also the composition of
+/// accents.
 pub(crate) fn fold(name: &str) -> String {
     name.nfd().flat_map(char::to_lowercase).flat_map(char::to_uppercase).nfd().collect()
 }
 
-/// `has_twin`: a neighbour differs only by case or composition, so only lower-case ASCII letters may stay.
+/// Escapes one segment of a path. With `has_twin`, a neighbour differs only by case or composition, so only lower-case
+/// ASCII letters stay unescaped.
 fn escape(segment: &str, has_twin: bool) -> String {
     if segment.is_empty() {
         return NOTHING.to_owned();
@@ -133,7 +137,7 @@ fn has_foreign_ending(name: &str) -> bool {
     FOREIGN_ENDINGS.iter().any(|ending| name.ends_with(ending))
 }
 
-/// Windows reserves these names with any extension.
+/// Whether Windows reserves this name for a device, which it does with any extension.
 fn is_device(name: &str) -> bool {
     let stem = name.split('.').next().unwrap_or_default().trim_end().to_ascii_lowercase();
     let port = stem.strip_prefix("com").or_else(|| stem.strip_prefix("lpt"));

@@ -1,4 +1,5 @@
-//! `quorate.json`: the claim of a directory, and the facts about keys that their files cannot hold.
+//! `quorate.json`: the kinds and folders that a directory claims, and the facts about keys that their files cannot
+//! hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -45,7 +46,7 @@ struct Version {
 }
 
 impl Manifest {
-    /// `None` if the directory has none.
+    /// Reads the manifest of a directory. Returns `None` if the directory has none.
     pub(crate) fn read(root: &Path) -> Result<Option<Self>, Error> {
         let path = root.join(MANIFEST);
         tree::read_plain(&path).and_then(|bytes| bytes.map(Self::parse).transpose()).at(&path)

@@ -27,7 +27,7 @@ use crate::scope::{is_acl, label, noun};
 use crate::store::Objects;
 use crate::{difference, document, file_name};
 
-/// Names in one line.
+/// The most names that one line lists.
 const NAMED_MAX: usize = 5;
 
 #[derive(Debug)]
@@ -41,7 +41,8 @@ pub struct Proposal {
 }
 
 impl Proposal {
-    /// Only reads. `prunes`: also delete the objects in the declaration's scope that it lacks.
+    /// Makes the plan for a declaration, and changes nothing. With `prunes`, the plan also deletes the objects in the
+    /// declaration's scope that it lacks.
     pub fn make<'a>(
         client: &'a Client,
         declaration: &'a Declaration,
@@ -65,7 +66,8 @@ impl Proposal {
             };
             let loses_access = loss.is_some();
             notes.extend(loss);
-            // The token gains its permissions before the writes that may need them, and loses them at the very end.
+            // Order the steps so that the token in use gains its permissions before the writes that may need them, and
+            // loses them at the very end.
             plan.steps.sort_by_key(|step| {
                 let needs_grants = matches!(step.name.kind, Kind::Key | Kind::PreparedQuery);
                 (loses_access && is_own(step), step.action() == Action::Delete, needs_grants)
@@ -76,8 +78,8 @@ impl Proposal {
         .boxed()
     }
 
-    /// Equal for two plans with the same steps on the same versions. Values that may be secrets do not count, since a
-    /// hash in a public log would let anybody test guesses.
+    /// The ID of the plan, which is equal for two plans with the same steps on the same versions. Values that may be
+    /// secrets do not count, since a hash in a public log would let anybody test guesses.
     pub fn id(&self) -> String {
         let mut hash = Sha256::new_with_prefix(&self.datacenter);
         for step in &self.plan.steps {
@@ -93,7 +95,7 @@ impl Proposal {
         file_name::hex(&hash.finalize()[..6])
     }
 
-    /// Whether its confirmation is a typed name instead of a key.
+    /// Whether the plan is dangerous enough to be confirmed by a typed name instead of a key.
     pub fn is_grave(&self) -> bool {
         self.loses_access || self.plan.summary().is_grave()
     }
@@ -103,7 +105,7 @@ impl Proposal {
         difference::lines(step)
     }
 
-    /// The lock on a key, or the dependents of a policy or role.
+    /// Lines about what else a step affects: the lock on a key, or the dependents of a policy or role.
     pub fn effects(&self, step: &Step) -> Vec<(Mark, String)> {
         if step.before.as_ref().is_some_and(|stored| stored.is_locked) {
             return vec![(Mark::Warning, "a session holds this key".to_owned())];
@@ -113,7 +115,7 @@ impl Proposal {
         let losses =
             if step.action() == Action::Delete { take_losses(&mut dependents, step.name.kind) } else { Vec::new() };
         let has_losses = !losses.is_empty();
-        // The caveats would repeat for each policy.
+        // Leave out the general caveats about dependents, which would repeat for each policy.
         let is_caveat = |mark: Mark| mark == Mark::Unknown && dependents.unreadable.is_none();
         let is_disproved = |mark: Mark| mark == Mark::Good && has_losses;
         let others =
@@ -145,7 +147,8 @@ fn take_losses(dependents: &mut Dependents, kind: Kind) -> Vec<(Mark, String)> {
     lists.into_iter().filter(|(_, labels)| !labels.is_empty()).map(line).collect()
 }
 
-/// Fails if the token may not read a declared object, which would pass for a missing one.
+/// Reads the current objects for a declaration. Fails if the token may not read a declared object, which would pass for
+/// a missing one.
 async fn read(client: &Client, declaration: &Declaration, prunes: bool) -> Result<Current, Error> {
     let mut current = Current::read(client, &declaration.scope).await?;
     let has_scope = !declaration.scope.kinds.is_empty();

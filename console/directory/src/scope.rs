@@ -11,7 +11,8 @@ pub(crate) const KINDS: [Kind; 5] = [Kind::Key, Kind::Policy, Kind::Role, Kind::
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scope {
     pub(crate) kinds: BTreeSet<Kind>,
-    /// Prefixes that end with a slash, or the empty one. None is within another.
+    /// The folders of keys, as prefixes that end with a slash, or the empty prefix for all keys. No folder is within
+    /// another.
     pub(crate) folders: Vec<String>,
 }
 
@@ -25,7 +26,7 @@ impl Scope {
         Ok(Some(Self::new(kinds.iter().map(known).collect::<Result<_, _>>()?, folders)))
     }
 
-    /// `folders` are as people type them: `app`, `/app/`, or `/` for all keys.
+    /// Creates a scope. `folders` may be spelled as people type them: `app`, `/app/`, or `/` for all keys.
     pub(crate) fn new(mut kinds: BTreeSet<Kind>, folders: &[String]) -> Self {
         let prefix = |typed: &String| match typed.trim_matches('/') {
             "" => String::new(),
@@ -37,7 +38,7 @@ impl Scope {
         Self { kinds, folders: outermost(folders.iter().map(prefix)) }
     }
 
-    /// Gives the kind of keys these folders if no flag has named one.
+    /// Uses these folders for the keys, unless a flag has already named one.
     pub(crate) fn or_folders(mut self, folders: &[String]) -> Self {
         if self.kinds.contains(&Kind::Key) && self.folders.is_empty() {
             self.folders = if folders.is_empty() { vec![String::new()] } else { folders.to_vec() };
@@ -91,7 +92,7 @@ pub fn noun(kind: Kind) -> &'static str {
     }
 }
 
-/// Such as `policy web`, on one line. A name that could be misread is quoted.
+/// The label of an object in messages, such as `policy web`. A name that could be misread is quoted.
 pub fn label(name: &Name) -> String {
     let Name { kind, text } = name;
     let is_plain = !text.is_empty() && text.trim() == text && !text.chars().any(shared_text::format::is_unsafe);

@@ -76,12 +76,13 @@ impl<'a> Objects<'a> {
         steps.iter().all(|step| step.is_expected(&current)).then_some(steps)
     }
 
-    /// The objects that the cluster has stored otherwise than they were sent, such as without a field of a later version.
+    /// The objects that the cluster has stored differently from how they were sent, for example without a field of a
+    /// later version.
     pub fn into_altered(self) -> Vec<Name> {
         self.altered.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the object as it is stored afterwards.
+    /// Writes or deletes the object of a step, and returns it as it is stored afterwards.
     async fn send(&self, object: ObjectType, step: &Step) -> Result<Option<Value>, objects::WriteError> {
         let Some(after) = &step.after else {
             let id = step.before.as_ref().map_or("", |stored| &stored.id);
@@ -99,7 +100,7 @@ impl<'a> Objects<'a> {
         if object != ObjectType::Query {
             return Ok(Some(response.into()));
         }
-        // Consul: the response has at most the ID of a query.
+        // Consul: the response to the write of a query has at most its ID, so the object is read back.
         let id = step.before.as_ref().map_or(console_objects::text_of(&response, "ID"), |stored| &stored.id);
         Ok(objects::read(self.client, object, id).await?.map(Value::Object))
     }
@@ -112,7 +113,7 @@ impl<'a> Objects<'a> {
         }
         let mut all = Current::default();
         all.add(kind, &current::list_with_rules(self.client, object).await?.objects).map_err(|it| unreadable(&it))?;
-        // The name of a binding rule depends on its neighbours.
+        // Find a binding rule by its content, because its name depends on the other rules.
         if kind == Kind::BindingRule {
             return Ok(all.state.into_values().find(|stored| Some(&stored.content) == step.after.as_ref()));
         }
@@ -120,7 +121,8 @@ impl<'a> Objects<'a> {
     }
 }
 
-/// Only keys share a transaction.
+/// The step and its object type, if the transaction is about one object that is no key. Only keys can share a
+/// transaction.
 fn single_object(steps: &[Step]) -> Option<(ObjectType, &Step)> {
     let step = steps.first()?;
     Some((object_type(step.name.kind)?, step))

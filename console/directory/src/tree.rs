@@ -13,7 +13,7 @@ use crate::error::{AtPath, Error, FileError};
 use crate::file_name;
 use crate::scope::{Scope, folder_name};
 
-/// Far above the largest value that an agent accepts.
+/// The size limit of a file, which is far above the largest value that an agent accepts.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 const TREE_MIB_MAX: usize = 4_096;
 
@@ -37,7 +37,8 @@ pub(crate) struct Update {
     pub(crate) removed: Vec<String>,
     pub(crate) written: Vec<(String, Bytes)>,
     pub(crate) long_names: BTreeSet<String>,
-    /// The folders without a use that are claimed or lose their last file, the deepest first.
+    /// The folders to remove, deepest first: those that no wanted file uses, and that are claimed or lose their last
+    /// file.
     emptied: Vec<String>,
 }
 
@@ -101,7 +102,8 @@ impl Tree {
         Ok(update)
     }
 
-    /// Removes first: a file may take the name of a folder, or a name that differs only by case.
+    /// Carries out an update. Removals come first, because a new file may take the name of a folder, or a name that
+    /// differs only by case.
     pub(crate) fn apply(&self, update: &Update) -> Result<(), Error> {
         for path in update.removed.iter().map(|path| self.root.join(path)) {
             fs::remove_file(&path).at(&path)?;
@@ -112,7 +114,7 @@ impl Tree {
         update.written.iter().try_for_each(|(path, bytes)| write_plain(&self.root.join(path), bytes))
     }
 
-    /// Returns the entries of a folder that are not foreign.
+    /// Returns the entries of a folder, except for those that belong to git, an editor or the system.
     fn list(&mut self, folder: String) -> Result<Vec<String>, FileError> {
         let mut entries = Vec::new();
         for entry in fs::read_dir(self.root.join(&folder))? {
@@ -129,7 +131,7 @@ impl Tree {
     }
 }
 
-/// Returns `None` if there is no such file.
+/// Reads a regular file. Returns `None` if there is no such file.
 pub(crate) fn read_plain(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
     match fs::symlink_metadata(path) {
         Ok(metadata) if metadata.is_file() => Ok(Some(shared_client::input::read_file(path, FILE_BYTES_MAX)?)),
@@ -139,7 +141,7 @@ pub(crate) fn read_plain(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
     }
 }
 
-/// Values may be secrets, so only the owner may read a file.
+/// Writes a file that only its owner may read, since values may be secrets.
 pub(crate) fn write_plain(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     if let Some(folder) = path.parent() {
         shared_files::create_directories(folder, Access::Owner).at(folder)?;
@@ -156,7 +158,7 @@ fn logical_path(relative: &str, long_names: &BTreeMap<String, &String>) -> Resul
     }
 }
 
-/// Only the kind of keys can be claimed in part.
+/// Whether the directory claims this folder. Only keys can be claimed in part; other kinds are claimed as a whole.
 fn is_claimed(folder: &str, claim: &Scope) -> bool {
     let logical = file_name::decode(&format!("{folder}/")).unwrap_or_default();
     logical.split_once('/').is_some_and(|(kind, prefix)| kind != folder_name(Kind::Key) || claim.has_key(prefix))

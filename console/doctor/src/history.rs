@@ -16,9 +16,9 @@ use shared_i18n::t;
 
 use crate::survey::{Surveyed, prepend};
 
-/// A recording that ended longer ago does not continue into the present.
+/// A recording that ended longer ago than this is not used, because it does not continue into the present.
 const RECORDING_GAP_US: u64 = 120_000_000;
-/// Older suspicions are over.
+/// How far back events count as recent. Older suspicions are taken to be over.
 const RECENT_US: u64 = 1_800_000_000;
 
 pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[PathBuf]) {
@@ -33,7 +33,7 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
                     CheckStatus::Warning => Health::Warning,
                     CheckStatus::Critical => Health::Critical,
                 };
-                // A new check is critical until its first result, which is no flap.
+                // A new check is critical until its first result, so that first change does not count as a flap.
                 let check = (&origin.node, &state.check_id);
                 let is_first_result = awaiting_result.remove(&check);
                 if !is_change && health == Health::Critical {
@@ -82,12 +82,13 @@ pub(crate) fn add(model: &mut Model, surveyed: &mut Surveyed, recordings: &[Path
     }
 }
 
-/// A joiner retries every 30 seconds, so the few seconds of the survey often miss its line.
+/// Adds log lines from the recording. An agent retries a failed join only every 30 seconds, so the few seconds of a
+/// survey often miss that line.
 fn add_recorded_lines(past: &Model, surveyed: &mut Surveyed) {
     for agent in surveyed.survey.agents.iter().filter(|agent| !agent.log.has_conditions) {
         let own = past.cluster.event_log.newest().filter(|entry| *entry.node == *agent.node);
         let lines = own.map(|entry| {
-            // Other entries count only as symptoms.
+            // Entries that are not from the agent's log get the lowest level, so that they count only as symptoms.
             let level = if matches!(entry.kind, Kind::Log | Kind::Agent) { entry.level } else { Level::Debug };
             LogEntry { at: entry.at, level, text: entry.text.to_string(), times: entry.times.into() }
         });

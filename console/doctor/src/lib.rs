@@ -26,19 +26,20 @@ use shared_time::WallTime;
 
 use crate::survey::{CONDITIONS, Depth, Omissions, Surveyed};
 
-/// The first look uses what has arrived after this time.
+/// The time limit for observing the cluster in the first pass, which uses whatever has arrived by then.
 const FIRST_PASS_LIMIT: Duration = Duration::from_millis(2_500);
-/// The second look begins this long after the start: autopilot renews its figures every two seconds.
+/// The earliest start of the second pass, counted from the start of the doctor. Autopilot renews its figures every two
+/// seconds.
 const SECOND_PASS_DELAY: Duration = Duration::from_millis(2_200);
 
 pub struct Examination {
-    /// Worst first, with what could not be checked.
+    /// The findings, worst first, including those about what could not be checked.
     pub findings: Vec<Finding>,
     /// A few lines about what was checked and found well.
     pub well: Vec<String>,
     /// The number of agents that answered.
     pub agents: usize,
-    /// ACLs have refused or hidden something.
+    /// Whether ACLs have refused a request of the doctor, or hidden rows from it.
     pub is_token_weak: bool,
     pub model: Model,
 }
@@ -60,14 +61,15 @@ pub fn examine(target: &Target, recordings: &[PathBuf]) -> Result<Examination> {
     let mut observer = match observer {
         Ok(observer) => Some(observer),
         Err(_) if is_at_limit || is_cut_off => {
-            // An agent that is cut off calls every token unknown.
+            // An agent that is cut off from the servers calls every token unknown, so the token is not blamed.
             let of_token = t!("the agent cannot check the token without the servers");
             let why = if is_at_limit { t!("the agent takes no further connection") } else { of_token };
             first.omissions.add("members and servers", why, "", t!("fix the findings first"));
             None
         }
         Err(error) if first.survey.agents.iter().any(|agent| agent.named_leader().is_some()) => return Err(error),
-        // Without a leader, no token may be known yet.
+        // Report the failure as an omission, not an error: no agent names a leader, and without one no token may be
+        // known yet.
         Err(error) => {
             first.omissions.add_serious("members and servers", format!("{error:#}"), t!("fix the findings first"));
             None
@@ -136,7 +138,7 @@ fn finish(
 }
 
 fn findings_of(model: &Model, Surveyed { survey, .. }: &mut Surveyed) -> Vec<Finding> {
-    // The catalog is compared with members and checks.
+    // The rules compare the catalog with members and checks, so it is of no use unless both are known.
     if !model.cluster.checks.known || !model.cluster.members.known {
         survey.catalog = None;
     }
@@ -147,7 +149,7 @@ fn findings_of(model: &Model, Surveyed { survey, .. }: &mut Surveyed) -> Vec<Fin
     diagnose(&attention::facts(model, survey))
 }
 
-/// The lasting findings of the first look, and the transient ones that both have.
+/// Keeps the lasting findings of the first pass, and only those transient findings that both passes have.
 fn confirmed(first: Vec<Finding>, second: Vec<Finding>) -> Vec<Finding> {
     let newer = |old: Finding| {
         if old.id.is_transient() {
@@ -159,7 +161,8 @@ fn confirmed(first: Vec<Finding>, second: Vec<Finding>) -> Vec<Finding> {
     first.into_iter().filter_map(newer).collect()
 }
 
-/// Collected conditions stand in for the agents out of reach. Missing ones leave no evidence that the agents are well.
+/// Adjusts the omissions by the conditions that the servers have collected. These stand in for agents that are out of
+/// reach; if they are missing, nothing shows that the agents are well.
 fn weigh_conditions(model: &Model, Surveyed { survey, omissions, .. }: &mut Surveyed) {
     let reporting = || model.cluster.members.lan().map(|it| &it.state).filter(|state| keeps_conditions(&state.tags));
     let is_missing = match &survey.conditions {

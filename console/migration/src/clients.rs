@@ -24,7 +24,8 @@ pub(crate) async fn alive(client: &Client) -> Result<BTreeSet<String>, JobError>
     Ok(members.into_iter().filter(|member| member.status == ALIVE).map(|member| member.name).collect())
 }
 
-/// An absent agent is only a warning: hosts come and go during any migration.
+/// Waits for the agents to rejoin the new servers. An absent agent is only a warning, because hosts come and go during
+/// any migration.
 pub(crate) async fn await_return(client: &Client, agents: &BTreeSet<String>, limit: Duration, operator: &dyn Operator) {
     let began = Instant::now();
     let count = agents.len();

@@ -11,7 +11,7 @@ use shared_i18n::t;
 
 use crate::Program;
 
-/// A migration does not begin. Nothing has changed.
+/// Why a migration does not begin. Nothing has changed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("{}", t!("a migration needs your commands: start the console with {flags}; see console migrate --help", flags = .0))]
@@ -58,7 +58,7 @@ pub enum JournalError {
     Io { path: PathBuf, cause: io::Error },
 }
 
-/// A step has failed, and the migration is undone if that is safe.
+/// Why a step of a migration has failed. The migration is then undone if that is safe.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Fault {
     #[error("{}", t!("stopped by you"))]

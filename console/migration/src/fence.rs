@@ -14,7 +14,8 @@ use crate::error::Fault;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RaftStats {
     pub(crate) is_leader: bool,
-    /// The current term proves nothing: a candidate raises it without a quorum.
+    /// The term of the last log entry. The current term would prove nothing, because a candidate raises it without a
+    /// quorum.
     pub(crate) last_log_term: u64,
     pub(crate) commit_index: u64,
     pub(crate) has_applied_all: bool,
@@ -33,7 +34,8 @@ impl RaftStats {
     }
 }
 
-/// `confirmed` was read after a consistent read without the spare followers, and `now` after the snapshot.
+/// Checks that the snapshot has every acknowledged write. `confirmed` are the leader's figures after a consistent read
+/// without the spare followers, and `now` its figures after the snapshot.
 pub(crate) fn prove(confirmed: RaftStats, now: RaftStats, snapshot: &Metadata) -> Result<(), Fault> {
     // A restarted server has forgotten its commit index.
     let has_restarted = now.commit_index < confirmed.commit_index;

@@ -21,16 +21,17 @@ use crate::fence::RaftStats;
 use crate::journal::{Journal, Server};
 use crate::{Command, Options, Program};
 
-/// A silent host delays the news about the others by this time.
+/// The timeout of one probe of a server. A silent host delays the news about the other servers by this time.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Servers are named by their position in the journal's record. The tests simulate this trait.
+/// The operations of a migration on its servers, which are named by their position in the journal's record. The tests
+/// simulate this trait.
 pub(crate) trait Hosts {
     async fn status(&self, server: usize) -> Status;
     fn run(&self, command: Command, server: usize) -> BoxFuture<'static, Result<(), JobError>>;
     async fn read_consistently(&self, server: usize) -> Result<(), JobError>;
     async fn raft_stats(&self, server: usize) -> Result<RaftStats, JobError>;
-    /// Saves a stale snapshot in the journal, and verifies it.
+    /// Takes a snapshot from this server by a stale read, saves it in the journal, and verifies it.
     async fn save_snapshot(&self, server: usize) -> Result<Metadata, JobError>;
 }
 
@@ -48,7 +49,7 @@ pub(crate) struct Running {
     pub(crate) program: Program,
     pub(crate) has_leader: bool,
     pub(crate) peers: usize,
-    /// The index of the file of `-bootstrap-snapshot`.
+    /// The index of the snapshot that the server has started from with `-bootstrap-snapshot`.
     pub(crate) snapshot_index: Option<u64>,
 }
 

@@ -20,7 +20,7 @@ use crate::{JournalError, Operator};
 
 const RETRY_PERIOD: Duration = Duration::from_secs(1);
 
-/// The lists, by their paths below `/v1`.
+/// The paths below `/v1` of the lists that are compared with the snapshot.
 const LISTS: [&str; 8] = [KEYS, SESSIONS, NODES, CHECKS, QUERIES, TOKENS, POLICIES, ROLES];
 const KEYS: &str = "kv/";
 const SESSIONS: &str = "session/list";
@@ -40,11 +40,11 @@ pub(crate) struct Inventory {
 #[derive(Debug)]
 struct Stored {
     id: String,
-    /// 0 where the snapshot has none.
+    /// The index of the record's last modification, or 0 where the snapshot has none.
     index: u64,
 }
 
-/// The answer of the new servers.
+/// A list as the new servers return it.
 #[derive(Debug)]
 struct Listed {
     index: u64,
@@ -96,7 +96,8 @@ impl Inventory {
         Ok(Self { index: metadata.index.max(last_index), lists })
     }
 
-    /// Compares once the new servers answer all lists. Consul before 1.11 refuses those of ACLs for its first seconds.
+    /// Compares the snapshot with the new servers, once these answer all lists. Consul before 1.11 refuses the lists of
+    /// ACLs during its first seconds.
     pub(crate) async fn verify(&self, client: &Client, limit: Duration) -> Outcome {
         let began = Instant::now();
         let mut answers = BTreeMap::new();
@@ -124,12 +125,12 @@ impl Inventory {
                     continue;
                 }
             };
-            // The start from the snapshot takes one index.
+            // Starting from the snapshot uses one index, so only a higher index means that somebody has written since.
             let was_written = listed.index > self.index + 1;
             let mut lost = Vec::new();
             let mut gone = Vec::new();
             for Stored { id, index } in &self.lists[list] {
-                // Quorate has no key that is not UTF-8, so nobody has deleted it.
+                // A missing key whose name is not UTF-8 was lost, not deleted: Quorate cannot store such a key.
                 let may_be_deleted = was_written && !id.contains(char::REPLACEMENT_CHARACTER);
                 match listed.rows.get(id) {
                     Some(now) if *now > self.index + 1 => changed += 1,
@@ -163,7 +164,7 @@ fn row_of(record: Record) -> Option<(&'static str, Stored)> {
     let (list, id, index) = match record {
         Record::Key(pair) => match std::str::from_utf8(&pair.key.0) {
             Ok(key) => (KEYS, key.to_owned(), pair.modify_index),
-            // Several may look the same in JSON, so their indexes cannot be told apart.
+            // Several invalid names may look the same in JSON, so their indexes are not compared.
             Err(_) => (KEYS, as_in_json(&pair.key.0), 0),
         },
         Record::Session(session) => (SESSIONS, format!("{} {}", session.node, session.id), session.modify_index),
@@ -173,7 +174,7 @@ fn row_of(record: Record) -> Option<(&'static str, Stored)> {
             None => return None,
         },
         Record::PreparedQuery(query) => (QUERIES, query.id, query.modify_index),
-        // An expired token vanishes from its list without a write.
+        // Tokens with an expiry are not compared, because an expired token vanishes from its list without a write.
         Record::AclToken(token) if token.expiration_time.is_none() => (TOKENS, token.accessor_id, token.modify_index),
         Record::AclPolicy(policy) => (POLICIES, policy.id, policy.modify_index),
         Record::AclRole(role) => (ROLES, role.id, role.modify_index),
@@ -182,7 +183,7 @@ fn row_of(record: Record) -> Option<(&'static str, Stored)> {
     Some((list, Stored { id, index }))
 }
 
-/// Consul: replaces each invalid byte.
+/// The name of a key as Consul's JSON shows it, with each invalid byte replaced.
 fn as_in_json(name: &[u8]) -> String {
     name.utf8_chunks().map(|chunk| chunk.valid().to_owned() + &"\u{fffd}".repeat(chunk.invalid().len())).collect()
 }
@@ -191,7 +192,7 @@ async fn ask(client: &Client, list: &str) -> Result<Answer, shared_client::Error
     let request = client.get(&format!("/v1/{list}")).query("consistent", "");
     let request = if list == KEYS { request.query("recurse", "") } else { request };
     let answer = request.send_any().await?;
-    // Consul: 404 without keys.
+    // Consul: the list of keys has status 404 if there are no keys.
     if matches!(answer.status(), 200 | 404) { Ok(answer) } else { Err(answer.into_error().await) }
 }
 
@@ -212,7 +213,7 @@ impl Listed {
 mod tests {
     use super::*;
 
-    /// The snapshot ends at index 7, and has the key from index 5.
+    /// Asserts the result of a comparison. The snapshot ends at index 7, and has the key from index 5.
     #[track_caller]
     fn check(key: &[u8], index: u64, row: Option<u64>, mark: Mark, part: &str) {
         let id = as_in_json(key);

@@ -14,7 +14,7 @@ use crate::Program;
 use crate::error::JournalError;
 
 const RECORD: &str = "migration.json";
-/// Only version 0.3.0 has written it.
+/// A file of the journal that only version 0.3.0 has written. It is still removed with the others.
 const INVENTORY: &str = "migration-inventory.json";
 const SNAPSHOT: &str = "migration.snap";
 const LOCK: &str = "migration.lock";
@@ -23,17 +23,18 @@ const COMMANDS_LOCK: &str = "migration-commands.lock";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) to: Program,
-    /// The `--addr` of the run, so that the token of another cluster never goes to these servers.
+    /// The `--addr` of the run that began the migration. It is kept so that the token of another cluster never goes to
+    /// these servers.
     pub(crate) given_address: String,
-    /// At least two, with the old leader last.
+    /// The servers to replace: at least two, with the old leader last.
     pub(crate) servers: Vec<Server>,
     pub(crate) stage: Stage,
     /// The positions in `servers` for which `--start` has run, and `--undo-start` has not.
     pub(crate) started: Vec<usize>,
     pub(crate) snapshot_index: Option<u64>,
-    /// The members that were alive before.
+    /// The members that were alive before the migration.
     pub(crate) agents: BTreeSet<String>,
-    /// The lists that the old servers did not answer either.
+    /// The lists that the old servers did not answer, so that the new ones are not expected to.
     #[serde(default)]
     pub(crate) closed_lists: BTreeSet<String>,
 }
@@ -47,7 +48,7 @@ pub(crate) struct Server {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Stage {
-    /// The old servers have every acknowledged write.
+    /// The old servers still have every acknowledged write, so the migration can be undone.
     Reversible,
     /// All new servers were told to start. Only a console that has watched them since knows whether they had a leader.
     Starting,

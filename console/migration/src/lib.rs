@@ -34,7 +34,7 @@ use crate::inventory::Inventory;
 use crate::journal::{Journal, Record, Stage};
 use crate::watch::Watch;
 
-/// The front end.
+/// The front end of a migration, which shows its progress and asks for confirmation: the verb or the screen.
 pub trait Operator {
     fn report(&self, mark: Mark, text: String);
     /// Asks whether to carry out the plan that was reported. It may block.
@@ -45,11 +45,11 @@ pub trait Operator {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     Migrated,
-    /// The new servers run, and the comparison has failed.
+    /// The new servers run, but the comparison of their data with the snapshot has failed.
     Different,
-    /// The old servers run.
+    /// The migration was undone, and the old servers run.
     Undone,
-    /// The journal is kept for another run.
+    /// The migration is neither complete nor undone. Its journal is kept for another run.
     Unfinished,
 }
 
@@ -183,9 +183,9 @@ impl Migration {
         Ok(LiveHosts::new(&self.given, &self.options, &self.journal, &self.record.servers)?)
     }
 
-    /// Does all that can be done before the pause.
+    /// Does all the work that can be done before writes are paused.
     async fn prepare(&mut self, operator: &dyn Operator) -> Result<(), Error> {
-        // The leader may have changed while the operator read the plan.
+        // Survey the servers again, because the leader may have changed while the operator read the plan.
         let (servers, trial) = survey::servers(&self.target, &self.given, self.options.to).await?;
         if BTreeSet::from_iter(&servers) != BTreeSet::from_iter(&self.record.servers) {
             return Err(Error::PlanOutdated);
@@ -193,12 +193,14 @@ impl Migration {
         self.record.servers = servers;
         let leader = self.record.old_leader();
         let hosts = self.hosts()?;
-        // Tests the token's permission and the room on both disks.
+        // Save a trial snapshot, which tests the token's permission and the free space on the leader's disk and on this
+        // one.
         self.journal.clear()?;
         hosts.save_snapshot(leader).await?;
         self.journal.remove_snapshot()?;
         if self.options.to == Program::Quorate {
-            // Consul: a server keeps this snapshot. After an undo it answers from its newest one while it replays its log.
+            // Have each follower take a snapshot too. Consul: after an undo, a server answers from its newest snapshot
+            // while it replays its log.
             for follower in 0..leader {
                 if let Err(error) = hosts.save_snapshot(follower).await {
                     operator.report(Mark::Warning, format!("{}: {error}", self.record.names(&[follower])));

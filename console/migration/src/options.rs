@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Error;
 
-/// Short, because most steps are part of an outage.
+/// The default time limit of one step. It is short because most steps are part of an outage.
 const STEP_LIMIT_DEFAULT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use shared_i18n::t;
 use crate::journal::Server;
 use crate::{Options, Program};
 
-/// The locks that a plan names; it counts the others.
+/// The most locks that the plan names. Further ones are only counted.
 const LISTED_MAX: usize = 20;
 
 #[derive(Deserialize)]

@@ -41,7 +41,7 @@ pub(crate) async fn servers(
         Ok::<_, Error>(server)
     });
     let servers = try_join_all(surveys).await?;
-    // Consul gets its peers with the snapshot.
+    // Consul needs no file for a trial start, because it gets its peers with the snapshot.
     if to == Program::Consul {
         return Ok((servers, None));
     }
@@ -49,7 +49,8 @@ pub(crate) async fn servers(
     Ok((servers, Some(succession::plan(&peers, &members)?)))
 }
 
-/// Finds an address of the server's own: only there does a refused connection show that it has stopped.
+/// Finds an HTTP address that belongs to the server itself, since only there does a refused connection show that the
+/// server has stopped.
 async fn locate(target: &Target, given: &Settings, peer: &RaftServer) -> Result<Server, Error> {
     let node = peer.node.clone();
     let raft_address = match peer.address.parse::<SocketAddr>() {

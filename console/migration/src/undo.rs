@@ -11,7 +11,8 @@ use crate::journal::Stage;
 use crate::watch::Watch;
 use crate::{Command, Ending};
 
-/// The old servers count as back after this time: a stop may take effect after its command has exited.
+/// The old servers count as back only after running for this long, because a stop may take effect after its command has
+/// exited.
 const STABLE_TIME: Duration = Duration::from_secs(3);
 
 impl<H: Hosts> Watch<'_, H> {
@@ -32,7 +33,8 @@ impl<H: Hosts> Watch<'_, H> {
     async fn stop_new(&mut self) -> Result<(), Fault> {
         self.failed.clear();
         let started = self.record.started.clone();
-        // The running servers go last: they would report a cluster that a late one completes.
+        // Stop the servers that are not up yet first. The running ones go last, so that they can still report a cluster
+        // that a late server completes.
         let (running, absent): (Vec<_>, Vec<_>) = started.iter().partition(|at| self.new_process(**at).is_some());
         let is_gone = |watch: &Self, server: usize| watch.is_stopped(server) || watch.old_process(server).is_some();
         for servers in [absent, running] {
@@ -49,7 +51,7 @@ impl<H: Hosts> Watch<'_, H> {
         }
         self.record.started.retain(|server| remaining.contains(server) || self.failed.contains(server));
         self.record.stage = Stage::Reversible;
-        // A full disk here must not keep the old servers down.
+        // Go on even if the journal cannot be saved: a full disk on this machine must not keep the old servers down.
         if let Err(error) = self.journal.save(&self.record) {
             self.operator.report(Mark::Warning, error.to_string());
         }

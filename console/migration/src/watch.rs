@@ -18,7 +18,7 @@ use crate::hosts::{Hosts, Running, Status};
 use crate::journal::{Journal, Record, Stage};
 use crate::{Command, Operator, Program};
 
-/// Shorter than the start of a server.
+/// The period at which the servers are probed. It is shorter than the start of a server, so that a restart is seen.
 pub(crate) const PERIOD: Duration = Duration::from_millis(50);
 
 pub(crate) struct Watch<'a, H> {
@@ -90,7 +90,8 @@ impl<'a, H: Hosts> Watch<'a, H> {
     pub(crate) fn has_snapshot(&self, running: Running) -> bool {
         match running.program {
             Program::Quorate => running.snapshot_index.is_some_and(|index| Some(index) == self.record.snapshot_index),
-            // A server that runs alone knows its peers only from its Raft data.
+            // Consul does not report its snapshot. But a server that runs alone can know its peers only from the Raft
+            // data in it.
             Program::Consul => running.peers == self.record.servers.len(),
         }
     }
@@ -125,7 +126,8 @@ impl<'a, H: Hosts> Watch<'a, H> {
         Err(self.timed_out(goal))
     }
 
-    /// Returns whether the condition came to hold in time. Only new statuses count.
+    /// Waits until a condition holds, and returns whether it did within `limit`. Only statuses that are read from now
+    /// on count.
     pub(crate) async fn within(&mut self, limit: Duration, holds: impl Fn(&Self) -> bool) -> bool {
         let began = Instant::now();
         loop {
@@ -150,7 +152,7 @@ impl<'a, H: Hosts> Watch<'a, H> {
         }
     }
 
-    /// Fails for a reason not to go on.
+    /// Fails if there is a reason to stop the migration, such as a failed command or an interruption.
     pub(crate) fn check(&self) -> Result<(), Fault> {
         if !self.failed.is_empty() {
             return Err(Fault::Command);
@@ -162,7 +164,8 @@ impl<'a, H: Hosts> Watch<'a, H> {
         if old_leader.is_some_and(|running| running.peers != self.record.servers.len()) {
             return Err(Fault::Removed);
         }
-        // Later, the shortest way to a cluster with a leader is forward.
+        // An interruption counts only while the migration is reversible. Later, the shortest way to a cluster with a
+        // leader is forward.
         if self.operator.is_interrupted() && self.record.stage == Stage::Reversible {
             return Err(Fault::Interrupted);
         }
@@ -190,7 +193,8 @@ impl<'a, H: Hosts> Watch<'a, H> {
         }
     }
 
-    /// A lone server that has bootstrapped an empty cluster does not count.
+    /// Whether this server is part of the new cluster. A lone server that has bootstrapped an empty cluster does not
+    /// count.
     fn is_in_new_cluster(&self, server: usize) -> bool {
         let Some(running) = self.new_process(server) else { return false };
         let has_snapshot = self.has_snapshot(running);

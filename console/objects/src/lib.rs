@@ -22,17 +22,18 @@ pub enum ObjectType {
     BindingRule,
     AuthMethod,
     Query,
-    /// Its ID is the accessor.
+    /// An ACL token, whose ID is its accessor ID.
     Token,
-    /// Its ID is `KIND/NAME`.
+    /// A config entry, whose ID is `KIND/NAME`.
     ConfigEntry,
-    /// Its ID is `SOURCE => DESTINATION`: since Consul 1.9, an intention has no other.
+    /// An intention, whose ID is `SOURCE => DESTINATION`: since Consul 1.9, an intention has no other ID.
     Intention,
-    /// It cannot be changed.
+    /// A session, which can be created and deleted but not changed.
     Session,
-    /// Its ID is its name.
+    /// A node of the catalog, whose ID is its name.
     Node,
-    /// Its document is a registration at an agent, with one more field for the node. See [`instance_id`].
+    /// A service instance. Its document is a registration at an agent, with one more field for the node. See
+    /// [`instance_id`].
     Instance,
 }
 
@@ -70,7 +71,8 @@ impl ObjectType {
         }
     }
 
-    /// Config entries have a list for each of their kinds; this is the first.
+    /// The path that lists the objects of this type. Config entries have a list for each of their kinds, of which this
+    /// is the first.
     pub const fn list_path(self) -> &'static str {
         match self {
             Self::Policy => "/v1/acl/policies",
@@ -143,12 +145,12 @@ pub fn index(stored: &Fields) -> u64 {
     index.and_then(Value::as_u64).unwrap_or(0)
 }
 
-/// Empty unless the field is a string.
+/// The text of a field, which is empty unless the field is a string.
 pub fn text_of<'a>(fields: &'a Fields, name: &str) -> &'a str {
     fields.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// `NODE/ID`. Both may contain slashes, so those of the node are escaped.
+/// The ID of an instance, `NODE/ID`. Both parts may contain slashes, so those of the node are escaped.
 pub fn instance_id(node: &str, id: &str) -> String {
     format!("{}/{id}", node.replace('%', "%25").replace('/', "%2F"))
 }
@@ -168,7 +170,7 @@ fn link_by_name(fields: &mut Fields) {
     }
 }
 
-/// The fields of a literal.
+/// The fields of a JSON object that is written as a literal in the code.
 fn fields(object: Value) -> Fields {
     if let Value::Object(fields) = object { fields } else { Fields::new() }
 }

@@ -5,13 +5,13 @@ use shared_i18n::t;
 
 use crate::Fields;
 
-/// Consul: the servers redact with this text too.
+/// The placeholder for a secret. Consul's servers redact with the same text.
 pub const HIDDEN: &str = "<hidden>";
 const NEW: &str = "<new secret>";
 /// The fields of Consul's records that hold credentials. Agents ignore the case of a name.
 const FIELDS: [&str; 6] = ["SecretID", "Token", "ServiceAccountJWT", "OIDCClientSecret", "PrivateKey", "Header"];
 
-/// A placeholder stands where the stored object has no secret that the token in use may read.
+/// The error if a document has a placeholder where the stored object has no secret that the token in use may read.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", t!("{field} is hidden, and your token cannot read a stored value for it: type the secret", field = .0))]
 pub struct UnknownSecret(String);
@@ -46,7 +46,8 @@ fn restore_within(value: &mut Value, stored: Option<&Value>) -> Result<(), Unkno
     match value {
         Value::Object(fields) => restore(fields, stored.and_then(Value::as_object)),
         Value::Array(items) => {
-            // An item may have moved, so its position does not tell whose secret it has.
+            // The items of a list may have moved, so the position of an item does not tell which stored secret belongs
+            // to it.
             let stored_items = stored.and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
             for item in items {
                 let mut same = stored_items.iter().filter(|stored| hidden(stored) == *item);
@@ -68,7 +69,8 @@ fn hidden(value: &Value) -> Value {
 fn replace(fields: &mut Fields, placeholder: &str) {
     for (name, value) in fields {
         let has_content = !value.is_null() && *value != "" && *value != HIDDEN;
-        // The headers of a check are an object. A list of that name has the conditions of a route or an intention.
+        // The secret headers of a check are a JSON object. A list called `Header` has the conditions of a route or an
+        // intention, and is no secret.
         let is_condition = name == "Header" && value.is_array();
         if is_secret(name) && has_content && !is_condition {
             *value = placeholder.into()

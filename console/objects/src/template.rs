@@ -4,7 +4,7 @@ use serde_json::json;
 
 use crate::{Fields, ObjectType, fields};
 
-/// `node` is the place of a new session or instance.
+/// The initial document for a new object of this type. `node` is the node of a new session or instance.
 pub fn of(object: ObjectType, node: &str) -> Fields {
     fields(match object {
         ObjectType::Policy => json!({"Name": "", "Description": "", "Rules": ""}),

@@ -5,13 +5,13 @@ use shared_i18n::t;
 
 use crate::{Fields, ObjectType, fields, text_of};
 
-/// The text of a policy without rules. It is not stored.
+/// The example that the editor shows for a policy without rules. It is never stored.
 const EXAMPLE: &str = r#"# key_prefix "app/" { policy = "read" }
 # service "web" { policy = "write" }
 # node_prefix "" { policy = "read" }
 "#;
 
-/// No variant quotes the text, which may have a secret.
+/// Why an edited text is no valid document. No variant quotes the text, which may contain a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
     #[error("{}", t!("invalid JSON: {error}", error = .0))]
@@ -38,7 +38,7 @@ pub fn render(object: ObjectType, document: &Fields) -> String {
     }
 }
 
-/// The fields that the text has.
+/// Parses an edited text into the fields of a document.
 pub fn parse(object: ObjectType, text: &str) -> Result<Fields, TextError> {
     if object == ObjectType::Policy {
         let rules = text.replace(EXAMPLE, "");

@@ -23,7 +23,7 @@ impl Journal {
         Self { plan, ..Self::default() }
     }
 
-    /// The journal of a plan that finishes this one. Its inverse takes back both.
+    /// The journal for a plan that finishes this interrupted one. Its inverse undoes both plans.
     #[must_use]
     pub fn continued(&self, plan: Arc<Plan>) -> Self {
         Self { plan, earlier: self.inverse(), ..Self::default() }
@@ -69,7 +69,8 @@ impl Journal {
     /// Notes that the next `count` steps are applied. `written` has the versions that they left, or later ones.
     pub fn confirm(&mut self, count: usize, written: &State) {
         let steps = || self.rest().iter().take(count);
-        // A transaction gives one index to all that it writes, so a higher one is somebody else's.
+        // A transaction gives the same index to all objects that it writes, so an object with a higher index was
+        // written by somebody else.
         let reached = steps().filter(|step| step.is_reached(written));
         let index = reached.filter_map(|step| written.get(&step.name)).map(|stored| stored.index).min();
         let inverses: Vec<Step> = steps().map(|step| inverse(step, written, index)).collect();
@@ -98,7 +99,7 @@ impl Journal {
     /// The plan that takes back the applied steps. It expects the versions that they left.
     pub fn inverse(&self) -> Plan {
         let mut steps: Vec<Step> = self.inverses.iter().rev().cloned().collect();
-        // An object that both plans have changed gets back its later content.
+        // If both this plan and the earlier one have changed an object, only this plan's change is undone.
         let names: BTreeSet<_> = self.inverses.iter().map(|step| &step.name).collect();
         let earlier = self.earlier.steps.iter().filter(|step| !names.contains(&step.name));
         let first_group = steps.iter().map(|step| step.group + 1).max().unwrap_or(0);
@@ -110,7 +111,8 @@ impl Journal {
 fn inverse(step: &Step, written: &State, index: Option<u64>) -> Step {
     let left = step.after.as_ref().map(|content| match written.get(&step.name) {
         Some(stored) if step.is_reached(written) && Some(stored.index) == index => stored.clone(),
-        // Somebody has replaced the version already. No version has this index, so the inverse is outdated.
+        // Somebody else has already replaced the version that this step wrote. No version has the index `u64::MAX`, so
+        // an undo sees a conflict.
         _ => Stored::new(content.clone(), u64::MAX),
     });
     let after = step.before.as_ref().map(|stored| stored.content.clone());

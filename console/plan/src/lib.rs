@@ -27,11 +27,12 @@ pub struct Plan {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
     pub name: Name,
-    /// The version that the step expects. `None`: the object must not exist.
+    /// The version of the object that the step expects to replace. `None` means that the object must not exist.
     pub before: Option<Stored>,
-    /// `None` deletes the object.
+    /// The content that the step writes. `None` deletes the object.
     pub after: Option<Content>,
-    /// Neighbours with the same number belong in one transaction, like the creation and the deletion of a moved key.
+    /// Adjacent steps with the same group number belong in one transaction, like the creation and the deletion of a
+    /// moved key.
     pub group: usize,
 }
 
@@ -51,7 +52,8 @@ impl Plan {
         Self::of_groups(current, writes.into_iter().chain(deletions).map(|change| [change]))
     }
 
-    /// Like [`Self::between`], but keeps the given order, and each group in one transaction.
+    /// Makes a plan from groups of wanted changes. Unlike [`Self::between`], it keeps the given order, and each group
+    /// in one transaction.
     pub fn of_groups<G>(current: &State, groups: impl IntoIterator<Item = G>) -> Self
     where
         G: IntoIterator<Item = (Name, Option<Content>)>,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 /// The objects that exist, as far as they were read.
 pub type State = BTreeMap<Name, Stored>;
 
-/// An object may refer to those of earlier kinds.
+/// The kinds of objects in the order of their dependencies: an object may refer to those of earlier kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     Key,
@@ -21,18 +21,19 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name {
     pub kind: Kind,
-    /// Unique within the kind.
+    /// The object's name, which is unique within its kind.
     pub text: String,
 }
 
-/// Its `Debug` shows no content, which may be a secret.
+/// The content of an object. Its `Debug` output omits the data, which may be a secret.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Content {
     /// The value of a key.
     Value { bytes: Bytes, flags: u64 },
     /// An object of any other kind, without the fields that the servers assign. Equal documents need no step.
     Document(serde_json::Value),
-    /// An earlier value of a key, which the servers take from their history. It is only ever wanted, never stored.
+    /// An earlier value of a key, which the servers take from their history. This variant occurs only as wanted
+    /// content, never in a stored version.
     Recorded,
 }
 
@@ -44,7 +45,7 @@ pub struct Stored {
     pub index: u64,
     /// The ID by which the API addresses the object. Empty for a key.
     pub id: String,
-    /// A session holds the key.
+    /// Whether a session holds the lock of the key.
     pub is_locked: bool,
 }
 

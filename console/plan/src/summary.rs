@@ -1,9 +1,9 @@
-//! The effect of a plan, for those who confirm it.
+//! The summary of a plan's effect, which the operator reads before confirming it.
 
 use crate::object::{Kind, Name};
 use crate::{Action, Plan, Step};
 
-/// A plan that overwrites or deletes more objects is grave.
+/// A plan that overwrites or deletes more objects than this must be confirmed by a typed name.
 const SMALL_LOSS_MAX: usize = 10;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub struct Summary<'a> {
     pub deleted: usize,
     /// The keys to change or delete that a session holds.
     pub locked: Vec<&'a Name>,
-    /// All steps. Those that lose content come first: deletions, then changes.
+    /// All steps, with those that lose content first: deletions, then changes.
     pub rows: Vec<&'a Step>,
 }
 
@@ -34,11 +34,13 @@ impl Plan {
 }
 
 impl Summary<'_> {
-    /// Whether it is confirmed by a typed name. No undo restores a lock, or the links of tokens to a deleted object.
+    /// Whether the plan must be confirmed by a typed name. Besides a large loss, that is so if an undo cannot repair
+    /// it: no undo restores a lock, or the links of tokens to a deleted object.
     pub fn is_grave(&self) -> bool {
         let deletes_document = self.rows.iter().any(|step| step.after.is_none() && step.name.kind != Kind::Key);
         let lost = self.changed + self.deleted;
-        // The lock of a single key cannot be overlooked.
+        // A lock makes the plan grave only among several keys, because the operator cannot overlook the lock of a
+        // single key.
         let has_lock_among_others = !self.locked.is_empty() && lost > 1;
         lost > SMALL_LOSS_MAX || has_lock_among_others || deletes_document
     }

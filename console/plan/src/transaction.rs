@@ -3,7 +3,7 @@
 use crate::object::{Content, Kind};
 use crate::{Step, groups};
 
-/// The JSON of an operation without its key and value, with the largest index and flags.
+/// The size of an operation's JSON without its key and value, with the largest possible index and flags.
 const OPERATION_BYTES: usize = 112;
 /// The longest escape of a byte in a JSON string: `\u001f`.
 const ESCAPE_BYTES: usize = 6;
@@ -21,7 +21,8 @@ impl Size {
         steps.iter().map(Self::of_step).fold(Self::default(), Self::plus)
     }
 
-    /// Consul: `delete-cas` succeeds for a key that is gone, so a deletion takes a `check-index` too.
+    /// The size of one step in a transaction. Consul: `delete-cas` succeeds for a key that is gone, so a deletion needs
+    /// a `check-index` operation too.
     fn of_step(step: &Step) -> Self {
         let is_escaped = |byte: &u8| *byte < b' ' || matches!(byte, b'"' | b'\\');
         let escapes = step.name.text.bytes().filter(is_escaped).count();
@@ -60,7 +61,8 @@ pub fn first(steps: &[Step], limit: Size) -> &[Step] {
     &steps[..count.max(1).min(steps.len())]
 }
 
-/// The limit after several `steps` were refused as too large: the one that the agent has `named`, or else half of them.
+/// The new limit after a transaction of several `steps` was refused as too large: the limit that the agent has `named`,
+/// or else half of these steps.
 pub fn reduced(steps: &[Step], limit: Size, named: Size) -> Size {
     let size = Size::of(steps);
     let limit = Size { operations: limit.operations.min(named.operations), bytes: limit.bytes.min(named.bytes) };

@@ -17,7 +17,7 @@ pub enum SignalAction {
     End,
     #[cfg(unix)]
     Suspend,
-    /// Windows reports a resize as input.
+    /// The terminal was resized. On Windows there is no such signal, because a resize is reported as input.
     #[cfg(unix)]
     Resize,
 }

@@ -31,7 +31,7 @@ impl Termination {
         Ok(Self { interrupt: ctrl_c()?, quit: ctrl_break()?, close: ctrl_close()? })
     }
 
-    /// Cancel-safe.
+    /// Waits for Control-C, Control-Break or the closing of the window. Cancel-safe.
     pub async fn requested(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
@@ -49,7 +49,7 @@ impl Signals {
         Termination::new().map(Self)
     }
 
-    /// Cancel-safe.
+    /// Waits for the next control event, and returns what the screen should do about it. Cancel-safe.
     pub async fn next(&mut self) -> SignalAction {
         self.0.requested().await;
         SignalAction::End
@@ -62,7 +62,7 @@ pub struct StarReport {
 }
 
 impl StarReport {
-    /// `None` if the console cannot be asked.
+    /// Measures the width of ★. Returns `None` if the console cannot be asked.
     pub fn request() -> Option<Self> {
         execute!(io::stdout(), MoveTo(0, 0), Print("★")).ok()?;
         let position = cursor::position();
@@ -81,7 +81,8 @@ pub fn implied_terminal_type() -> Option<&'static str> {
     Some(if crossterm::ansi_support::supports_ansi() { "xterm-256color" } else { "dumb" })
 }
 
-/// Never: `crossterm` takes events from the console's queue until that is empty.
+/// Whether the terminal has input that `crossterm` has not read. On Windows it never has, because `crossterm` empties
+/// the console's queue.
 pub fn has_unread_input() -> bool {
     false
 }
@@ -96,12 +97,13 @@ pub fn run_editor(editor: &str, file: &Path) -> io::Result<i32> {
     run_in_foreground(&mut shell(&format!(r#"{editor} "{}""#, file.display()), true))
 }
 
-/// `cmd` has no such mode, so the caller must leave out values with its special characters.
+/// A command that runs this script in `cmd`. Unlike a Unix shell, `cmd` cannot take variables literally, so the caller
+/// must leave out values with its special characters.
 pub fn shell_with_literal_variables(script: &str) -> Command {
     shell(script, true)
 }
 
-/// Returns the exit code.
+/// Runs a program in the foreground, and returns its exit code.
 pub fn run_in_foreground(command: &mut Command) -> io::Result<i32> {
     Ok(command.status()?.code().unwrap_or(1))
 }
@@ -114,5 +116,5 @@ pub fn shell(script: &str, _is_attached: bool) -> Command {
     command
 }
 
-/// Does nothing: a [`shell`] has no process group here.
+/// Does nothing, because a [`shell`] has no process group on Windows.
 pub fn kill_process_group(_id: u32) {}

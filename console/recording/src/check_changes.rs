@@ -9,7 +9,8 @@ use shared_api::health::HealthCheck;
 use shared_cluster::health::Health;
 use shared_time::WallTime;
 
-/// Average limit for changes, and the most at once. Changes beyond it wait for the next whole list.
+/// The average rate at which changes of checks may be written; `BURST_BYTES` is the most at once. Changes beyond that
+/// wait for the next whole list.
 const BYTES_PER_SECOND: u64 = 4 << 10;
 const BURST_BYTES: u64 = 1 << 20;
 

@@ -1,4 +1,5 @@
-//! The picture: the messages that rebuild the current state, without those that newer ones replaced.
+//! The keyframe at the start of each segment: the messages that rebuild the current state, without those that newer
+//! ones replaced.
 //!
 //! It has the form of a new connection: an event stream begins with a snapshot, and every endpoint has answered once.
 //! Each message keeps its arrival time, so that the age of a state stays right.
@@ -14,10 +15,10 @@ use shared_events::{
 };
 use shared_time::WallTime;
 
-/// Elections in the picture, as in the snapshot of an event stream.
+/// The most elections in a keyframe, as in the snapshot of an event stream.
 const ELECTIONS_MAX: usize = 100;
 
-/// The thing that a message describes. A newer message about the same replaces it.
+/// The thing that a message describes. A newer message about the same subject replaces the older one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Subject {
     Connection(AgentId),
@@ -81,10 +82,10 @@ impl Subject {
 
 #[derive(Debug, Default)]
 pub(crate) struct Keyframe {
-    /// Encoded messages, in the order of their numbers.
+    /// The newest encoded message about each subject, with its sequence number and its time.
     messages: HashMap<Subject, (u64, WallTime, Value)>,
     next: u64,
-    /// Number of the first message of a snapshot that is arriving.
+    /// For each agent whose snapshot is arriving, the sequence number of the snapshot's first message.
     snapshots: HashMap<AgentId, u64>,
     /// The messages that added agents, in order: the position of an agent is its ID.
     discoveries: Vec<Value>,
@@ -113,7 +114,7 @@ impl Keyframe {
         }
     }
 
-    /// Whether a snapshot of an event stream is arriving. Until it is complete, the picture mixes old and new state.
+    /// Whether a snapshot of an event stream is arriving. Until it is complete, the keyframe mixes old and new state.
     pub(crate) fn is_changing(&self) -> bool {
         !self.snapshots.is_empty()
     }
@@ -174,7 +175,8 @@ impl Keyframe {
         };
         let mut encoded = encoded.clone();
         if let Some(event) = encoded.pointer_mut("/Event/event").and_then(Value::as_object_mut) {
-            // The snapshot's form of the event. `From` is the old status of a check, but the reporter of a member.
+            // Rewrite the event into the form that it has in a snapshot. `From` is removed only from a check, where it
+            // is the old status; in a member's event it names the reporter.
             event.insert("Type".to_owned(), Value::from(kind));
             if matches!(subject, Subject::Check(..)) {
                 event.remove("From");
@@ -184,7 +186,7 @@ impl Keyframe {
         self.next += 1;
     }
 
-    /// The messages of the picture, in an order in which they can be applied.
+    /// The encoded messages of the keyframe, in an order in which they can be applied.
     pub(crate) fn lines(&mut self) -> Vec<String> {
         self.drop_old_elections();
         let mut rows: Vec<_> = self.messages.iter().collect();
@@ -233,7 +235,8 @@ pub(crate) fn subject(msg: &Msg) -> Option<Subject> {
             Polled::MonitorLine(_) | Polled::CheckChanges { .. } => None,
             Polled::Instances { service, .. } => endpoint(agent, Source::Instances, service),
             Polled::AgentChecks { node, .. } => endpoint(agent, Source::Checks, node),
-            // These come with the identity, and must not replace it.
+            // These settings come from the same endpoint as the identity, so they need subjects of their own to not
+            // replace it.
             Polled::ElectionTimeout(_) => endpoint(agent, Source::Identity, "election timeout"),
             Polled::RetryJoin(_) => endpoint(agent, Source::Identity, "retry_join"),
             Polled::FilteredByAcls { list, .. } => Some(Subject::Filtered(*agent, list.clone())),

@@ -1,9 +1,9 @@
 //! Recordings: what `console record` writes, and `console replay` and the live console read.
 //!
 //! A recording is a directory of segments of up to half an hour, one JSON object a line. The first line is a
-//! [`Header`]. The next ones are the picture: messages that rebuild the state at the start, so that a segment can be
-//! read without those before it. Then follow the messages as they arrived. Finished segments are compressed and have
-//! an [`Index`] of their steps. Readers skip lines that they do not know. The format is in
+//! [`Header`]. The next ones are the keyframe: messages that rebuild the state at the start, so that a segment can be
+//! read without those before it. Then follow the messages as they arrived. Finished segments are compressed and have an
+//! [`Index`] of their steps. Readers skip lines that they do not know. The format is in
 //! `assets/docs/console-reference.md`.
 
 mod check_changes;
@@ -39,7 +39,7 @@ pub const FORMAT: u32 = 1;
 pub const SYSTEM_DIRECTORY: &str = "/var/lib/quorate-recorder";
 const EXTENSION: &str = ".ndjson";
 const PACKED_EXTENSION: &str = ".ndjson.gz";
-/// Follows the other one while a file is written.
+/// The extension that is appended to a file's name while the file is being written.
 const TEMPORARY_EXTENSION: &str = ".tmp";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,16 +51,16 @@ pub struct HeaderLine {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     pub format: u32,
-    /// Version of the console that wrote it.
+    /// The version of the console that wrote the segment.
     pub version: String,
     pub start: WallTime,
     /// Addresses of the agents, without user names and passwords.
     #[serde(default)]
     pub agents: Vec<String>,
-    /// The segment before it ends where this one starts.
+    /// Whether the previous segment ends where this one starts, so that nothing is missing between them.
     #[serde(default)]
     pub continues: bool,
-    /// Number of lines of the picture.
+    /// The number of lines in the keyframe that follows the header. The released format calls this field `picture`.
     #[serde(default, rename = "picture")]
     pub keyframe: usize,
 }
@@ -105,7 +105,7 @@ pub fn recorded_model(model: &Model, recordings: &[PathBuf]) -> Option<Model> {
     (!model.cluster.raft.is_other_cluster(&recorded.cluster.raft.peers)).then_some(recorded)
 }
 
-/// The changes of these checks, newest first.
+/// The recorded status changes of these checks, newest first.
 pub fn check_history(recordings: &[PathBuf], node: &str, checks: &[String]) -> Vec<Field> {
     let Some(recording) = recordings.iter().find_map(|path| Recording::open(path).ok()) else { return Vec::new() };
     let head = t!("status changes since {time}", time = clock::format_local(recording.start()));

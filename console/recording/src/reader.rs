@@ -1,6 +1,6 @@
 //! Reads a recording: finds the segment of a moment, and rebuilds the model from it and the segment before it.
 //!
-//! The segment before it fills the event log and the timeline; after quiet hours, events come from earlier ones. Lines
+//! The previous segment fills the event log and the timeline; after quiet hours, events come from earlier ones. Lines
 //! that this version does not know are skipped and counted; a last line that was not written completely is ignored.
 
 use std::collections::HashMap;
@@ -24,12 +24,13 @@ use crate::{FORMAT, Header, HeaderLine, Index, IndexLine, PACKED_EXTENSION, segm
 
 const SECOND_US: u64 = 1_000_000;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
-/// Limits the memory that a damaged or foreign file can take.
+/// The longest line that is read, which limits the memory that a damaged or foreign file can take.
 const LINE_BYTES_MAX: u64 = 64 << 20;
 const SEGMENT_BYTES_MAX: u64 = 512 << 20;
 /// Size of the screen that derived state is computed for.
 const SCREEN: (u16, u16) = (120, 36);
-/// Earlier segments are read until this many events precede a segment, but no more than this many segments.
+/// Earlier segments are read until this many events precede the wanted segment. The next constant limits the number of
+/// those segments.
 const EARLIER_EVENTS: usize = 50;
 const EARLIER_SEGMENTS_MAX: usize = 3;
 
@@ -54,12 +55,12 @@ pub enum OpenError {
     /// A directory without segments.
     NoSegments,
     NotARecording,
-    /// Written by a later version with this format.
+    /// A later version of the console has written the recording, in a format that this one cannot read.
     Later {
         format: u64,
         version: String,
     },
-    /// It ends within its first line.
+    /// The file ends within its first line.
     Truncated,
 }
 
@@ -90,7 +91,7 @@ impl From<io::Error> for OpenError {
 /// A recording on disk. Its segments are read when they are needed.
 #[derive(Debug)]
 pub struct Recording {
-    /// Oldest first; at least one.
+    /// The path and header of each segment, oldest first. There is at least one.
     segments: Vec<(PathBuf, Header)>,
 }
 
@@ -112,7 +113,7 @@ impl Recording {
         for file in segment_files(path)? {
             match read_header(&file) {
                 Ok(header) => segments.push((file, header)),
-                // The recorder compressed it meanwhile.
+                // The file is gone because the recorder has compressed it meanwhile.
                 Err(OpenError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {
                     let packed = file.with_extension(PACKED_EXTENSION.trim_start_matches('.'));
                     if let Ok(header) = read_header(&packed) {
@@ -178,13 +179,15 @@ impl Recording {
         Ok(model)
     }
 
-    /// Time, check ID and status: of each check its first status, and then each change. Skips damaged files.
+    /// The history of these checks as time, check ID and status: the first status of each, and then each change.
+    /// Damaged files are skipped.
     pub fn check_changes(&self, node: &str, checks: &[String]) -> Vec<(WallTime, String, String)> {
         let mut changes = Vec::new();
         let mut statuses = HashMap::new();
         for mut lines in self.segments.iter().filter_map(|(path, _)| Lines::open(path).ok()) {
             while let Ok(Some(line)) = lines.next() {
-                // Most lines are of other kinds, and days of them take long to decode.
+                // Select lines by their bytes first: most lines are of other kinds, and decoding days of them would
+                // take long.
                 let is_wanted =
                     line.starts_with(br#"{"Polled""#) && line.windows(7).take(200).any(|it| it == br#"{"Check"#);
                 if !is_wanted {
@@ -219,14 +222,15 @@ impl Recording {
         })
     }
 
-    /// The segment that is read before this one, or this one itself.
+    /// The segment at which reading begins: the previous one if it was recorded from the same agents, or else `segment`
+    /// itself.
     fn first_of(&self, segment: usize) -> usize {
         let agents = |segment: usize| &self.segments[segment].1.agents;
         let has_lead = segment > 0 && agents(segment - 1) == agents(segment);
         if has_lead { segment - 1 } else { segment }
     }
 
-    /// Reads a segment, after the one before it.
+    /// Builds a model from a segment and the one before it.
     fn read_model(&self, segment: usize) -> Result<(Model, Omitted), ReadError> {
         let first = self.first_of(segment);
         let mut model = self.empty_model(segment);
@@ -276,7 +280,7 @@ impl Recording {
 /// Settings for the first segment that a model reads.
 struct Start {
     retention: Retention,
-    /// Events before that segment.
+    /// The events of the segments before the first one that is read.
     earlier: EventLog,
 }
 
@@ -305,7 +309,7 @@ fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) 
     let mut number = 0;
     let mut sampled = header.start;
     if !is_first && !header.continues {
-        // The recorder did not run in between.
+        // The recorder did not run between the two segments, so the agents count as disconnected for that time.
         let at = model.now;
         for agent in 0..header.agents.len().min(usize::from(u8::MAX)) {
             let agent = AgentId(u8::try_from(agent).unwrap_or(u8::MAX));
@@ -349,7 +353,7 @@ fn play(model: &mut Model, path: &Path, header: &Header, start: Option<&Start>) 
     Ok(omitted)
 }
 
-/// Starts the history after the picture. The first message repeats what is known, so that even a segment without
+/// Starts the history after the keyframe. The first message repeats what is known, so that even a segment without
 /// messages has a moment to show.
 fn start_history(model: &mut Model, header: &Header, start: &Start) {
     model.cluster.event_log.merge(&start.earlier);
@@ -386,7 +390,7 @@ impl Lines {
             match self.reader.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut self.line) {
                 Ok(0) => return Ok(None),
                 Ok(_) => {}
-                // The end of a compressed file is missing.
+                // The compressed file was cut off, which counts as an incomplete last line.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                     self.is_last_incomplete = true;
                     return Ok(None);

@@ -20,10 +20,11 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::{Limits, Writer, public_address};
 
-/// How often lines are written. A crash of the machine loses no more than this and what the system buffers.
+/// How often buffered lines are written to the file. A crash of the machine loses no more than this and what the system
+/// buffers.
 const FLUSH_PERIOD: Duration = Duration::from_secs(1);
-/// Size of the screen that the recorder's model believes in. It shows the services, so that the instances of as many
-/// are requested.
+/// The screen size that the recorder's model assumes. The model shows the Services screen, so that the instances of as
+/// many services as fit are requested.
 const SCREEN: (u16, u16) = (120, 500);
 
 /// Feeds messages to a writer, and to a model that knows which data are still missing.
@@ -89,7 +90,7 @@ async fn run(agents: &[Settings], mut recorder: Recorder) -> Result<()> {
         let (effects, notes) = recorder.flush(clock::now());
         notes.iter().for_each(|note| say(note));
         for effect in effects {
-            // The other effects need a screen.
+            // Effects that the client does not perform need a screen, and are dropped.
             client.perform(effect);
         }
     }

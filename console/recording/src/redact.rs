@@ -14,7 +14,7 @@ use shared_client::input::{SETTINGS_BYTES_MAX, read_file};
 use shared_events::{Body, LockEvent, UserEvent};
 
 const HIDDEN: &str = "<hidden>";
-/// Shorter secrets would also match in ordinary words.
+/// The shortest known secret that is replaced. A shorter one would also match within ordinary words.
 const SECRET_LENGTH_MIN: usize = 6;
 
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl Redactor {
                 ),
                 "$1<hidden>",
             ),
-            // A token that is named without a sign between.
+            // A token that follows its label without `=` or `:` between them.
             (r#"(?i)(\b(?:token|secret|secretid)[ "']+)[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"#, "$1<hidden>"),
             // 16 or 32 bytes in Base64, and JSON web tokens.
             (r"(^|[^A-Za-z0-9+/=])(?:[A-Za-z0-9+/]{22}==|[A-Za-z0-9+/]{43}=)", "$1<hidden>"),

@@ -30,15 +30,17 @@ use crate::{
 };
 
 const SECOND_US: u64 = 1_000_000;
-/// A segment is finished after this time, or when it is this large and several times its picture.
+/// A segment is finished after this time. It is finished sooner if it reaches [`SEGMENT_BYTES`] and several times the
+/// size of its keyframe.
 const SEGMENT_US: u64 = 1_800 * SECOND_US;
 const SEGMENT_BYTES: u64 = 8 << 20;
 const KEYFRAMES_PER_SEGMENT: u64 = 4;
 /// Pause after a failed write.
 const RETRY_US: u64 = 10 * SECOND_US;
-/// Average limit for the responses of one endpoint.
+/// The average rate at which the changed responses of one endpoint may be written.
 const BYTES_PER_SECOND: u64 = 16 << 10;
-/// The same for responses that did not change, and their shortest pause.
+/// The average rate at which the unchanged responses of one endpoint may be written. `REPEAT_US` is the shortest pause
+/// between them.
 const REPEATED_BYTES_PER_SECOND: u64 = 256;
 const REPEAT_US: u64 = 10 * SECOND_US;
 const COORDINATES_US: u64 = 60 * SECOND_US;
@@ -59,7 +61,7 @@ impl Default for Limits {
 #[derive(Debug)]
 pub struct Writer {
     directory: PathBuf,
-    /// Held until the process ends.
+    /// The lock on the directory, which keeps a second recorder out until this process ends.
     _lock: File,
     limits: Limits,
     agents: Vec<String>,
@@ -67,7 +69,7 @@ pub struct Writer {
     keyframe: Keyframe,
     /// The last written response of each endpoint.
     written: HashMap<Subject, Written>,
-    /// Changed responses that are not due yet.
+    /// Changed responses that are held back until the rate limit of their endpoint lets them be written.
     held: HashMap<Subject, Held>,
     check_changes: CheckChanges,
     segment: Option<Segment>,
@@ -84,7 +86,8 @@ pub struct Writer {
 #[derive(Clone, Copy, Debug)]
 struct Written {
     at: WallTime,
-    /// `None` after changes were written, when the same response is no repetition.
+    /// The hash of the written response. It is `None` once changes were written on top of it, because the same response
+    /// is then no repetition.
     hash: Option<u64>,
 }
 
@@ -164,7 +167,8 @@ impl Writer {
         let content = match msg {
             Msg::Polled { polled, .. } => serde_json::to_vec(polled),
             Msg::PollFailed { error, .. } => serde_json::to_vec(error),
-            // Everything is loaded again after a connection was lost.
+            // Forget what was written for this agent, so that its next responses are all written: the model loads
+            // everything again after a lost connection.
             Msg::Connection { agent, .. } => {
                 self.written.retain(|subject, _| subject.agent() != *agent);
                 return true;
@@ -176,7 +180,8 @@ impl Writer {
         content.hash(&mut hasher);
         let hash = hasher.finish();
         let bytes = u64::try_from(content.len()).unwrap_or(u64::MAX);
-        // A success ends a failure, and the other way round.
+        // A success ends a failure of the same endpoint and vice versa, so the next message of the other kind is no
+        // repetition.
         let agent = subject.agent();
         let source = subject.source();
         let is_failure = matches!(subject, Subject::Failure(..));
@@ -236,7 +241,7 @@ impl Writer {
             if now < self.retry_at {
                 return notes;
             }
-            // The error was reported when it appeared.
+            // A failed retry is not reported, because the error was reported when it first appeared.
             if self.remove_old(now).and_then(|()| self.start_segment(now, false)).is_err() {
                 self.retry_at = after(now, RETRY_US);
                 return notes;
@@ -279,12 +284,13 @@ impl Writer {
         let packed = pack(&path, Some(&Index { steps }));
         self.remove_old(now)?;
         self.start_segment(now, true)?;
-        // The segment itself is complete, only larger.
+        // Report a failed compression only now, after the next segment has begun. The uncompressed segment is complete,
+        // only larger.
         packed
     }
 
     fn start_segment(&mut self, now: WallTime, continues: bool) -> io::Result<()> {
-        // The clock may have been set back.
+        // Segments must start in ascending order, even if the clock has been set back.
         let start = now.max(after(self.last_start, 1));
         let path = self.directory.join(format!("{}{EXTENSION}", start.to_string().replace(':', "-")));
         let lines = self.keyframe.lines();
@@ -302,11 +308,11 @@ impl Writer {
             text.extend_from_slice(clean_document(&line).as_bytes());
             text.push(b'\n');
         }
-        // Not in append mode, in which Windows cannot truncate.
+        // The file is not opened in append mode, in which Windows cannot truncate it.
         let file = shared_files::create(&path, Access::Group, IfExists::Fail)?;
         let mut segment = Segment { file, path, start, bytes: 0, keyframe_bytes: 0 };
         if let Err(error) = segment.append(&text) {
-            // Without its picture a segment is useless.
+            // Remove the file, because a segment without its keyframe is useless.
             let _ = fs::remove_file(&segment.path);
             return Err(error);
         }
@@ -323,7 +329,7 @@ impl Writer {
             if name.ends_with(TEMPORARY_EXTENSION) {
                 fs::remove_file(&path)?;
             } else if name.ends_with(EXTENSION) {
-                // A full disk must not prevent the start.
+                // An error is ignored, because a full disk must not prevent the start of the recorder.
                 let _ = pack(&path, None);
             }
         }
@@ -427,7 +433,7 @@ fn lock(directory: &Path) -> io::Result<File> {
         }
         Err(TryLockError::Error(error)) => return Err(error),
     }
-    // Optional information: a full disk does not prevent the lock.
+    // The process ID is optional, so a full disk does not prevent the lock.
     let _ = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
     Ok(file)
 }

@@ -33,12 +33,12 @@ pub(crate) struct Cluster {
     /// The other end of the HTTP connection, if that is TCP.
     pub peer: Option<SocketAddr>,
     pub agent: AgentSelf,
-    /// The servers that answered.
+    /// The `/v1/agent/self` of each server that has answered.
     pub servers: Vec<AgentSelf>,
     pub members: Vec<AgentMember>,
-    /// The operator's. Empty without ACLs.
+    /// The operator's token, which is empty without ACLs.
     pub token: Token,
-    /// The default policy of the servers.
+    /// Whether the default ACL policy of the servers is `deny`.
     pub denies_by_default: bool,
 }
 
@@ -85,7 +85,8 @@ impl Cluster {
         })
     }
 
-    /// A client often lacks the setting. The servers then show it by what they deny to the anonymous token.
+    /// Finds out whether the servers deny by default. A client often lacks that setting; the servers then show it by
+    /// what they deny to the anonymous token.
     async fn find_default_policy(&self) -> Result<bool, Error> {
         let is_denying = self.server_or_agent().denies_by_default();
         if is_denying || !self.servers.is_empty() {
@@ -96,7 +97,7 @@ impl Cluster {
 
     async fn denies_anonymous(&self) -> Result<bool, Error> {
         for path in ["operator/autopilot/configuration", "kv/quorate-rehearsal"] {
-            // A blocked endpoint refuses the operator too.
+            // A 403 counts only if the operator's token gets through, because a blocked endpoint refuses everybody.
             if self.get(path, Some("anonymous")).await?.status == 403 && self.get(path, None).await?.status != 403 {
                 return Ok(true);
             }
@@ -107,7 +108,8 @@ impl Cluster {
     /// The record of the token that the agent uses for requests without one. Null if that token is invalid.
     pub(crate) async fn default_token(&self) -> Result<Value, Error> {
         let own = self.get("acl/token/self", Some("")).await?;
-        // Consul: the anonymous token does not find itself.
+        // Consul: `acl/token/self` fails without a token even if the anonymous token applies, so that case is
+        // recognised by another read.
         let is_anonymous = own.status != 200 && self.get("catalog/service/consul", Some("")).await?.status == 200;
         Ok(if is_anonymous { self.get("acl/token/self", Some("anonymous")).await?.body } else { own.body })
     }
@@ -190,7 +192,7 @@ impl Cluster {
         }
     }
 
-    /// Returns a response of any status.
+    /// Sends a query to the running cluster, and returns its response, whatever the status.
     pub(crate) async fn read(&self, query: &Query) -> Result<Response, Error> {
         for pause in RETRY_PAUSES {
             match self.read_once(query).await {
@@ -205,7 +207,7 @@ impl Cluster {
         let path = format!("/v1/{}", query.name);
         let mut request = match &query.method {
             Method::Post(body) => self.client.post(&path).body(body.clone()),
-            // Overrides `discovery_max_stale`: a stale response could be older than the snapshot.
+            // `?leader` overrides `discovery_max_stale`, because a stale response could be older than the snapshot.
             _ => self.client.get(&path).query("leader", ""),
         };
         for (name, value) in &query.parameters {

@@ -22,11 +22,11 @@ use crate::query::{Method, Query, Response};
 use crate::sandbox::Sandbox;
 use crate::{Error, dns, sampling};
 
-/// Queries at a time. The leader of a production cluster answers them.
+/// The most queries in flight. They are few because the leader of a production cluster answers them.
 const IN_FLIGHT_MAX: usize = 4;
-/// Differences of one topic that are reported. All are counted.
+/// The most differences of one topic that are reported. Further ones are only counted.
 const REPORTED_MAX: u64 = 100;
-/// The time for a follower to catch up.
+/// The pause before differing queries are repeated, in which a follower can catch up.
 const RECHECK_PAUSE: Duration = Duration::from_secs(1);
 const ACL_CACHE_WAIT_MAX: Duration = Duration::from_secs(60);
 /// After so many DNS queries without a response, no more are sent.
@@ -66,7 +66,7 @@ impl<'a> Comparison<'a> {
         self.outcome.borrow_mut().add([Finding::not_checked(subject, reason, fix)]);
     }
 
-    /// Compares one query, and returns the body of the sandbox.
+    /// Compares the responses to one query, and returns the body of the sandbox's response.
     pub(crate) fn one(&self, query: Query) -> LocalBoxFuture<'_, Result<Value, Error>> {
         async move {
             let Some((diff, ours)) = self.compare(&query).await? else { return Ok(Value::Null) };
@@ -105,7 +105,8 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    /// None after a gap was reported.
+    /// Sends a query to both sides, and returns their differences and the sandbox's body. `None` if the query was
+    /// reported as not checked.
     async fn compare(&self, query: &Query) -> Result<Option<(Diff, Value)>, Error> {
         let responses = match query.method {
             Method::Dns(kind) => self.resolve(query, kind).await?,
@@ -122,7 +123,8 @@ impl<'a> Comparison<'a> {
             self.omit(&query.to_string(), reason, "");
             return Ok(None);
         }
-        // The reads with this token show whether the servers take it.
+        // A client answers questions about permissions itself, and may be unable to resolve the token. The reads with
+        // that token still show whether the servers accept it.
         let is_decided_by_client = matches!(query.method, Method::Post(_)) && !self.cluster.agent.is_server();
         if is_decided_by_client && live.status == 403 && !diff.differences.is_empty() {
             self.omit(&query.to_string(), "this client cannot resolve the token", "give the address of a server first");
@@ -151,7 +153,8 @@ impl<'a> Comparison<'a> {
         let (live, ours) = tokio::try_join!(self.cluster.read(query), self.read_sandbox(query))?;
         if live.has_failed() {
             let status = format!("status {}", live.status);
-            // These fail in a healthy cluster: with a broken template, and with `connect.enabled = false`.
+            // These queries may fail in a healthy cluster: a prepared query with a broken template, and the CA roots
+            // with `connect.enabled = false`.
             let is_optional = matches!(query.shape, Shape::Execution | Shape::CaRoots);
             return if is_optional {
                 skip(&format!("the cluster answers with {status}"), "")

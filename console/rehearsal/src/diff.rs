@@ -18,7 +18,8 @@ const ADDED_LATER: [&str; 3] = ["SecretID", "MaxTokenTTL", "TokenLocality"];
 /// Maps whose keys are the user's.
 const MAPS: [&str; 7] =
     ["Meta", "NodeMeta", "ServiceMeta", "TaggedAddresses", "ServiceTaggedAddresses", "Config", "Header"];
-/// Other fields that are left out when empty. Any further one that we lack is of a later release.
+/// Fields that a response leaves out when they are empty. Any other field that the sandbox lacks is taken for one of a
+/// later Consul.
 #[rustfmt::skip]
 const OPTIONAL: [&str; 25] = [
     "AuthMethod", "BindVars", "Checks", "Datacenters", "Description", "DisplayName", "ExpirationTime", "GRPC", "HTTP",
@@ -26,7 +27,7 @@ const OPTIONAL: [&str; 25] = [
     "Session", "SocketPath", "TCP", "TemplateVariables", "TemplatedPolicies", "Timeout", "TokenLocality",
 ];
 const TIMES: [&str; 2] = ["CreateTime", "ExpirationTime"];
-/// Texts that may be printed.
+/// The fields whose values may be printed in a difference, because they cannot hold a secret.
 const PUBLIC: [&str; 6] = ["Address", "Behavior", "Code", "Datacenter", "Status", "TTL"];
 
 /// How a body is split into rows.
@@ -34,9 +35,10 @@ const PUBLIC: [&str; 6] = ["Address", "Behavior", "Code", "Datacenter", "Status"
 pub(crate) enum Shape {
     /// A list of rows, which these fields identify.
     List(&'static [&'static str]),
-    /// The same, with fields of other records that the row's index does not cover.
+    /// A list of rows that these fields identify, and that include fields of other records, which the row's own index
+    /// does not cover.
     Joined(&'static [&'static str]),
-    /// A record that a list has named. That list shows whether it exists.
+    /// A single record that a list has named. Whether the record exists is compared in that list.
     Record,
     /// Instances with their nodes and checks.
     Health,
@@ -45,7 +47,7 @@ pub(crate) enum Shape {
     /// Services with their tags.
     Tags,
     CaRoots,
-    /// A map of rows.
+    /// The records of a DNS response, as a map of rows.
     Dns,
 }
 
@@ -54,7 +56,7 @@ pub(crate) struct Diff {
     pub same: u64,
     pub changed: u64,
     pub differences: Vec<String>,
-    /// Fields of a later Consul that our responses lack.
+    /// The fields of a later Consul that the sandbox's responses lack.
     pub unknown_fields: BTreeSet<String>,
 }
 
@@ -80,7 +82,7 @@ pub(crate) fn diff(shape: Shape, live: &Response, ours: &Response, snapshot_inde
 }
 
 impl Diff {
-    /// For a response with a dependency that has changed.
+    /// Counts all differences as changes since the snapshot, for a response that depends on data that have changed.
     pub(crate) fn count_as_changed(&mut self) {
         self.changed += std::mem::take(&mut self.differences).len() as u64;
     }
@@ -98,7 +100,8 @@ impl Diff {
                 Some(difference) => self.differences.push(format!("{name}: {difference}")),
             }
         }
-        // A deletion leaves no row, only a higher index of the list.
+        // A deletion leaves no row behind, only a higher index of the list. So a missing row counts as a change if that
+        // index has risen.
         if live.index > snapshot_index {
             self.changed += our_rows.len() as u64;
         } else {
@@ -141,13 +144,15 @@ impl Diff {
     }
 }
 
-/// In a map of the user, a key with an empty value differs from none.
+/// Returns the first difference between two maps with user-defined keys. In such a map, a key with an empty value
+/// differs from a missing key.
 fn compare_maps(field: &str, live: &Value, ours: &Value) -> Option<String> {
     let mut keys = [live, ours].into_iter().filter_map(Value::as_object).flat_map(|map| map.keys());
     keys.find(|key| live[key] != ours[key]).map(|key| format!("{field}.{key} would differ"))
 }
 
-/// Consul has nanoseconds and the leader's time zone.
+/// Whether two timestamps name the same time. They differ as texts, because Consul has nanoseconds and the leader's
+/// time zone.
 fn is_same_time(live: &Value, ours: &Value) -> bool {
     let micros = |time| shared_go::time::parse(text(time));
     micros(live).is_some() && micros(live) == micros(ours)
@@ -194,7 +199,8 @@ fn rows(shape: Shape, response: &Response) -> BTreeMap<String, Row<'_>> {
     }
 }
 
-/// A new instance brings its old node and that node's checks into the response.
+/// The rows of one entry of a health response. A new instance brings its old node and that node's checks into the
+/// response, so these count as changed with it.
 fn instance_rows(entry: &Value) -> Vec<(String, Row<'_>)> {
     let service = &entry["Service"];
     let instance = format!("{} on {}", text(&service["ID"]), text(&entry["Node"]["Node"]));

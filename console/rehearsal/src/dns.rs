@@ -11,7 +11,8 @@ use serde_json::{Map, json};
 use crate::cluster::Cluster;
 use crate::query::Response;
 
-/// Consul cuts a response to 64 KiB before it compresses it, so a larger one than this may be a random part.
+/// A DNS response larger than this may be a random subset, because Consul cuts a response to 64 KiB before it
+/// compresses it.
 const WHOLE_BYTES_MAX: usize = 16 << 10;
 
 /// Returns the given endpoint, or that of the agent, once it has answered a query.
@@ -52,7 +53,8 @@ pub(crate) fn decode(packets: [&[u8]; 2], record_limit: u64) -> io::Result<[Resp
     }))
 }
 
-/// Whether the live response is ours without some records, as it is if the agent's token may read less.
+/// Whether the live response equals the sandbox's except for missing records, as it does if the agent's token may read
+/// less.
 pub(crate) fn is_filtered(live: &Response, ours: &Response) -> bool {
     let mut rows = live.body.as_object().into_iter().flatten();
     let is_part = live.body["response"]["HasAnswers"] == false || rows.all(|(name, row)| ours.body[name] == *row);

@@ -17,7 +17,7 @@ pub enum Error {
     NoAddress,
     #[error("the isolated agent has exited or does not answer: check that this machine has memory for the whole state")]
     Pipe(#[from] io::Error),
-    /// In the words of the isolated agent.
+    /// The isolated agent has reported this error.
     #[error("{0}")]
     Sandbox(String),
     #[error("restore the snapshot: {0}")]
@@ -32,7 +32,8 @@ pub enum Error {
     Cluster(#[from] shared_client::Error),
     #[error("take a snapshot of the cluster")]
     Snapshot(#[source] shared_client::Error),
-    /// Has no source, whose URL could hold the ID of a prepared query.
+    /// The cluster has not answered a query. The error has no source, because the source's URL could contain the ID of
+    /// a prepared query.
     #[error("the cluster does not answer {query} ({reason}): see console doctor, and run the check again")]
     Unanswered { query: String, reason: String },
 }

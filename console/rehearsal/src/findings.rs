@@ -7,7 +7,7 @@ use shared_sandbox::{Feature, Inventory, Review};
 use crate::outcome::Level::{Blocker, Warning};
 use crate::outcome::{Finding, Versions};
 
-/// The oldest release whose agents were tried with ours.
+/// The oldest release of Consul whose agents were tested together with Quorate's.
 const VERSION_MIN: (u32, u32) = (1, 8);
 pub(crate) const STAY: &str = "Quorate lacks this: remove it if it is unused, or stay with Consul";
 
@@ -38,7 +38,8 @@ pub(crate) fn of_inventory(inventory: &Inventory) -> Vec<Finding> {
     findings.collect()
 }
 
-/// `source` is a server or a path.
+/// Turns the agent's review of a configuration into findings. `source` is the name of the server, or the path of the
+/// file.
 pub(crate) fn of_review(source: &str, review: Review) -> Vec<Finding> {
     let fix = "change the configuration for the new servers, which would not start";
     let refused = review.refused.iter().map(|text| Finding::new(Blocker, "config-refused", source, text, fix));

@@ -1,8 +1,8 @@
 //! Rehearses a migration: takes a snapshot of a running cluster, starts the bundled agent from it in a sandbox, and
-//! compares the responses of both. It only reads the cluster.
+//! compares the responses of both. The cluster is only read.
 //!
-//! `cluster` and `sandbox` are the two sides. `survey` chooses the queries, and `comparison` sends them.
-//! The decisions are pure: `diff`, `findings`, `query`, `sampling`, `settings`, `permissions`, `succession` and `outcome`.
+//! `cluster` and `sandbox` are the two sides. `survey` chooses the queries, and `comparison` sends them. The decisions
+//! are pure: `diff`, `findings`, `query`, `sampling`, `settings`, `permissions`, `succession` and `outcome`.
 
 mod cluster;
 mod comparison;
@@ -35,7 +35,8 @@ use self::sandbox::Sandbox;
 pub use self::error::Error;
 pub use self::outcome::Outcome;
 
-/// `server_configs` are files and directories of the servers. `dns` replaces the DNS address that the agent reports.
+/// Rehearses the migration of the target's cluster. `server_configs` are files and directories of the servers. `dns`
+/// replaces the DNS address that the agent reports.
 pub fn rehearse(target: &Target, server_configs: &[String], dns: Option<SocketAddr>) -> Result<Outcome, Error> {
     Executor::new()?.block_on(async {
         let began = Instant::now();
@@ -69,7 +70,8 @@ pub fn rehearse(target: &Target, server_configs: &[String], dns: Option<SocketAd
     })
 }
 
-/// A directory is the configuration of one server, and so are all single files together.
+/// Has the sandbox review the servers' configuration files. A directory is the configuration of one server, and so are
+/// all single files together.
 async fn review_files(sandbox: &Sandbox, paths: &[String], outcome: &mut Outcome) -> Result<(), Error> {
     if paths.is_empty() {
         let fix = "copy each server's directory here, and name it with --server-config";

@@ -8,11 +8,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use shared_text::format::{clean, count, counted};
 
-/// Findings of one ID that the text has, except for gaps.
+/// The most findings with the same ID that the text output prints. Those about what was not checked are all printed.
 const PRINTED_MAX: usize = 10;
-/// Subjects that the text names for one finding.
+/// The most subjects that the text output names for one finding.
 const SUBJECTS_MAX: usize = 5;
-/// For new servers to find each other and elect a leader.
+/// The estimated time that new servers need to find each other and elect a leader.
 const ELECTION: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ pub(crate) enum Topic {
 }
 
 impl Topic {
-    /// Scripts compare these words: they do not change.
+    /// The name of the level in the output. Scripts compare these words, so they must not change.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Nodes => "nodes",
@@ -63,7 +63,7 @@ impl Topic {
     }
 }
 
-/// All but `queries` count rows.
+/// The results of the comparison for one topic. `queries` counts queries, and the other fields count rows.
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Tally {
     pub queries: u64,
@@ -72,7 +72,7 @@ pub(crate) struct Tally {
     pub different: u64,
 }
 
-/// The parts of the time without writes.
+/// The estimated time without writes during a migration, by its parts.
 #[derive(Debug)]
 pub(crate) struct Pause {
     pub step_down: Duration,
@@ -142,7 +142,7 @@ impl Outcome {
         })
     }
 
-    /// Keeps the findings in the order of level and ID. Those with the same evidence become one.
+    /// Adds findings, and keeps them sorted by level and ID. Findings with the same evidence are merged.
     pub(crate) fn add(&mut self, findings: impl IntoIterator<Item = Finding>) {
         for finding in findings {
             let is_alike = |known: &&mut Finding| known.id == finding.id && known.evidence == finding.evidence;

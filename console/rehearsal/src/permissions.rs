@@ -11,18 +11,18 @@ use crate::sampling::spread;
 
 const RESOURCES: [&str; 7] = ["agent", "event", "key", "node", "query", "service", "session"];
 const SCOPES: [&str; 3] = ["acl", "keyring", "operator"];
-/// Consul's limit for one request.
+/// The most permissions that Consul checks in one request.
 const PER_REQUEST_MAX: usize = 64;
 const NAMES_MAX: usize = 128;
 
-/// Equal for tokens with the same permissions.
+/// A text that summarises what a token links to. It is equal for tokens with the same permissions.
 pub(crate) fn grants(token: &Value) -> String {
     ["Policies", "Roles", "ServiceIdentities", "NodeIdentities", "TemplatedPolicies"]
         .map(|it| token[it].to_string())
         .concat()
 }
 
-/// `records` are a token, its roles and its policies.
+/// The queries that ask for the permissions of a token. `records` are the token, its roles and its policies.
 pub(crate) fn queries(records: &[Value]) -> Vec<Query> {
     let mut names = BTreeSet::new();
     for record in records {
@@ -36,7 +36,7 @@ pub(crate) fn queries(records: &[Value]) -> Vec<Query> {
     let names = Vec::from_iter(names);
     let mut segments = BTreeSet::from(SCOPES.map(|scope| (scope, String::new())));
     for (resource, name) in spread(&names, NAMES_MAX).chain(&RESOURCES.map(|resource| (resource, ""))) {
-        // Consul: an empty name asks about any name in some releases.
+        // An empty name is not asked about. Consul: in some releases it stands for any name.
         segments.extend((!name.is_empty()).then(|| (*resource, (*name).to_owned())));
         segments.insert((resource, format!("{name}x")));
     }
@@ -49,8 +49,8 @@ pub(crate) fn queries(records: &[Value]) -> Vec<Query> {
     permissions.chunks(PER_REQUEST_MAX).map(request).collect()
 }
 
-/// Takes each quoted text for a name of the last resource, in HCL and in JSON. It does not use our parser, whose
-/// reading of the rules is what is tested; a name too many does no harm.
+/// Finds the names in ACL rules. Takes each quoted text for a name of the last resource, in HCL and in JSON. It does
+/// not use our parser, whose reading of the rules is what is tested; a name too many does no harm.
 fn names_in_rules(rules: &str) -> Vec<(&'static str, &str)> {
     let resource_named = |word: &str| RESOURCES.into_iter().find(|it| *it == word.trim_end_matches("_prefix"));
     let mut names = Vec::new();

@@ -1,4 +1,5 @@
-//! A query for both sides, and its response. A query holds a secret, and has no `Debug`.
+//! A query for both sides, and its response. A query does not implement `Debug`, because it may hold the secret of a
+//! token.
 
 use std::fmt;
 
@@ -17,7 +18,7 @@ pub(crate) struct Query {
     pub name: String,
     pub parameters: Vec<(&'static str, String)>,
     pub shape: Shape,
-    /// None: the operator's.
+    /// The token to send, or `None` for the operator's.
     pub token: Option<Token>,
     pub dependencies: Vec<Dependency>,
 }
@@ -35,21 +36,22 @@ pub(crate) struct Token {
     pub secret: String,
 }
 
-/// State that decides a response without showing in its indexes, by its path.
+/// Other state on which a response depends, although changes of it do not show in the response's indexes. It is named
+/// by its path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Dependency {
-    /// Has changed if `X-Consul-Index` is above that of the snapshot.
+    /// A list, which has changed if its `X-Consul-Index` is above the index of the snapshot.
     List(String),
-    /// Has changed if it is gone, or if its `ModifyIndex` is above that of the snapshot.
+    /// A record, which has changed if it is gone, or if its `ModifyIndex` is above the index of the snapshot.
     Record(String),
 }
 
 #[derive(Default)]
 pub(crate) struct Response {
     pub status: u16,
-    /// `X-Consul-Index`; 0 without one.
+    /// The header `X-Consul-Index`, or 0 without it.
     pub index: u64,
-    /// Null unless it is JSON.
+    /// The decoded body, or null if it is not JSON.
     pub body: Value,
 }
 
@@ -111,8 +113,8 @@ impl Dependency {
         match self {
             Self::List(_) => live.index > snapshot_index,
             Self::Record(_) => {
-                // Consul: a node comes with its services. One that is gone is null, in 1.8 without the index of its
-                // deletion.
+                // Consul: the record of a node is nested in a response with its services. A deleted node is null, and
+                // 1.8 omits the index of its deletion.
                 let record = live.body.get("Node").unwrap_or(&live.body);
                 record["ModifyIndex"].as_u64().is_none_or(|index| index > snapshot_index)
             }
@@ -125,7 +127,8 @@ impl Response {
         Self { status, index, body: serde_json::from_slice(body).unwrap_or_default() }
     }
 
-    /// Consul: earlier releases answer 403 for an ACL record that does not exist.
+    /// Whether the response says that the record does not exist. Consul: earlier releases answer 403 for a missing ACL
+    /// record.
     pub(crate) fn is_gone(&self) -> bool {
         matches!(self.status, 403 | 404)
     }
@@ -135,12 +138,12 @@ impl Response {
     }
 }
 
-/// Empty unless the value is a string.
+/// The text of a JSON string, or an empty text for any other value.
 pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// Empty unless the value is a list.
+/// The items of a JSON list, or none for any other value.
 pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }

@@ -12,7 +12,8 @@ pub(crate) fn spread<T>(all: &[T], count: usize) -> impl Iterator<Item = &T> {
     (0..count).map(move |at| &all[at * all.len() / count])
 }
 
-/// Whether a path arrives as it is. Agents normalize some segments, and refuse unprintable characters.
+/// Whether a path reaches the agent's handler unchanged. Agents normalize some segments, and refuse unprintable
+/// characters.
 pub(crate) fn is_addressable(path: &str) -> bool {
     let is_unprintable = |c: char| shared_text::format::is_unsafe(c) || (c.is_whitespace() && c != ' ');
     !path.contains("//") && !path.contains(is_unprintable) && path.split('/').all(|it| !matches!(it, "." | ".."))
@@ -25,7 +26,8 @@ pub(crate) fn key_batches(keys: &[(&str, usize)], bytes_max: usize) -> Vec<Query
     while let Some((prefix, mut keys)) = pending.pop() {
         let query = Query::get(Topic::Keys, format!("kv/{prefix}"), KEYS);
         let is_small = keys.len() <= 1 || keys.iter().map(|(_, bytes)| bytes).sum::<usize>() <= bytes_max;
-        // Agents refuse a segment that is a dot so far, and Consul 1.22 a final space. A longer prefix can be read.
+        // Split further if the prefix ends in a dot or a space: agents refuse a final segment that is only a dot, and
+        // Consul 1.22 a final space. A longer prefix can be read.
         if is_small && !prefix.ends_with(|last: char| last == '.' || last.is_whitespace()) {
             queries.push(query.with("recurse", ""));
             continue;

@@ -1,4 +1,4 @@
-//! The child process with the isolated agent. Its pipes are the only way to it, and it ends when they close.
+//! The child process with the isolated agent. The agent is reachable only through its pipes, and ends when they close.
 
 use std::io;
 use std::process::Stdio;
@@ -14,13 +14,13 @@ use tokio::time::timeout;
 
 use crate::Error;
 
-/// The restore of the largest snapshot takes minutes.
+/// The time limit for one response of the sandbox. It is long because restoring the largest snapshot takes minutes.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(900);
 const EXIT_LIMIT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Sandbox {
     child: Child,
-    /// Held from a request to its response.
+    /// The pipes to the child. The lock is held from a request until its response, so that calls do not interleave.
     pipes: Mutex<(ChildStdin, BufReader<ChildStdout>)>,
 }
 
@@ -39,7 +39,7 @@ impl Sandbox {
         }
     }
 
-    /// A call without bodies.
+    /// Sends a request without a body to the sandbox, and decodes its reply.
     pub(crate) async fn ask<T: DeserializeOwned>(&self, request: Request) -> Result<T, Error> {
         Ok(self.call(request, &[]).await?.0)
     }

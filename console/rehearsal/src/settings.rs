@@ -9,7 +9,8 @@ use shared_go::json::is_blank;
 use crate::findings::release;
 use crate::query::text;
 
-/// Settings that shape responses: the place in `DebugConfig`, and the key. None of them makes an agent act.
+/// The settings that shape responses, each with its place in `DebugConfig` and its configuration key. None of them
+/// makes an agent act on its own.
 const OF_RESPONSES: [(&str, &str); 8] = [
     ("/Datacenter", "datacenter"),
     ("/DNSDomain", "domain"),
@@ -21,7 +22,8 @@ const OF_RESPONSES: [(&str, &str); 8] = [
     ("/HTTPBlockEndpoints", "http_config.block_endpoints"),
 ];
 
-/// Settings for the agent to judge. Peering is missing: Consul turns it on by default.
+/// The settings that the sandbox's agent reviews for compatibility. Peering is left out, because Consul turns it on by
+/// default.
 const REVIEWED: [(&str, &str); 14] = [
     ("/AutoConfig/Authorizer/Enabled", "auto_config.authorization.enabled"),
     ("/Cloud/ResourceID", "cloud.resource_id"),
@@ -71,7 +73,7 @@ impl AgentSelf {
         self.config().acls.denies_by_default
     }
 
-    /// How long the agent may decide by rules that have changed.
+    /// How long the agent may keep deciding by ACL rules that have since changed.
     pub(crate) fn acl_cache_ttl(&self) -> Duration {
         if self.is_server() { Duration::ZERO } else { self.config().acls.cache_time }
     }
@@ -84,7 +86,7 @@ impl AgentSelf {
         self.config().dns.domain_or_default().to_owned()
     }
 
-    /// 0: none.
+    /// The agent's limit of records in a DNS answer, or 0 without a limit.
     pub(crate) fn dns_record_limit(&self) -> u64 {
         self.config().dns.record_limit as u64
     }

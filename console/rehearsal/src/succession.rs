@@ -1,5 +1,5 @@
-//! Decides whether new servers with the settings of the running ones would form a cluster. The rehearsal and the
-//! migration both ask.
+//! Decides whether new servers with the settings of the running ones would form a cluster. Both the rehearsal and the
+//! migration use it.
 
 use console_client::member_status::ALIVE;
 use shared_api::agent::AgentMember;
@@ -33,7 +33,7 @@ pub fn plan(peers: &[RaftServer], members: &[AgentMember]) -> Result<Trial, Unfi
     let predecessors: Vec<_> = alive.iter().map(|member| predecessor(member, count)).collect();
     let forms_one_cluster = match predecessors.iter().filter(|server| server.expect == 1).count() {
         0 => predecessors.iter().all(|server| server.expect <= count && server.expect == predecessors[0].expect),
-        // It leads at once, and adds the others.
+        // One server with `bootstrap_expect = 1` leads at once and adds the others, so they form one cluster.
         1 => true,
         _ => false,
     };

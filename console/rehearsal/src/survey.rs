@@ -16,11 +16,11 @@ use crate::sampling::{KEYS, is_addressable, key_batches, spread};
 use crate::{Error, permissions};
 
 const KEY_BATCH_BYTES: usize = 4 << 20;
-/// Services, nodes, prepared queries and tokens in a sample.
+/// The most services, nodes, prepared queries or tokens in a sample.
 const SAMPLE_MAX: usize = 200;
-/// Services, nodes and keys that each token of the sample reads.
+/// How many services, nodes and keys are read with each token of the sample.
 const READS_PER_TOKEN: usize = 3;
-/// Larger services are not read with each token.
+/// A service with more instances than this is not read with each sampled token.
 const SMALL_SERVICE_MAX: usize = 50;
 
 const BY_ID: Shape = Shape::List(&["ID"]);
@@ -55,7 +55,7 @@ pub(crate) async fn run<'a>(
 struct Survey<'a> {
     both: Comparison<'a>,
     inventory: &'a Inventory,
-    /// Their names lack the domain.
+    /// The DNS queries to compare. Their names do not have the domain yet.
     dns_queries: Vec<Query>,
 }
 
@@ -206,7 +206,7 @@ impl Survey<'_> {
         };
         let policies = self.both.one(list("acl/policies", BY_ID)).await?;
         self.both.all(records(&policies, "policy", "ID")).await?;
-        // Links show the present names of policies and roles.
+        // The list of roles depends on the policies, because its links show their present names.
         self.both.one(list("acl/roles", BY_ID).depending_on("acl/policies")).await?;
         if !self.inventory.has_token {
             let reason = "the snapshot lacks your token, as in a secondary datacenter without token replication";
@@ -226,7 +226,8 @@ impl Survey<'_> {
 
     async fn permissions(&self, tokens: &Value) -> Result<(), Error> {
         let cluster = self.both.cluster;
-        // The agent itself answers a query of permissions.
+        // The agent answers a query of permissions by itself, so its answer counts only if it has the servers' default
+        // policy.
         let decides_like_servers = cluster.agent.denies_by_default() == cluster.denies_by_default;
         if !decides_like_servers {
             let reason = "this client has another acl.default_policy than the servers";
@@ -256,12 +257,12 @@ impl Survey<'_> {
         services.chain(nodes).chain(keys).filter(|query| is_addressable(&query.name)).collect()
     }
 
-    /// None if the snapshot lacks the token, or if it has expired.
+    /// Reads a listed token with its roles and policies. `None` if the snapshot lacks the token, or if it has expired.
     async fn caller(&self, listed: &Value) -> Result<Option<Caller>, Error> {
         let own = format!("acl/token/{}", text(&listed["AccessorID"]));
         let token = Token::from_record(&self.both.restored(own.clone()).await?);
         let mut records = BTreeMap::new();
-        // Tokens link to roles and policies, and roles to policies, so this ends.
+        // This walk ends, because tokens link only to roles and policies, and roles only to policies.
         let mut pending = vec![own];
         while let Some(path) = pending.pop() {
             let record = self.both.restored(path.clone()).await?;

@@ -25,12 +25,12 @@ const WRITES: [(&str, &str); 9] = [
 ];
 const README: &str = "The folder shop/features/ was deleted.\nH lists that write, and U on its row puts the keys back.";
 
-/// Blocks until the servers have a leader.
+/// Writes the demo's keys through the agent at this address. Blocks until the servers have a leader.
 pub(super) fn write(address: String) -> Result<()> {
     let executor = Executor::new()?;
     let client = Client::new(&Settings { address, ..Settings::default() })?;
     let deadline = clock::after(ELECTION_TIMEOUT);
-    // A write without a leader would put an error on the first screen.
+    // Wait for a leader, because a write without one would put an error on the first screen.
     let has_leader = || {
         let leader = executor.block_on(client.get("/v1/status/leader").json::<String>());
         leader.is_ok_and(|leader| !leader.is_empty())
@@ -44,7 +44,7 @@ pub(super) fn write(address: String) -> Result<()> {
     }
     executor.block_on(client.delete("/v1/kv/shop/features/").query("recurse", "").send())?;
     executor.block_on(client.put("/v1/kv/readme").body(README).send())?;
-    // A session needs its node in the catalog.
+    // Wait until the node is in the catalog, which a session needs.
     let is_registered = || {
         let checks = executor.block_on(client.get(&format!("/v1/health/node/{DRAINED_NODE}")).json::<Vec<Value>>());
         checks.is_ok_and(|checks| checks.iter().any(|check| check["CheckID"] == "serfHealth"))

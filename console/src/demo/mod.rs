@@ -48,7 +48,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const REMOVE_ATTEMPTS: u32 = 100;
 const SERVERS: u8 = 3;
 const CLIENTS: u8 = 2;
-/// Nodes are isolated by address. Some systems have a single loopback address, which all nodes then share.
+/// The refusal to isolate a node. Nodes are isolated by address, and on systems with a single loopback address all
+/// nodes share it.
 const CANNOT_ISOLATE: &str = "cannot be isolated: all nodes of this demo share one IP address";
 /// Lines of a node's log shown when it does not start.
 const LOG_LINES: usize = 12;
@@ -139,7 +140,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         let servers = demo.nodes.iter().filter(|node| node.datacenter == demo.shown).take(usize::from(SERVERS));
         let agents = servers.map(|node| Settings { address: node.ports.http().to_string(), ..Settings::default() });
         let launch = Launch::new(agents.collect(), options, &configuration).without_contexts();
-        // The demo harms no cluster.
+        // The demo harms no real cluster, so only the flag makes it read-only, and not the configuration.
         let launch = Launch { read_only: options.read_only, fault: fault.take(), ..launch };
         let Some(Next::Datacenter(name)) = visited.run(launch, Some(&mut demo))?.next else { return Ok(()) };
         wanted = Some(name);
@@ -153,7 +154,7 @@ struct Demo {
     nodes: Vec<Node>,
     /// Answers the HTTP checks of all services.
     health_endpoint: SocketAddr,
-    /// The datacenter on the screen. Each has the same names of nodes.
+    /// The datacenter on the screen. It decides which node a name means, since all datacenters use the same names.
     shown: String,
 }
 
@@ -163,7 +164,7 @@ struct Node {
     datacenter: String,
     ports: Ports,
     log: PathBuf,
-    /// Kept for restarts.
+    /// The command-line arguments of the node's agent, which are kept for restarts.
     arguments: Vec<String>,
     process: Child,
     is_paused: bool,
@@ -207,13 +208,15 @@ impl Demo {
         }
         for ports in all.iter().step_by(usize::from(SERVERS + CLIENTS)) {
             let address = ports.http().to_string();
-            // The screen opens before the first election. A user who kills this server at once does without the keys.
+            // Write the keys in the background, so that the screen opens before the first election. If the user kills
+            // this server at once, the demo has no keys.
             std::thread::Builder::new().spawn(|| keys::write(address)).wrap_err("start a thread")?;
         }
         Ok(demo)
     }
 
-    /// `servers` are those of its datacenter; `wan` are those through which it joins the WAN pool.
+    /// Starts one node. `servers` are the servers of its datacenter, and `wan` the servers through which it joins the
+    /// WAN pool.
     fn add(&mut self, datacenter: &str, name: &str, ports: Ports, servers: &[Ports], wan: &[Ports]) -> Result<()> {
         let stem = if datacenter == "dc1" { name.to_owned() } else { format!("{datacenter}-{name}") };
         let mut arguments = vec!["agent".to_owned(), format!("-node={name}"), format!("-datacenter={datacenter}")];
@@ -280,7 +283,7 @@ impl Drop for Demo {
     /// Kills all nodes and removes their files. A graceful leave would take longer and has no benefit here.
     fn drop(&mut self) {
         for node in &mut self.nodes {
-            // Fails for nodes that have already ended.
+            // The error for a node that has already ended is ignored.
             let _ = node.process.kill();
         }
         for node in &mut self.nodes {
@@ -302,11 +305,12 @@ fn spawn(name: &str, arguments: &[String], log: &Path, directory: &Path) -> Resu
         .stdin(Stdio::piped())
         .stdout(stdout)
         .stderr(stderr)
-        // Keeps the terminal's signals away from the nodes.
+        // A process group of its own keeps the terminal's signals away from the node.
         .process_group(0)
         .spawn()
         .and_then(|child| {
-            // A paused node does not read its input, and writing to it must not block the screen.
+            // Make the pipe non-blocking: a paused node does not read its input, and writing to it must not block the
+            // screen.
             if let Some(stdin) = &child.stdin {
                 fcntl_setfl(stdin, fcntl_getfl(stdin)? | OFlags::NONBLOCK)?;
             }
@@ -327,7 +331,8 @@ impl DemoControl for Demo {
         match action {
             DemoAction::Kill if is_running => {
                 let _ = node.process.kill();
-                // Returns at once after SIGKILL. Before it, the process ID is still taken.
+                // Reap the process, which returns at once after SIGKILL. Until then, its process ID would still be
+                // taken.
                 let _ = node.process.wait();
                 node.is_paused = false;
                 Ok(t!("was killed: B starts it again").to_owned())

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use socket2::{SockFilter, SockRef};
 
-/// Enough for some hundred addresses.
+/// The size limit of one line of blocked addresses, which is enough for some hundred.
 const ORDER_BYTES_MAX: u64 = 4_096;
 /// The filter is attached again at this interval, for a node that is still opening its sockets.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(100);
@@ -24,8 +24,8 @@ const RETURN: u16 = 0x06;
 /// The source address in the IPv4 header, from `SKF_NET_OFF`.
 const SOURCE_ADDRESS: u32 = (-0x10_0000_i32 + 12).cast_unsigned();
 
-/// Starts the threads that follow orders. Each line has the blocked addresses, separated by spaces, and replaces the
-/// previous line. The last order stays in force when the input ends.
+/// Starts the threads that apply the demo's orders to block addresses. Each line has the blocked addresses, separated
+/// by spaces, and replaces the previous line. The last order stays in force when the input ends.
 pub(super) fn follow_orders(orders: impl Read + Send + 'static) -> io::Result<()> {
     let (sender, received) = mpsc::sync_channel(1);
     let read = move || {

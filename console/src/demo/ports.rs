@@ -41,7 +41,7 @@ impl Ports {
 
     fn random() -> Option<Self> {
         let address = Ipv4Addr::LOCALHOST;
-        // All five stay bound until the last one is chosen, so that they differ.
+        // All five listeners stay bound until the last port is chosen, so that the ports differ.
         let listeners: Vec<TcpListener> = (0..5).filter_map(|_| TcpListener::bind((address, 0)).ok()).collect();
         let ports: Vec<u16> = listeners.iter().filter_map(|one| Some(one.local_addr().ok()?.port())).collect();
         let [server, serf_lan, serf_wan, http, dns] = ports.try_into().ok()?;

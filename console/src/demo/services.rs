@@ -11,7 +11,8 @@ use console_platform::clock;
 use console_ui::model::tour::{DRAINED_NODE, DRAINED_SERVICE};
 use serde_json::{Value, json};
 
-/// Requests are answered one at a time, and a paused node must not fail the checks of the others.
+/// The time limit for reading a request. Requests are answered one at a time, so a paused node must not hold up the
+/// checks of the others.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const REQUEST_BYTES_MAX: u64 = 4_096;
 /// `search-api` changes its status at this interval.
@@ -39,7 +40,7 @@ pub(super) fn of_node(node: &str, directory: &Path, endpoint: SocketAddr) -> Opt
             ]
         }
         "web-2" => {
-            // Passes once somebody creates the file.
+            // This check fails until somebody creates the file `redis.pid`.
             let process = format!("cd '{at}' && cat redis.pid || exit 2");
             vec![
                 web("v2", "2.0.3"),
@@ -66,7 +67,7 @@ pub(super) fn serve_health() -> io::Result<SocketAddr> {
     let address = listener.local_addr()?;
     std::thread::Builder::new().name("health".to_owned()).spawn(move || {
         for stream in listener.incoming().flatten() {
-            // The check reports a failure.
+            // An error is ignored here, because the check that asked reports the failure.
             let _ = answer(&stream);
         }
     })?;

@@ -30,7 +30,7 @@ pub(crate) enum EditError {
 ///
 /// `name` is the name of the temporary file: editors recognise the syntax by it.
 pub(crate) fn edit(name: &str, text: &str) -> Result<Option<String>, EditError> {
-    // The directory also protects the swap files and backups of the editor.
+    // The file is in a private directory, which also protects the swap files and backups of the editor.
     let directory = shared_files::temporary_directory("console-").map_err(EditError::Create)?;
     let path = directory.path().join(file_name(name));
     shared_files::write(&path, Access::Owner, IfExists::Fail, text).map_err(EditError::Write)?;
@@ -53,7 +53,7 @@ fn file_name(name: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "-_.".contains(c);
     let name: String = name.chars().rev().take(60).map(|c| if is_plain(c) { c } else { '_' }).collect();
     let name: String = name.chars().rev().collect();
-    // Not `.` or `..`, nor a hidden file.
+    // Prefix the name if it would be empty, `.`, `..` or that of a hidden file.
     format!("{}{name}", if name.starts_with('.') || name.is_empty() { "key" } else { "" })
 }
 

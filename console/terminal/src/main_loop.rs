@@ -40,19 +40,19 @@ use crate::migration::{self, Migrator};
 use crate::terminal::{self, Guard};
 use crate::{editor, notification, token_prompt, user_command};
 
-/// Shortest time between two frames while the operator presses keys, and otherwise.
+/// The shortest time between two frames while the operator presses keys. [`FRAME_TIME`] applies otherwise.
 const FRAME_TIME_TYPING: Duration = Duration::from_millis(16);
 const FRAME_TIME: Duration = Duration::from_millis(33);
 /// How long after a key the shorter frame time applies.
 const TYPING_PAUSE: Duration = Duration::from_millis(250);
 const SECOND: Duration = Duration::from_secs(1);
 const COUNTDOWN_TICK: Duration = Duration::from_millis(250);
-/// Messages from the client processed before keys are read again.
+/// The most messages from the client that are processed before keys are read again.
 const BATCH_MAX: usize = 256;
 /// This many keys that arrive at once are pasted text, in a terminal without bracketed paste. Fast typing over a slow
 /// line can deliver fewer.
 const BURST_MIN: usize = 4;
-/// Keys processed before the next frame.
+/// The most keys that are processed before the next frame is drawn.
 const INPUTS_MAX: usize = 4_096;
 
 #[derive(Clone, Debug)]
@@ -99,7 +99,7 @@ impl Launch {
         }
     }
 
-    /// For a screen that cannot change to another cluster.
+    /// Removes the configured contexts, for a screen that cannot change to another cluster.
     #[must_use]
     pub fn without_contexts(mut self) -> Self {
         self.preferences.contexts = Vec::new();
@@ -168,7 +168,8 @@ pub fn run(launch: Launch, demo: Option<&mut dyn DemoControl>) -> Result<Closed>
     Ok(resume(launch, demo, None)?.0)
 }
 
-/// The same with the cluster of an earlier screen. Also returns the cluster for a later one.
+/// Runs the screen like [`run`], starting from the cluster that an earlier screen has left. Also returns the cluster
+/// for a later screen.
 pub(crate) fn resume(
     launch: Launch,
     demo: Option<&mut dyn DemoControl>,
@@ -182,7 +183,7 @@ pub(crate) fn resume(
         .build()
         .wrap_err("start the runtime")?;
     let closed = runtime.block_on(run_screen(launch, demo, kept));
-    // A pending DNS lookup would block the shutdown.
+    // Limit the shutdown of the runtime, which a pending DNS lookup would otherwise block.
     runtime.shutdown_timeout(Duration::from_millis(100));
     closed
 }
@@ -193,19 +194,20 @@ struct Console<'s> {
     model: Model,
     client: Client,
     alerts: Alerts,
-    /// Where to look for recordings.
+    /// The directories that may hold a recording.
     recordings: Vec<PathBuf>,
     seeks: JoinSet<(Seek, std::result::Result<Box<LoadedSegment>, console_recording::ReadError>)>,
-    /// The doctor, and lookups in the recording.
+    /// The tasks that run on other threads: the doctor, and lookups in the recording.
     blocking_tasks: JoinSet<Msg>,
     migration: console_migration::Options,
     migrator: Option<Migrator>,
     messages: mpsc::Receiver<Msg>,
-    /// `None` while an editor runs, and until the terminal has reported.
+    /// The stream of keys. It is `None` while another program has the terminal, and until the terminal has reported the
+    /// width of ★.
     keys: Option<EventStream>,
-    /// The terminal's report, until it is there.
+    /// The pending report of the terminal on the width of ★.
     star: Option<StarReport>,
-    /// A token is asked for once the terminal has reported.
+    /// Whether the prompt for a token is waiting until the terminal has reported the width of ★.
     is_token_due: bool,
     signals: Signals,
     has_drawn_data: bool,
@@ -229,7 +231,7 @@ async fn run_screen(
     let signals = Signals::new().wrap_err("listen for signals")?;
     let guard = Guard::take(launch.preferences.mouse)?;
     let capabilities = launch.capabilities;
-    // ASCII needs no star.
+    // The ASCII glyphs have no ★, so its width need not be measured.
     let star = if capabilities.ascii { None } else { StarReport::request() };
     let addresses = launch.agents.iter().map(|agent| agent.address.clone()).collect();
     let mut model = Model::new(Setup {
@@ -311,7 +313,7 @@ impl Console<'_> {
         let mut tick = Instant::now() + to_next_second();
         while !self.is_closed {
             if terminal::has_panicked() {
-                // The hook ends the process once it has written its report.
+                // Draw nothing more after a panic. The panic hook ends the process once it has written its report.
                 std::future::pending::<()>().await;
             }
             let draw_at = self.drawn_at + self.frame_time();
@@ -348,7 +350,7 @@ impl Console<'_> {
         Ok(())
     }
 
-    /// Opens the key stream, which has to wait for the terminal's report.
+    /// Applies the terminal's report on the width of ★, and opens the key stream, which had to wait for that report.
     fn use_report(&mut self, has_wide_star: bool, keys: Vec<KeyEvent>) -> Result<()> {
         self.star = None;
         self.keys = Some(EventStream::new());
@@ -368,7 +370,7 @@ impl Console<'_> {
 
     fn frame_time(&self) -> Duration {
         if self.model.cluster.has_data() && !self.has_drawn_data {
-            // The first data do not wait for the next frame.
+            // Draw the first data at once, without waiting for the next frame.
             return Duration::ZERO;
         }
         if self.key_at.elapsed() < TYPING_PAUSE { FRAME_TIME_TYPING } else { FRAME_TIME }
@@ -412,7 +414,7 @@ impl Console<'_> {
             if self.is_closed || inputs.len() >= INPUTS_MAX {
                 break;
             }
-            // Polled with this task's waker: the stream keeps the first waker it gets.
+            // Poll with this task's real waker, because the stream keeps the first waker that it gets.
             match poll_fn(|context| Poll::Ready(poll_input(&mut self.keys, context))).await {
                 Poll::Ready(more) => next = more,
                 Poll::Pending => break,
@@ -422,7 +424,7 @@ impl Console<'_> {
         let is_press = |input: &&Input| matches!(input, Input::Key(key) if key.kind != KeyEventKind::Release);
         let is_burst = self.is_burst || inputs.iter().filter(is_press).count() >= BURST_MIN;
         for input in inputs {
-            // The rest of the text could open a dialog that hides the error message.
+            // After a refused key, drop the rest of the burst: it could open a dialog that hides the error message.
             if !self.is_refused || !matches!(input, Input::Key(_)) {
                 self.is_refused |= self.input(input, is_burst)?;
             }
@@ -432,7 +434,7 @@ impl Console<'_> {
         Ok(())
     }
 
-    /// Returns whether the input was a key that is refused in a burst.
+    /// Processes one input. Returns whether it was a key that is refused in a burst.
     fn input(&mut self, input: Input, is_burst: bool) -> Result<bool> {
         match input {
             // Keys after the one that closed the console are ignored.
@@ -470,7 +472,7 @@ impl Console<'_> {
         Ok(false)
     }
 
-    /// Updates the model's time first: the time of a key starts operations and deadlines.
+    /// Handles a key after updating the model's time, because operations and deadlines start at the time of the key.
     fn handle_key(&mut self, msg: Msg) -> Result<()> {
         self.key_at = Instant::now();
         self.handle(Msg::Tick { now: clock::now() })?;
@@ -566,11 +568,11 @@ impl Console<'_> {
 
     /// Gives the terminal to another program. Meanwhile nothing is drawn, and messages wait in the queue.
     fn lend_terminal<T>(&mut self, run: impl FnOnce() -> T) -> Result<T> {
-        // Ends the stream's thread, which would take keys from the program.
+        // Dropping the key stream ends its thread, which would otherwise take keys from the other program.
         self.keys = None;
         let result = self.guard.outside(run);
         self.keys = Some(EventStream::new());
-        // Signals for the program reached this process too.
+        // Listen anew, to discard the signals that were meant for the other program and reached this process too.
         self.signals = Signals::new().wrap_err("listen for signals")?;
         self.handle(Msg::Tick { now: clock::now() })?;
         Ok(result)
@@ -592,11 +594,12 @@ impl Console<'_> {
     /// Lets the operator type a token. Meanwhile nothing is drawn, and messages wait in the queue.
     fn ask_token(&mut self) -> Result<()> {
         if self.star.is_some() {
-            // The prompt would take the report for a part of the token.
+            // Postpone the prompt until the terminal has reported the width of ★, since the report would become part of
+            // the token.
             self.is_token_due = true;
             return Ok(());
         }
-        // Ends the stream's thread, which would take keys from the prompt.
+        // Dropping the key stream ends its thread, which would otherwise take keys from the prompt.
         self.keys = None;
         let agent = self.model.cluster.agent().cloned().unwrap_or_default();
         let token = self.guard.outside(|| token_prompt::ask(&agent));
@@ -630,7 +633,7 @@ fn poll_input(keys: &mut Option<EventStream>, context: &mut Context<'_>) -> Poll
     keys.as_mut().map_or(Poll::Pending, |keys| keys.poll_next_unpin(context))
 }
 
-/// Never returns once there is no report to wait for.
+/// Waits for the terminal's report on the width of ★. Never completes if no report is pending.
 async fn reported(star: &mut Option<StarReport>) -> (bool, Vec<KeyEvent>) {
     match star {
         Some(star) => star.receive().await,

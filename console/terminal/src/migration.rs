@@ -14,7 +14,8 @@ use shared_cluster::mark::Mark;
 use shared_text::format::clean;
 use tokio::sync::mpsc;
 
-/// Far above the lines of a migration, which must not wait while the screen is in an editor.
+/// The capacity of the queue to the screen. It is far above the lines of a migration, which must not block while the
+/// operator is in an editor.
 const EVENTS_MAX: usize = 4_096;
 
 pub(crate) struct Migrator {
@@ -48,7 +49,7 @@ impl Migrator {
         let _ = self.answer.try_send(false);
     }
 
-    /// Interrupts it after the screen has closed, and prints its steps until the cluster is whole again.
+    /// Interrupts the migration after the screen has closed, and prints its steps until the cluster is whole again.
     pub(crate) async fn finish(mut self) {
         self.interrupt();
         while let Some(msg) = self.events.recv().await {
@@ -59,7 +60,7 @@ impl Migrator {
     }
 }
 
-/// Returns none unless a migration runs. Cancel-safe.
+/// Waits for the next step of a running migration. Returns `None` unless a migration runs. Cancel-safe.
 pub(crate) async fn next_event(migrator: &mut Option<Migrator>) -> Option<Msg> {
     migrator.as_mut()?.events.recv().await
 }

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use console_ui::alerts::Channel;
 use shared_text::format;
 
-/// Terminals limit the length of a sequence.
+/// The longest text of a notification, since terminals limit the length of an escape sequence.
 const CHARACTERS_MAX: usize = 200;
 
 pub(crate) fn send(channels: &[Channel], text: &str) -> io::Result<()> {
@@ -18,7 +18,7 @@ pub(crate) fn send(channels: &[Channel], text: &str) -> io::Result<()> {
 }
 
 fn sequence(channel: Channel, text: &str, is_in_tmux: bool) -> String {
-    // The name of a service must neither end the sequence nor add a parameter.
+    // Sanitize the text, so that the name of a service can neither end the escape sequence nor add a parameter to it.
     let text: String = format::clean(text).replace(';', ",").chars().take(CHARACTERS_MAX).collect();
     let sequence = match channel {
         Channel::Bell => return "\x07".to_owned(),

@@ -27,7 +27,7 @@ use ratatui::{Frame, Terminal};
 use shared_files::{Access, IfExists};
 use shared_i18n::Language;
 
-/// Bytes copied to the clipboard. Terminals limit the length of OSC 52.
+/// The most bytes that are copied to the clipboard, since terminals limit the length of OSC 52.
 const COPY_BYTES_MAX: usize = 8_192;
 
 pub type Screen = Terminal<CrosstermBackend<io::Stdout>>;
@@ -36,7 +36,8 @@ pub type Screen = Terminal<CrosstermBackend<io::Stdout>>;
 static IS_TAKEN: AtomicBool = AtomicBool::new(false);
 /// The terminal reports clicks and the wheel, and selects text only with shift.
 static USES_MOUSE: AtomicBool = AtomicBool::new(false);
-/// Rust's exit code after a panic. An abort could dump core, and with it the token.
+/// The exit code after a panic, as Rust's own. The process exits instead of aborting, because a core dump could contain
+/// the token.
 const PANIC_CODE: i32 = 101;
 const REPORT_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -74,12 +75,12 @@ pub fn capabilities(colors: Option<Colors>, ascii: bool) -> TerminalCapabilities
 }
 
 fn terminal_type() -> Option<String> {
-    // First, because it also prepares a Windows console.
+    // This call comes first, because it also prepares a Windows console.
     let implied = console_platform::implied_terminal_type();
     env_var("TERM").or(implied.map(str::to_owned))
 }
 
-/// Terminals with a font of 256 or 512 characters, even in a UTF-8 locale.
+/// Whether this type of terminal has a font of only 256 or 512 characters, even in a UTF-8 locale.
 fn has_few_glyphs(term: &str) -> bool {
     matches!(term, "linux" | "ansi") || term.starts_with("vt")
 }
@@ -111,8 +112,8 @@ fn env_var(name: &str) -> Option<String> {
 
 /// The terminal in raw mode. Dropping it restores the terminal.
 pub struct Guard {
-    /// Never dropped: ratatui's `Terminal` shows the cursor when dropped, which [`restore`] does already. If that
-    /// fails, it prints to standard error, which panics when the window is closed.
+    /// ratatui's `Terminal`, which is never dropped. Its destructor shows the cursor, which [`restore`] does already,
+    /// and on failure it prints to standard error, which panics when the window is closed.
     pub screen: ManuallyDrop<Screen>,
 }
 
@@ -147,7 +148,7 @@ impl Guard {
     pub fn outside<T>(&mut self, run: impl FnOnce() -> T) -> T {
         restore();
         let result = run();
-        // Without a terminal, the next drawing fails and reports why.
+        // An error is ignored here, because the next drawing fails too and reports the reason.
         let _ = enter();
         result
     }
@@ -162,7 +163,8 @@ impl Guard {
 
     /// Clears the screen, so that the next frame is written completely.
     pub fn clear(&mut self) -> io::Result<()> {
-        // `Terminal::clear` requests the cursor position, and the key stream would read the response.
+        // `Terminal::clear` is avoided, because it requests the cursor position, and the key stream would read the
+        // response.
         self.screen.swap_buffers();
         execute!(io::stdout(), Clear(ClearType::All))
     }
@@ -184,7 +186,7 @@ fn enter() -> io::Result<()> {
     execute!(io::stdout(), Hide, Clear(ClearType::All))
 }
 
-/// Restores the terminal, once. There is nowhere to report an error.
+/// Restores the terminal, if that has not been done yet. Errors are ignored, since there is nowhere to report them.
 fn restore() {
     if IS_TAKEN.swap(false, Ordering::SeqCst) {
         let _ = queue!(io::stdout(), EndSynchronizedUpdate);
@@ -220,7 +222,8 @@ pub fn install_hooks() {
         let is_first = !HAS_PANICKED.swap(true, Ordering::SeqCst);
         restore();
         if !is_first {
-            // The thread of the first panic ends the process once it has written its report.
+            // A later panic only waits, because the thread of the first one ends the process once it has written its
+            // report.
             std::thread::sleep(REPORT_TIME_MAX);
             std::process::exit(PANIC_CODE);
         }

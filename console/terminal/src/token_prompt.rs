@@ -9,14 +9,14 @@ use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 use shared_i18n::t;
 use shared_text::format;
 
-/// Longer input is no token.
+/// The most bytes that the prompt accepts. Longer input cannot be a token.
 const BYTES_MAX: usize = 4_096;
 
-/// None if the operator gives none. Blocks until then.
+/// Prompts for the token of this agent, and blocks until it is entered. `None` if the operator gives none.
 pub(crate) fn ask(agent: &Agent) -> Option<Secret> {
     let mut stdin = io::stdin().lock();
     let mut out = io::stdout();
-    // Keys that were meant for the screen are no part of the token.
+    // Discard earlier keys, which were meant for the screen and are no part of the token.
     console_platform::discard_input();
     let address = &agent.address;
     let reason = match &agent.connection {
@@ -26,14 +26,15 @@ pub(crate) fn ask(agent: &Agent) -> Option<Secret> {
     };
     let text = t!("{address} {reason}. Token (not shown; enter alone: as before): ", address, reason);
     let text = format::clean(&text);
-    // Before the question, so that no key of the answer is shown. Without a terminal there is nobody to answer.
+    // Enter raw mode before the prompt is printed, so that no key of the answer is echoed. This fails without a
+    // terminal, where nobody could answer.
     enable_raw_mode().ok()?;
     let _ = write!(out, "{text}").and_then(|()| out.flush());
     let mut line = Line::default();
     while !line.is_complete {
         let Ok(bytes @ [_, ..]) = stdin.fill_buf() else { break };
         bytes.iter().for_each(|byte| line.press(*byte));
-        // All of it, or the rest would begin the next token.
+        // Consume the whole buffer, or its rest would become the start of the next token.
         let count = bytes.len();
         stdin.consume(count);
     }
@@ -42,7 +43,7 @@ pub(crate) fn ask(agent: &Agent) -> Option<Secret> {
     line.token()
 }
 
-/// The typed bytes of a terminal in raw mode.
+/// The line that is being typed at the prompt, built from the bytes of a terminal in raw mode.
 #[derive(Default)]
 struct Line {
     bytes: Vec<u8>,
@@ -56,7 +57,7 @@ impl Line {
         const CONTROL_U: u8 = 0x15;
         const ESCAPE: u8 = 0x1b;
         match byte {
-            // The rest of pasted lines.
+            // Ignore what follows the end of the line, such as further pasted lines.
             _ if self.is_complete => {}
             b'\r' | b'\n' => self.is_complete = true,
             CONTROL_C | ESCAPE => (self.is_complete, self.is_cancelled) = (true, true),

@@ -9,7 +9,7 @@ use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 use shared_client::Settings;
 use shared_i18n::t;
 
-/// Blocks until the command ends, and returns its exit code.
+/// Runs a user's command, blocks until it ends, and returns its exit code.
 pub(crate) fn run(invocation: &Invocation, agent: Option<&Settings>) -> io::Result<i32> {
     // Keys that were meant for the screen must not reach the shell of another host.
     console_platform::discard_input();
@@ -22,7 +22,7 @@ pub(crate) fn run(invocation: &Invocation, agent: Option<&Settings>) -> io::Resu
 
 fn shell(invocation: &Invocation, agent: Option<&Settings>) -> Command {
     let mut shell = console_platform::shell_with_literal_variables(&invocation.command.script);
-    // An inherited variable would pass for a value of the row.
+    // Remove inherited variables with the prefix of the row's variables, which would pass for values of the row.
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with(PREFIX)) {
         shell.env_remove(name);
     }
@@ -36,7 +36,8 @@ fn shell(invocation: &Invocation, agent: Option<&Settings>) -> Command {
     shell
 }
 
-/// Consul's variables for this agent. The inherited ones may belong to another cluster.
+/// The values of Consul's environment variables for this agent. All are set or removed, because inherited ones may
+/// belong to another cluster.
 fn connection(agent: Settings, gets_token: bool) -> [(&'static str, Option<OsString>); 11] {
     let server_name = agent.server_name().map(OsString::from);
     let secret = |value: Option<OsString>| if gets_token { value } else { None };

@@ -5,12 +5,12 @@ use console_ui::model::cluster::Cluster;
 
 use crate::main_loop::{self, Closed, DemoControl, Launch, Next};
 
-/// The datacenter that was left longest ago is forgotten first.
+/// The most datacenters that are kept. The one that was left longest ago is forgotten first.
 const KEPT_MAX: usize = 16;
 
 #[derive(Debug, Default)]
 pub struct Visited {
-    /// Oldest first.
+    /// The datacenters that were shown, oldest first.
     visits: Vec<Visit>,
     /// The cluster that the last screen asked for.
     next: Option<Next>,
@@ -24,7 +24,7 @@ struct Visit {
 }
 
 impl Visited {
-    /// As [`main_loop::run`], with what is known of this datacenter.
+    /// Runs the screen like [`main_loop::run`], starting from what an earlier visit has learned about this datacenter.
     pub fn run(&mut self, launch: Launch, demo: Option<&mut dyn DemoControl>) -> Result<Closed> {
         let context = launch.preferences.context.clone();
         let addresses: Vec<String> = launch.agents.iter().map(|agent| agent.address.clone()).collect();
@@ -38,8 +38,8 @@ impl Visited {
         Ok(closed)
     }
 
-    /// The addresses count first, since a switch that failed opens the same ones again. The name finds a datacenter
-    /// whose servers have changed.
+    /// Takes the kept cluster for a new screen. It is found by its addresses first, since a failed switch opens the
+    /// same ones again; and else by its name, for a datacenter whose servers have changed.
     fn take(&mut self, context: Option<&str>, addresses: &[String]) -> Option<Cluster> {
         let of_context = || self.visits.iter().enumerate().filter(|(_, visit)| visit.context.as_deref() == context);
         let is_asked_for = |visit: &Visit| matches!(&self.next, Some(Next::Datacenter(name)) if visit.cluster.datacenter.as_ref() == Some(name));

@@ -14,7 +14,7 @@ use crate::pty::run_without_terminal;
 use crate::scenarios::{assert_hides, assert_shows};
 use crate::tables::cluster;
 
-/// The responses of Consul 1.8 and Quorate, and of today's Consul.
+/// The texts for an unknown token: that of Consul 1.8 and Quorate, and that of current Consul.
 const UNKNOWN_TOKEN: [&str; 2] = ["ACL not found", "token does not exist: ACL not found"];
 
 /// An agent that does not know the token. Only a Quorate agent has an event stream to refuse.

@@ -36,7 +36,7 @@ fn type_keys(model: &mut Model, text: &str, gap_ms: i64, message: fn(Action) -> 
         };
         let now = shared_time::WallTime::from_micros(start_us + at * gap_ms * 1_000);
         update(model, Msg::Tick { now });
-        // A harmless forecast leaves the guards against accidents as the only lock.
+        // Answer each forecast as harmless, so that only the guards against accidental input can prevent a request.
         for effect in console_ui::update::refresh_derived(model) {
             if let Effect::Forecast { change, .. } = effect {
                 update(
@@ -53,7 +53,7 @@ fn type_keys(model: &mut Model, text: &str, gap_ms: i64, message: fn(Action) -> 
     effects
 }
 
-/// Effects outside of the console.
+/// The effects that act on something outside of the console.
 fn external_effects(effects: &[Effect]) -> Vec<&Effect> {
     let is_change = |effect: &&Effect| {
         matches!(
@@ -107,7 +107,7 @@ fn burst_of_keys_changes_nothing() {
     assert_shows(&mut scenario, &["[2 Members", "key ignored, because it arrived together with others"]);
 }
 
-/// Keys that arrive one by one, as a slow line delivers pasted text.
+/// The keys arrive one by one, as when a slow line delivers pasted text.
 #[test]
 #[ignore = "slow"]
 fn text_typed_into_the_wrong_window_sends_no_request() {
@@ -124,7 +124,7 @@ fn text_typed_into_the_wrong_window_sends_no_request() {
             }
         }
     }
-    // The confirmation for a client is only a `y`.
+    // Force-leaving a client is confirmed by a single `y`, which ordinary text may contain.
     let mut scenario = fixture::three();
     let gone = fixture::member("db-1", "172.20.20.31", "", MemberStatus::Failed);
     scenario.event(60_010, "srv-1", Body::Member(MemberEvent::Failed(gone.into())));
@@ -133,7 +133,7 @@ fn text_typed_into_the_wrong_window_sends_no_request() {
     assert_shows(&mut scenario, &["[ Force-leave  y ]", "the dialog has just changed"]);
 }
 
-/// The keys that open and confirm each dialog.
+/// Each case has the keys that open a dialog, and the keys that confirm it.
 #[test]
 fn dialogs_ignore_confirmation_before_they_can_be_read() {
     for (scenario_fn, open, confirm) in [
@@ -148,7 +148,7 @@ fn dialogs_ignore_confirmation_before_they_can_be_read() {
         let ordered = |gap_ms: i64| {
             let mut scenario = scenario_fn();
             scenario.press(open);
-            // The expected agent answers.
+            // Answer the dialog's probe as the expected agent would.
             let dialog = scenario.model.form().unwrap_or_else(|| panic!("{open} opens no dialog"));
             if let Some(probe @ AddressProbe::Agent { .. }) = dialog.probe() {
                 let node = dialog.subject().to_owned();
@@ -197,7 +197,7 @@ fn filter_accepts_pasted_text() {
     assert_shows(&mut scenario, &["/ srv-", "3 of 5"]);
     assert_eq!(scenario.paste(&"x".repeat(100_000)), []);
     assert_shows(&mut scenario, &["3 of 5", "100000 characters are too long for this field"]);
-    // The filter does not take text while details are open.
+    // Pasted text does not reach the filter while details are open.
     scenario.press("enter enter");
     scenario.paste("1");
     assert_shows(&mut scenario, &["no text field is open"]);

@@ -56,7 +56,7 @@ fn the_quorum_alerts_at_each_step_down() {
     watched.scenario.event(watched.ms, "srv-1", Body::Member(failed));
     watched.check(3, &[]);
     watched.scenario.lost(watched.ms, ConnectionError::Refused, 1, watched.ms);
-    // Only the first step has lasted so far.
+    // Only the first of the two changes has lasted long enough for an alert.
     watched.check(1, &["dc1: the quorum is at risk: no further server may fail"]);
     watched.check(9, &["dc1: no agent answers"]);
 }

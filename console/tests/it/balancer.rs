@@ -19,14 +19,14 @@ const LISTENER: &str = "127.0.0.1:8500";
 
 #[derive(Clone, Copy, PartialEq)]
 enum Agents {
-    /// They refuse a request that names another node.
+    /// Quorate agents, which refuse a request that names another node.
     Quorate,
     HashiCorp,
-    /// One of HashiCorp's that listens at the address itself.
+    /// A HashiCorp agent that listens at the address itself, without a balancer.
     Direct,
 }
 
-/// A round robin before these nodes, and the nodes that have left.
+/// Starts a fake round-robin balancer in front of these nodes. Also returns the list of the nodes that have left.
 fn balancer(nodes: &'static [&str], agents: Agents) -> (FakeAgent, Arc<Mutex<Vec<&'static str>>>) {
     let left = Arc::new(Mutex::new(Vec::new()));
     let turn = AtomicUsize::new(0);
@@ -127,7 +127,8 @@ fn status_outlasts_a_balancer_that_has_not_noticed_a_dead_agent_yet() {
     let has_noticed = AtomicBool::new(false);
     let fake = FakeAgent::new(move |request| match request.path() {
         "/v1/agent/events" if !has_noticed.swap(true, Ordering::Relaxed) => status(503, "<html>"),
-        // The usual log has a won election, which names the leader if it arrives before `status` prints.
+        // Send an empty log. The usual one has a won election, which would name the leader if it arrived before
+        // `status` prints.
         "/v1/agent/monitor" => Reply::OpenStream(String::new()),
         _ => hashicorp(request),
     });

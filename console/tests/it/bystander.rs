@@ -23,14 +23,14 @@ use crate::pseudo_terminal::{Console, Launch, PROGRAM, eventually};
 
 const CLIENT: &str = "far-client";
 const SERVER: &str = "far-server";
-/// It runs on the client.
+/// The name of a service that runs on the client.
 const SERVICE: &str = "billing";
 /// The last byte of each member's address. Each of [`DIGITS`] that is typed after it gives another bystander's.
 const MEMBERS: [(&str, &str); 2] = [(CLIENT, "1"), (SERVER, "2")];
 const DIGITS: &str = "23";
 /// Longer than the console waits before it checks a typed address.
 const TYPING_PAUSE: Duration = Duration::from_millis(600);
-/// A verb that runs this long shows a screen, records, or waits for an answer.
+/// A verb that is still running after this time shows a screen, records, or waits for an answer, and is stopped.
 const VERB_LIMIT: Duration = Duration::from_secs(8);
 const ADDRESS_FIELD: &str = "HTTP address of its agent";
 const WITHHELD: &str = "Your token is withheld";
@@ -120,7 +120,8 @@ impl Cluster {
     fn type_address(&self, console: &Console, place: &str) -> String {
         let mut byte = MEMBERS[usize::from(place == SERVER)].1.to_owned();
         if place == SERVICE {
-            // The forecast for the last instance moves the focus to the first button, where the other dialogs have it.
+            // Wait for the forecast. For the last instance of a service, it moves the focus to the first button, where
+            // the other dialogs have it.
             console.wait_for_text("to confirm");
         }
         console.press(BACK_TAB);
@@ -192,7 +193,8 @@ fn check_every_command(place: &str) {
     let mut leaks = Vec::new();
     let mut typed = 0;
     for command in commands::all(&fixture::three().model) {
-        // The first is the operator's consent. The others end the screen.
+        // Skip `Discover` with the token, which is the operator's consent to send it, and the commands that end the
+        // screen.
         if let Run::Action(Action::Discover { with_token: true } | Action::Quit | Action::Close | Action::Suspend) =
             command.run
         {
@@ -237,7 +239,7 @@ fn no_command_on_an_instance_sends_the_token_to_a_bystander() {
 fn no_verb_sends_the_token_to_a_bystander() {
     let cluster = Cluster::start();
     let mut leaks = Vec::new();
-    // These two start agents, and connect to no given one.
+    // `demo` and `agent` are skipped, because they start agents and connect to no given one.
     for verb in console_verbs::cli::verbs().filter(|verb| !["demo", "agent"].contains(&verb.name)) {
         let arguments: &[&str] = match verb.arguments {
             _ if verb.name == "migrate" => &[

@@ -24,7 +24,8 @@ fn report(origin: Origin, changes: Vec<Change>) -> Polled {
     Polled::Changes(Report { origin, recent: RecentChanges { since: t(0), changes, ..RecentChanges::default() } })
 }
 
-/// Bypasses the scenario's round trip through JSON: changes and log lines have no serialized form.
+/// Delivers a response without the scenario's round trip through JSON, because changes and log lines have no serialized
+/// form.
 fn receive(scenario: &mut Scenario, ms: i64, polled: Polled) {
     update(&mut scenario.model, Msg::Polled { agent: AgentId(0), at: t(ms), polled });
 }

@@ -3,7 +3,7 @@
 use crate::fake_agent::{FakeAgent, hashicorp};
 use crate::pseudo_terminal::Launch;
 
-/// The language belongs to the process, so this needs one of its own.
+/// The language is global to a process, so this test runs the console in a process of its own.
 #[test]
 fn chinese_screens_keep_their_frames() {
     let fake = FakeAgent::new(hashicorp);

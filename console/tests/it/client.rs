@@ -167,7 +167,7 @@ async fn hanging_agent_is_detected_before_the_stream_times_out() {
     });
     let mut client = TestClient::new(&[&fake.address]);
     client.wait_for_link("a Quorate agent", |link| matches!(link, ConnectionState::Live { .. })).await;
-    // The timeout of the stream itself is longer than this test waits.
+    // The ping must detect the hanging agent, since the timeout of the stream itself is longer than this test waits.
     assert_eq!(client.wait_for_lost().await, (AGENT, ConnectionError::TimedOut));
 }
 
@@ -358,7 +358,7 @@ async fn agent_that_is_added_later_is_observed_also_after_a_disconnection() {
     let second = FakeAgent::new(hashicorp);
     let mut client = TestClient::new(&[&first.address]);
     let agent = AgentId(1);
-    // Each connector holds a sender of messages until it ends.
+    // Count the senders of messages, because each connector holds one until it ends.
     let senders = client.messages.sender_strong_count();
     for what in ["the added agent", "the agent that has returned"] {
         let address = second.address.clone();

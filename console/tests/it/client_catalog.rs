@@ -33,7 +33,7 @@ fn selecting(service: &str, counted: &[&str]) -> CatalogWatch {
     }
 }
 
-/// As [`json`], with another index.
+/// A JSON reply like that of [`json`], with the given index.
 fn json_at(index: &'static str, body: &str) -> Reply {
     Reply::Full(200, index, body.to_owned())
 }

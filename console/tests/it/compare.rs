@@ -64,7 +64,7 @@ fn split_shows_both_sides_and_which_one_can_elect() {
 fn agents_are_polled_only_while_they_are_compared() {
     let mut scenario = fixture::hashicorp_three();
     assert_eq!(comparisons(&mut scenario), [] as [Vec<AgentId>; 0]);
-    // The second server of the list.
+    // Start the comparison from the second server of the list.
     scenario.press("2 j v");
     assert_eq!(comparisons(&mut scenario), [[AgentId(0), AgentId(1)]]);
     scenario.press("v");

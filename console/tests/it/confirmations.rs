@@ -134,7 +134,7 @@ fn y_within_a_text_confirms_nothing() {
     for dialog in [transfer, write, drain] {
         assert_eq!(sending_key(&mut dialog(), "a n y space d a y"), None);
     }
-    // The next line of a text that was meant for another window.
+    // A line break and a `y` from a text that was meant for another window must not confirm the dialog.
     let mut scenario = drain();
     assert!(!sends(&scenario.press("a enter y")));
     assert_shows(&mut scenario, &["the dialog has just changed"]);
@@ -192,7 +192,7 @@ fn mistyped_name_can_be_corrected() {
 fn edited_text_is_discarded_only_by_a_second_esc() {
     let mut scenario = opened(write(), "esc");
     assert_shows(&mut scenario, &["esc again discards it", "[ Discard  esc ]", "+ {\"port\": 8080}"]);
-    // These keys were meant for the list. Each withdraws the question.
+    // These keys were meant for the list behind the dialog. Each withdraws the question, so none sends the request.
     assert_eq!(sending_key(&mut scenario, "y j enter y esc"), None);
     assert!(scenario.model.cluster.private.keys.draft.is_some());
     scenario.press("esc");
@@ -279,7 +279,7 @@ fn reference_rows() -> BTreeSet<String> {
     let row = |kind: OperationKind, key: &str| {
         let client = Target { name: "", is_server: false, impact: None, has_leader: true };
         let small = match Confirmation::required(kind, client) {
-            // The forecast of a token names at least the token itself.
+            // These actions never have a single key, because the forecast of a token names at least the token itself.
             _ if matches!(kind, OperationKind::Task(Task::EditToken | Task::DeleteToken)) => "-",
             _ if kind == OperationKind::Task(Task::RestoreSnapshot) => "-",
             Confirmation::Enter => "`y` or `enter`",
@@ -290,7 +290,7 @@ fn reference_rows() -> BTreeSet<String> {
         let name = commands::name(Action::OpenDialog(kind));
         (name.clone(), format!("| `:{name}` | {key} | {small} |"))
     };
-    // The row of a key replaces that of its command.
+    // Keys come last, so that an action's row with its key replaces the row of its palette command.
     let rows: BTreeMap<String, String> = of_palette
         .chain(of_keys)
         .filter_map(|(action, key)| if let Action::OpenDialog(kind) = action { Some(row(kind, key)) } else { None })

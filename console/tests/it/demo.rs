@@ -36,13 +36,13 @@ fn demo_shows_an_election_and_removes_its_files() {
     console.press("3");
     assert_eq!(agents_with(&directory), 4);
     console.wait_for_text("2 of 3 voters up");
-    // Two elections, or more after split votes.
+    // Expect two elections, or more after split votes.
     console.wait_until("a second election", |screen| {
         let contents = screen.contents();
         let count = contents.split_once("Elections ").and_then(|(_, rest)| rest.split_whitespace().next());
         count.and_then(|count| count.parse::<u32>().ok()).is_some_and(|count| count >= 2)
     });
-    // Filters the many other events.
+    // Filter the event log, which has many other events.
     console.press("5/election\r");
     console.wait_for_text(", no writes for ");
     console.press("\x03");
@@ -168,7 +168,8 @@ fn leadership_is_transferred_and_a_peer_removed() {
     console.wait_for_text("POST /v1/operator/raft/transfer-leader");
     console.press("1");
     console.wait_until("a later term", |screen| leads_since(&screen.contents(), 2));
-    // A new leader's first reports of health may differ, and a dialog then asks anew.
+    // Wait until the leader has led for a while: its first reports of health may differ, and a dialog then asks for
+    // confirmation anew.
     let has_settled = |contents: String| (6..100).any(|seconds| contents.contains(&format!(" for {seconds}s")));
     console.wait_until("six seconds of its term", |screen| has_settled(screen.contents()));
     let peer_to_remove = || {
@@ -177,12 +178,12 @@ fn leadership_is_transferred_and_a_peer_removed() {
         let (_, rest) = contents.split_once("Remove from Raft   ").expect("its title");
         rest.split(':').next().expect("a name").to_owned()
     };
-    // Followers first.
+    // Sort the servers so that the followers come first.
     console.press("3sssg");
     console.wait_for_text("by role ▲");
     console.press("R");
     let mut node = peer_to_remove();
-    // Without its peer entry, the agent in use would not see what follows.
+    // Do not remove srv-1, the agent in use: without its peer entry, it would not see what follows.
     if node == "srv-1" {
         console.press("\x1b");
         console.wait_until_gone("Remove (locked)");
@@ -221,7 +222,7 @@ fn demo_services_change_status_and_maintenance_is_toggled() {
     console.wait_for_text("script, every 5s, timeout 3s");
     console.press("\tM");
     console.wait_for_text("web-1's own agent answers");
-    // It is the last instance of its service.
+    // A typed name is required, because this is the last instance of its service.
     confirm(&console, "type  web-1  to confirm", "\x1b[200~web-1\x1b[201~");
     confirm(&console, "[ Enable  enter ]", "\r");
     close_after(&console, "files on web-1 is in maintenance: DNS no longer returns it");
@@ -231,7 +232,7 @@ fn demo_services_change_status_and_maintenance_is_toggled() {
     console.wait_until_readable();
     console.press("\r");
     console.wait_for_text("files on web-1 is out of maintenance");
-    // The signal of a closed terminal.
+    // SIGHUP is the signal that a closed terminal sends.
     console.signal(Signal::HUP);
     eventually("its end", || agents_with(&directory) == 0);
     eventually("its directory gone", || !directory.exists());
@@ -291,7 +292,7 @@ fn demo_nodes_end_when_the_console_is_killed() {
     let directory = directory(&console);
     let node_count = || agents_with(&directory);
     assert_eq!(node_count(), 5);
-    // `Child::kill` would first send SIGHUP.
+    // Send SIGKILL directly, because `Child::kill` would first send SIGHUP.
     console.signal(Signal::KILL);
     eventually("the nodes' end", || node_count() == 0);
     eventually("its directory gone", || !directory.exists());

@@ -16,12 +16,12 @@ pub(crate) const GOSSIP_KEY: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE
 pub(crate) struct DevAgent {
     child: Child,
     pub(crate) address: String,
-    /// The working directory of its consoles.
+    /// The working directory of the consoles that are started for this agent.
     pub(crate) directory: TempDir,
 }
 
 impl DevAgent {
-    /// The agent has no token of its own. `hcl` is more configuration.
+    /// Starts the agent, which has no token of its own. `hcl` is added to its configuration.
     pub(crate) fn start(hcl: &str) -> Self {
         Self::start_as("one", hcl)
     }

@@ -21,7 +21,7 @@ fn a_healthy_agent_gets_advice_at_most() {
     let agent = DevAgent::start(&format!(r#"acl {{ tokens {{ agent = "{TOKEN}" }} }}"#));
     let (code, findings) = findings(agent.run(&["doctor", "--json"]));
     let problems: Vec<&Value> = findings.iter().filter(|it| it["severity"] != "advice").collect();
-    // The agent reports the disk of the machine that runs this test.
+    // A nearly full disk is tolerated, because the agent reports the disk of the machine that runs this test.
     assert!(problems.iter().all(|it| it["id"] == "disk-nearly-full"), "{problems:#?}");
     assert_eq!(code == Some(0), problems.is_empty(), "{code:?}");
     let fields: Vec<&str> =

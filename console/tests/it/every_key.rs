@@ -33,7 +33,7 @@ pub(crate) fn sequence(code: KeyCode, modifiers: KeyModifiers) -> Option<String>
 pub(crate) fn press_every_key(console: &Console) {
     for screen in SCREENS {
         for (code, modifiers, action) in TABLE.iter().flat_map(|binding| binding.presses) {
-            // These end or leave the screen, or change the demo; they have tests of their own.
+            // Skip the actions that end or leave the screen, or change the demo. They have tests of their own.
             let leaves = matches!(action, Action::Quit | Action::Close | Action::Suspend | Action::Token);
             let opens_editor =
                 matches!((screen.key, code), ('4' | '0', KeyCode::Char('e' | 'E')) | ('8', KeyCode::Char('e')));
@@ -45,9 +45,11 @@ pub(crate) fn press_every_key(console: &Console) {
             console.press(&screen.key.to_string());
             console.wait_for_text(&tab);
             console.press(&key);
-            // Twice: escape and a digit in one read would be alt and the digit.
+            // Escape is sent twice, because a single one followed by a digit in the same read would mean Alt and that
+            // digit.
             console.press("\x1b\x1b");
-            // The other screen appears only if nothing is open that takes text.
+            // Check that the console still answers by switching screens, which works only if nothing that takes text is
+            // open.
             let other = if screen.key == '1' { '2' } else { '1' };
             console.press(&other.to_string());
             console.wait_for_text(&format!("[{other} "));

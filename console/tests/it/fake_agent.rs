@@ -13,7 +13,7 @@ use shared_client::Settings;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 
-/// Longer than any timeout of the client.
+/// How long a test waits for a message. It is longer than any timeout of the client.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 #[derive(Clone)]
@@ -57,7 +57,7 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// The request for past events counts as an endpoint of its own.
+    /// The path of the request without its query. The request for past events counts as an endpoint of its own.
     pub(crate) fn path(&self) -> &str {
         if self.target.contains("past=") {
             return PAST_EVENTS;

@@ -86,7 +86,7 @@ fn a_directory_is_exported_edited_and_applied_also_to_an_empty_cluster() {
     check(&empty, &root, "apply --yes", 0, &["applied 11 of 11", "query db was exported without its token"]);
     check(&empty, &root, "export", 0, &["keys 6, policies 2, roles 1, binding-rules 1, queries 1; 1 file written"]);
 
-    // The servers merge the identities of one service.
+    // The servers merge two identities of one service, so the stored role differs from its file.
     let twice = json!([{"ServiceName": "a", "Datacenters": ["x"]}, {"ServiceName": "a", "Datacenters": ["y"]}]);
     write(&root, "roles/twice.json", &json!({"ServiceIdentities": twice}).to_string());
     check(&empty, &root, "apply --yes", 1, &["has not kept all fields of role twice"]);

@@ -46,7 +46,7 @@ impl Operator {
         self.agent.get(path).unwrap_or_default()
     }
 
-    /// Reads the lists of Access and that of this kind, and filters the latter.
+    /// Reads the lists of the Access screen and the list of this kind, and filters the latter.
     pub(crate) fn open(&mut self, kind: &'static ObjectKind, filter: &str) {
         self.press("0");
         self.scenario.model.place.screen = kind.screen;
@@ -288,7 +288,7 @@ fn folder_is_counted_deleted_and_restored_without_touching_later_writes() {
     operator.agent.put("kv/app/69", "theirs");
     operator.fill("app", "enter");
     operator.sees(&["applied: 64 of 72"]);
-    // Finishing and a second attempt add to the undo, and a plan that changes nothing leaves it.
+    // The undo covers the first attempt and all that finish it, and a plan that changes nothing does not replace it.
     operator.press("esc U space");
     operator.sees(&["to delete: 7.", "somebody else has changed them: app/69."]);
     operator.press("esc X y esc G m X");

@@ -77,7 +77,7 @@ fn lost_and_won_elections_have_cause_votes_and_outage() {
     assert_eq!((timed_out.outcome, &timed_out.votes), (Outcome::TimedOut, &votes([Refused, Granted, Silent])));
     let won = election(&scenario, 4, "srv-2");
     assert_eq!((won.cause.as_str(), won.outcome, won.tally), ("election timeout", Outcome::Won, Some(2)));
-    // From the last contact at 19.9 s.
+    // The outage is measured from the last contact with the old leader, at 19.9 s.
     assert_eq!(won.outage, Some(OutageDuration::Millis(13_100)));
     assert_eq!(scenario.model.cluster.raft.last_outage, won.outage);
     scenario.tick(35_000);
@@ -91,7 +91,7 @@ fn lost_and_won_elections_have_cause_votes_and_outage() {
 #[test]
 fn refusal_in_a_voters_log_belongs_to_the_candidates_election() {
     let mut scenario = fixture::hashicorp_three();
-    // The voter's line can arrive first.
+    // The voter's log line arrives before those of the candidate, which can happen.
     let refused = "rejecting vote request since we have a leader: from=172.20.20.11:8300 leader=172.20.20.12:8300";
     scenario.log_line(20_000, &format!("[WARN]  {RAFT} {refused}"));
     scenario.log_line_of(1, 19_990, &format!("[INFO]  {RAFT} entering candidate state: node=x term=3"));

@@ -69,7 +69,7 @@ fn checks_that_changed_came_and_went_are_as_they_were_at_each_step() {
 fn the_history_of_long_lists_is_bounded_and_keeps_the_newest() {
     let mut scenario = fixture::three();
     for (ms, turn) in (61_000..).step_by(1_000).zip(0..30) {
-        // All rows are new.
+        // Each response has only new checks, so that none of it is shared with the one before.
         send_checks(&mut scenario, ms, turn * 1_000..(turn + 1) * 1_000, 0);
         let weight: usize = scenario.model.history.after(0).map(|(_, msg)| msg.weight()).sum();
         assert!(weight <= 20_000 && (turn < 10 || weight > 8_000), "{weight} after {turn}");
@@ -107,7 +107,7 @@ fn steps_depend_on_the_screen() {
     scenario.event(40_000, "srv-2", Body::Member(MemberEvent::Joined(state.into())));
     scenario.tick(41_000);
     assert_shows(&mut scenario, &["srv-3 leads term 43"]);
-    // On the Raft screen, a member event is no step.
+    // On the Raft screen, stepping back skips the events of members.
     scenario.press("3 [");
     assert_shows(&mut scenario, &["◀ 10:00:36.420", "srv-3 leads term 43"]);
     scenario.press("{");
@@ -162,7 +162,7 @@ fn votes_are_read_from_servers_not_in_use() {
     scenario.tick(37_000);
     scenario.press("3");
     assert_shows(&mut scenario, &["43  10:00:36.400  srv-3", "won", "18,205"]);
-    // Members of other agents are ignored.
+    // Member events from agents that are not in use are ignored.
     let ghost = member("ghost", "10.0.0.9", "", MemberStatus::Alive);
     send_from_other(&mut scenario, 36_501, "srv-3", 10, Body::Member(MemberEvent::Joined(ghost.into())));
     assert_hides(&mut scenario, &["ghost"]);

@@ -169,7 +169,7 @@ fn a_denial_that_is_pasted_at_consul_has_no_escapes() {
     assert_eq!(answer.expect("an answer").summary[0].1, r#"ACLs are off: everybody has key:read "c\\new""#);
 }
 
-/// With work for each line or colon times the length of the argument, these would exceed the limit of a question.
+/// The arguments are so long that quadratic work, for each line or colon, would exceed the time limit of a question.
 #[test]
 fn a_long_argument_is_answered() {
     let agent = DevAgent::start("");

@@ -173,7 +173,7 @@ fn edited_value_is_written_only_if_nobody_else_changed_it() {
     assert_eq!(requests(&effects), [&request]);
     answered(&mut scenario, &effects, "false\n");
     assert_shows(&mut scenario, &["somebody else changed the key"]);
-    // Both texts are offered, and neither is written by accident.
+    // After the conflict, the editor gets both texts, and neither is written by accident.
     scenario.press("esc");
     send_value(&mut scenario, "config/web.json", PORT_81, 120);
     let both = "<<<<<<< your text\n{\"port\": 8080}\n=======\n{\"port\": 81}\n>>>>>>> text of the key now\n";
@@ -247,7 +247,7 @@ fn new_key_is_created_and_a_key_deleted_after_confirmation() {
     assert_shows(&mut scenario, &["New key", "the name is missing", "Edit (locked)"]);
     scenario.type_text("new");
     assert_eq!(scenario.press("enter"), [Effect::Edit { name: "new".into(), text: String::new() }]);
-    // The editor added the end of the line.
+    // The editor has added a final newline to the value.
     edited(&mut scenario, "value\n");
     let effects = scenario.press("enter");
     let request = ChangeRequest::WriteKey { key: "config/new".into(), value: "value".into(), flags: 0, index: 0 };
@@ -287,7 +287,8 @@ fn history_contains_no_keys_and_values() {
 #[test]
 fn key_is_created_with_an_editor_in_the_demo() {
     let directory = tempfile::tempdir().expect("a directory");
-    // Writes only when it has the terminal to itself. What is typed before its prompt is lost.
+    // This editor prints its prompt only when it has the terminal to itself. Anything typed before the prompt would be
+    // lost.
     let editor = "sh -c 'printf value:; read -r line; printf \"%s\\n\" \"$line\" > \"$1\"' editor";
     let environment = [("VISUAL", editor)];
     let launch = Launch { arguments: &["demo"], environment: &environment, star_width: 1, directory: directory.path() };

@@ -52,7 +52,8 @@ const VALUES: [(&str, &str); 4] = [
 ];
 /// The usual umask, under which a file without an explicit mode is readable by everybody.
 const WITH_UMASK: &str = r#"umask 022; exec "$@""#;
-/// Notes the modes of its file and of that file's directory, and changes the secret.
+/// A shell script that stands in for the editor. It notes the modes of its file and of that file's directory, and
+/// changes the secret.
 const EDITOR: &str = r#"edit() {
     stat -c %a "$1" "${1%/*}" > "$MODES"
     text=$(sed s/zqsecret/zqsecret-new/ "$1")
@@ -65,14 +66,14 @@ const DIALOG_TIME: Duration = Duration::from_secs(1);
 
 struct Search {
     agent: DevAgent,
-    /// Outside the searched directory.
+    /// The file in which the editor script notes the modes. It is outside the searched directory.
     editor_modes: tempfile::NamedTempFile,
     leaks: BTreeSet<String>,
 }
 
 impl Search {
     fn plant() -> Self {
-        // Debug lines name the keys of requests, as in Consul.
+        // Log at level info, because debug lines name the keys of requests, as they do in Consul.
         let agent = DevAgent::start(r#"log_level = "info""#);
         let environment = [("CONSUL_HTTP_TOKEN", TOKEN), ("CONSUL_HTTP_ADDR", &agent.address)];
         let history = crate::pty::run_without_terminal(&environment, &["agent", "kv", "history", "-enable", "app/"]);
@@ -233,7 +234,8 @@ fn arguments(verb: &Verb, backup: &str) -> Option<Vec<String>> {
 
 /// Runs a line of the palette.
 fn go(console: &Console, line: &str) {
-    // The editor swallows the escape that was meant for its dialog, and an edited text takes two.
+    // Retry until the palette opens: the editor swallows the escape that was meant for its dialog, and an edited text
+    // takes two escapes.
     eventually("the palette", || {
         console.press(":");
         let is_open = console.shows_within("tab complete", DIALOG_TIME);
@@ -245,7 +247,7 @@ fn go(console: &Console, line: &str) {
         }
         is_open
     });
-    // A slow palette has received a second colon.
+    // Clear the line with Ctrl-U first, since a slow palette may have received a second colon.
     console.press(&format!("\x15{line}"));
     console.wait_for_text(&format!("▸ {}", line.split(' ').next().unwrap_or_default()));
     console.wait_for_text(&format!("{line}▏"));
@@ -374,7 +376,8 @@ fn no_key_leaks_on_any_screen_or_list() {
             go(&console, &place);
             console.press(&key);
             search.watch(&format!("{} at {place}", commands::name(*action)), &console);
-            // Twice: escape and the next key in one read would be alt and that key.
+            // Escape is sent twice, because a single one followed by a key in the same read would mean Alt and that
+            // key.
             console.press("\x1b\x1b");
             if matches!(action, Action::TimeTravel(_)) {
                 console.press("\\");

@@ -51,7 +51,7 @@ fn every_column_is_a_filter_field() {
             let has_text = |at: &usize| list.value(model, *at, column).any(model, &|text| !text.is_empty());
             let expected = (0..list.len(model)).filter(has_text).count();
             filter(&mut scenario, &format!("{name}~."));
-            // Voters share a name, so a vote of another voter matches too.
+            // The columns of voters share the name `vote`, so the filter also matches the vote of another voter.
             if *name != "vote" || kind != &ELECTIONS {
                 assert_eq!(list.len(&scenario.model), expected, "{name} of {kind:?}");
             }
@@ -125,7 +125,7 @@ fn events_are_found_by_time() {
     assert_shows(&mut scenario, &["▸★ 06:48:00.000", "frozen, 0 newer"]);
     scenario.press("/");
     scenario.type_text("55s");
-    // It is 10:01:00.
+    // The scenario's clock is at 10:01:00, so 55 seconds ago is 10:00:05.
     assert_shows(&mut scenario, &["▸◐ 10:00:05.000"]);
 }
 
@@ -179,7 +179,7 @@ fn columns_can_be_chosen() {
     let mut scenario = fixture::three();
     scenario.press("2 c");
     assert_shows(&mut scenario, &["Columns", "[x] node", "[x] agent", "[ ] build", "[ ] id"]);
-    // The last one is the ID, the second one the address.
+    // Toggle the last column, which is the ID, and the second one, which is the address.
     scenario.press("G enter g j space esc");
     assert_shows(&mut scenario, &["NODE       STATUS", "ID ", "5f0c11a2-0000-4000-8000-000000000001"]);
     scenario.press("c j enter esc");
@@ -299,7 +299,8 @@ fn a_row_that_a_filter_hides_loses_its_mark() {
 
 #[test]
 fn a_key_acts_on_the_row_that_was_drawn_under_the_cursor() {
-    // The keys before the frame, the rows that arrive after it, and the row that the next key gets.
+    // Each case has the keys before the frame, the rows that arrive after the frame, and the row that the next key acts
+    // on.
     for (keys, arrived, expected) in [
         ("j", "abcd", Some("c")),
         ("j", "cd", Some("c")),

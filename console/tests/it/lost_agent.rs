@@ -41,7 +41,7 @@ fn secured() -> Scenario {
     scenario
 }
 
-/// Answers the round that must be due at this time.
+/// Answers the round of requests for the servers' public status, which must be due at this time.
 #[track_caller]
 fn round(scenario: &mut Scenario, ms: i64, answering: &[usize], leader: Option<usize>, peers: &[usize]) {
     scenario.send(Msg::Tick { now: t(ms) });
@@ -135,11 +135,12 @@ fn the_certificate_of_a_server_gets_the_token_and_that_of_a_client_does_not() {
         address: format!("https://{}:8501", host(&given)),
         token: Some(TOKEN.into()),
         ca_file: Some(directory.path().join("consul-agent-ca.pem")),
-        // Both certificates have this name.
+        // The certificates of both the server and the client have the name `localhost`.
         tls_server_name: Some("localhost".into()),
         ..Settings::default()
     };
-    // No relay leads to this node. An agent tells its real name only to the token.
+    // The listed name is wrong, so no relay leads to it. An agent reveals its real name only to a request with the
+    // token, which shows who got the token.
     let listed = [&server, &client].map(|agent| ListedServer { node: "two".into(), host: host(agent) });
     let found = Executor::new().expect("a runtime").block_on(discovery::find(&settings, listed.into(), false));
     let errors: Vec<_> = found.into_iter().filter_map(|server| server.error).collect();

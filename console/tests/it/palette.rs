@@ -62,7 +62,7 @@ fn movement_keys_and_twins_are_unlisted_and_can_be_typed() {
     check_first("half-d", "half-down");
 }
 
-/// Configuration files hold these names too.
+/// The names of commands must be stable, because configuration files use them too.
 #[test]
 fn every_key_and_screen_is_a_command_with_its_own_name() {
     let mut scenario = fixture::three();
@@ -112,7 +112,7 @@ fn argument_selects_the_node_of_an_operation() {
     assert!(matches!(&dialog.action, AnyAction::Join(join) if join.addresses.text() == "10.0.0.9"));
 }
 
-/// From the events, no node is selected: the palette completes the name and lists the nodes.
+/// On the Events screen no node is selected, so the palette completes the command's name and lists the nodes.
 #[test]
 fn operation_without_a_selected_node_asks_for_one() {
     let mut scenario = fixture::three();

@@ -134,7 +134,7 @@ fn deposed_leader_in_use_is_cut_off_from_the_new_one() {
     let deposed = RaftState { confirmed: false, ..raft_state(3, Role::Leader, 41, Some(0), Some(ELECTED)) };
     scenario.event(10_000, "srv-1", Body::Raft(RaftEvent::State(deposed)));
     (1..3).for_each(|server| state(&mut scenario, server, 10_400, 42, Some(2), 10_400));
-    // It goes on reporting the others as silent.
+    // The deposed leader goes on reporting the other servers as silent.
     (1..3).for_each(|server| scenario.event(15_000, "srv-1", progress(server, 0, 18_204, 5_600)));
     check_first_line(&mut scenario, "QUORUM OK  srv-3 leads · can lose 0 · srv-1 is cut off  2 of 3 voters up");
 }
@@ -210,7 +210,7 @@ fn client_that_was_cut_off_waits_for_its_relay() {
     gossip(&mut scenario, 10_000, 1, MemberStatus::Suspect);
     (11..20).for_each(|second| scenario.tick(second * 1_000));
     gossip(&mut scenario, 20_000, 1, MemberStatus::Alive);
-    // The event that was under way when the partition began.
+    // An old event arrives late, because it was under way when the partition began.
     scenario.event(9_000, "srv-3", progress(0, 2, 18_204, 10));
     scenario.tick(21_000);
     check_first_line(&mut scenario, "as web-1 sees it: no leader");

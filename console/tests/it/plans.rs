@@ -93,7 +93,7 @@ fn interrupted_move_has_each_key_once_and_its_repetition_does_only_the_rest() {
     let (journal, text) = run(address, &propose(address, moving("old/", "new/"), None).expect("a plan"), 1);
     assert!(text.contains("changes applied: 84 of 200; transactions: 1."), "{text}");
     assert_eq!([count(&agent, "old/"), count(&agent, "new/")], [58, 42]);
-    // A copy that another program has left.
+    // Another program has already created one of the copies.
     agent.put("kv/new/99", "x");
     let (journal, text) = run(address, &propose(address, moving("old/", "new/"), Some(journal)).expect("a plan"), 9);
     assert_eq!(text, "keys created: 57, changed: 0, deleted: 58; transactions: 2");

@@ -11,7 +11,7 @@ use crate::pseudo_terminal::{Console, Launch, PROGRAM, eventually};
 
 const CANCEL: &str = "[ Cancel  esc ]";
 const KEYS: [&str; 4] = ["a", "b c", "sub/x", "sub/y"];
-/// With the timers of `-dev`, a busy machine fails the only server of a datacenter.
+/// Slower WAN gossip, because with the timers of `-dev` a busy machine fails the only server of a datacenter.
 const PATIENT_WAN: &str = r#"gossip_wan { probe_interval = "30s" probe_timeout = "20s" }"#;
 const AUTOPILOT: &str =
     r#"autopilot { server_stabilization_time = "1s" last_contact_threshold = "10s" cleanup_dead_servers = false }"#;
@@ -29,7 +29,8 @@ const CASES: [(&str, &[(&str, &str)]); 8] = [
     ("snapshot", &[(":snapshot", "▸ snapshot"), ("\r", CANCEL), ("\x15output", "output▏")]),
 ];
 
-/// The history of keys is read only in the agent's own datacenter.
+/// The steps of the case that restores a key. It is apart from [`CASES`], because the history of keys is read only in
+/// the agent's own datacenter.
 const RESTORE: &[(&str, &str)] = &[("v", "- earlier"), ("j", "  earlier"), ("R", "-preview-index")];
 
 fn federation(hcl: &str) -> (DevAgent, DevAgent) {
@@ -61,7 +62,7 @@ fn switch(console: &Console) {
 
 fn perform(console: &Console, steps: &[(&str, &str)]) {
     for (keys, text) in steps {
-        // A dialog ignores the keys of its first moments.
+        // Wait before pressing keys in a dialog, which ignores those of its first moments.
         if console.contents().contains(CANCEL) {
             console.wait_until_readable();
         }
@@ -111,7 +112,7 @@ fn folders(case: &str) -> [String; 2] {
     [format!("{case}-1st"), format!("{case}-2nd")]
 }
 
-/// The values name the datacenter, so that an export of the wrong one differs.
+/// Writes the keys of a folder. The values name the datacenter, so that an export of the wrong datacenter differs.
 fn seed(agent: &DevAgent, folder: &str, datacenter: &str) {
     agent.put(&format!("kv/{folder}/a"), "earlier");
     for key in KEYS {
@@ -129,7 +130,8 @@ fn state(agent: &DevAgent, folder: &str, directory: &Path) -> String {
     json!([keys, saved]).to_string().replace(folder, "")
 }
 
-/// `gateway` is the agent that the console is attached to.
+/// Runs one case both by its dialog and by the command that the dialog prints, and compares the effects. `gateway` is
+/// the agent that the console is attached to.
 fn compare(gateway: &DevAgent, remote: &DevAgent, case: &str, steps: &[(&str, &str)]) {
     let directory = tempfile::tempdir().expect("a directory");
     let directory = directory.path();
@@ -211,7 +213,8 @@ fn commands_for_servers_reach_the_second_datacenter() {
     run(&command_of(&attach(&first, directory), "transfer", "two"), directory);
     eventually("the transfer", || servers("Leader") == ["two"]);
     drop(third);
-    // Until then, the home datacenter may forward the request to that server.
+    // Wait until the home datacenter sees the server as failed, since it might otherwise forward the request to that
+    // server.
     eventually("the failure of the third server", || {
         let members = home.get("agent/members?wan=1").unwrap_or_default();
         members.as_array().into_iter().flatten().any(|it| it["Name"] == "three.ams1" && it["Status"] != 1)

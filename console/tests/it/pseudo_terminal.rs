@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use portable_pty::{Child, CommandBuilder, MasterPty, PtySize, native_pty_system};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Much longer than a busy machine needs: only a failing test waits this long.
+/// How long a test waits for the screen. It is much longer than a busy machine needs, so only a failing test waits this
+/// long.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_console");
@@ -30,11 +31,12 @@ pub(crate) struct Console {
     terminal: Box<dyn MasterPty + Send>,
     /// The terminal's modes before the start.
     modes: String,
-    /// Held until the demo has ended.
+    /// The lock that lets only one demo run at a time. It is held until this demo has ended.
     demo_lock: Option<MutexGuard<'static, ()>>,
 }
 
-/// Each demo runs five agents. On two cores, several demos would delay each other's heartbeats.
+/// Lets only one demo run at a time. Each runs five agents, and on two cores several demos would delay each other's
+/// heartbeats.
 static ONE_DEMO_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 pub(crate) struct Launch<'a> {
@@ -114,7 +116,7 @@ fn complete_frames(output: &[u8]) -> usize {
     let last = |marker: &[u8]| output.windows(marker.len()).rposition(|part| part == marker);
     match (last(BEGIN), last(END)) {
         (Some(begin), end) if end.is_none_or(|end| end < begin) => begin,
-        // The output may end within a marker.
+        // Hold back the end of the output if it may be the first part of a marker that begins a frame.
         _ => {
             let partial = (1..BEGIN.len()).rev().find(|length| output.ends_with(&BEGIN[..*length]));
             output.len() - partial.unwrap_or(0)
@@ -188,7 +190,7 @@ impl Console {
     }
 
     pub(crate) fn resize(&self, rows: u16, cols: u16) {
-        // With one row the emulator panics when a line of the previous, wider frame wraps.
+        // Keep at least two rows: with one, the emulator panics when a line of the previous, wider frame wraps.
         self.screen.parser.lock().expect("no panic").screen_mut().set_size(rows.max(2), cols);
         self.terminal.resize(PtySize { rows, cols, pixel_width: 0, pixel_height: 0 }).expect("another size");
     }
@@ -231,7 +233,8 @@ impl Console {
 
 impl Drop for Console {
     fn drop(&mut self) {
-        // `kill` allows a quarter of a second, which on a busy machine is too short for a demo to remove its files.
+        // Let a demo end by itself first: `kill` allows only a quarter of a second, which on a busy machine is too
+        // short for a demo to remove its files.
         if self.demo_lock.is_some() && matches!(self.child.try_wait(), Ok(None)) {
             self.signal(Signal::TERM);
             self.signal(Signal::CONT);

@@ -68,7 +68,7 @@ fn refused_console_asks_for_a_token_and_does_not_show_it() {
     console.press("my-secret");
     console.press("\r");
     console.wait_for_text("srv-1");
-    // Another one can be given later.
+    // The key `p` prompts for another token at any later time.
     console.press("p");
     // The first prompt is still on the normal screen, and keys before the second one are discarded.
     console.wait_until("the second prompt", |screen| screen.contents().matches("Token (not shown").count() == 2);
@@ -146,7 +146,7 @@ fn closed_window_leaves_no_failure_report() {
             }
         }
         let is_drawn = parser.screen().contents().contains("srv-1");
-        // This thread's handle is the last one that keeps the terminal open.
+        // Drop the reader, so that this thread no longer keeps the terminal open.
         drop(reader);
         sender.send(is_drawn).expect("the test waits");
     });
@@ -161,7 +161,7 @@ fn closed_window_leaves_no_failure_report() {
 #[test]
 fn control_z_suspends_and_the_shell_resumes() {
     let fake = FakeAgent::new(hashicorp);
-    // As the job itself, and started by a program that waits for it, as `cargo run` does.
+    // The console runs once as the shell's job itself, and once under a program that waits for it, as `cargo run` does.
     for job in [r#""$@""#, r#"sh -c '"$@"; exit $?' sh "$@""#] {
         let script =
             format!(r#"{job}; echo "the shell is back"; read -r line; fg >/dev/null; echo "it ended with $?""#);
@@ -234,7 +234,7 @@ fn pasted_text_is_detected_with_and_without_bracketed_paste() {
     console.wait_for_text("refused the connection");
     console.press("\x1b");
     console.wait_until_gone("[ Join  enter ]");
-    // More text than the console reads at once.
+    // Paste more text than the console reads at once.
     console.press("2/");
     console.wait_for_text("text, !text");
     console.press(&format!("{}\x15srv", "x".repeat(3_000)));
@@ -273,7 +273,7 @@ fn ascii_is_used_where_the_terminal_lacks_glyphs() {
         let console = Launch { arguments: &arguments, environment, star_width, directory: &std::env::temp_dir() }.run();
         console.wait_for_text("srv-1");
         console.wait_for_text("Servers");
-        // The report on the star may arrive after the first frames.
+        // The terminal's report on the width of ★ may arrive after the first frames.
         console.wait_until("glyphs for this terminal", |screen| star_width == 1 || !screen.contents().contains('│'));
         let contents = console.contents();
         contents.contains('│')
@@ -294,7 +294,7 @@ fn the_screen_does_not_wait_for_a_terminal_that_reports_nothing() {
     let launch = Launch { arguments: &arguments, environment: &[], star_width: 0, directory: &std::env::temp_dir() };
     let mut console = launch.run();
     console.wait_for_text("Overview");
-    // Pressed while the console still waits for the report.
+    // This key is pressed while the console still waits for the terminal's report.
     console.press("2");
     console.wait_for_text("[2 Members");
     console.press("q");

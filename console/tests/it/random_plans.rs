@@ -26,7 +26,7 @@ use crate::dev_agent::DevAgent;
 use crate::plans::{proposal, settings};
 
 const SEEDS: u64 = 40;
-/// Some of them fit into no URL.
+/// The names of the keys. Some of them cannot be written in a URL.
 const NAMES: [&str; 10] = ["", "1", "10", "2", "a b", "é", "x//y", "x/z", "\n", "?"];
 const ROUNDS_MAX: usize = 100;
 
@@ -56,7 +56,8 @@ impl World {
         format!("{}{name}/", self.root)
     }
 
-    /// Few values, so that some steps are done already.
+    /// A random subset of the keys of a folder. They have few different values, so that some steps of a plan are done
+    /// already.
     fn random_keys(&self, folder: &str, share: f64) -> BTreeMap<String, Entry> {
         let entry =
             || Entry { value: vec![0xff].into(), flags: self.draw(|rng| rng.random_range(0..2)), ..Entry::default() };
@@ -97,14 +98,15 @@ impl World {
         }
     }
 
-    /// Returns the journal unless the plan is refused or has no effect.
+    /// Makes and applies a plan, with random interruptions. Returns the journal unless the plan is refused or has no
+    /// effect.
     async fn attempt(&self, settings: &Settings, intent: &Intent, earlier: Option<&Journal>) -> Option<Journal> {
         let earlier = earlier.map(|journal| Arc::new(Record { journal: journal.clone(), ..Record::default() }));
         let mut journal =
             proposal(settings, PlanRequest { intent: intent.clone(), earlier }).await.ok()?.journal.clone();
         let mut progress =
             |_: &Journal| if self.chance(0.2) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
-        // A conflict is one more interruption.
+        // An error is ignored, because a conflict counts as one more interruption.
         let _ = apply(self, &mut journal, &mut progress).await;
         (journal.has_effect() || journal.total() == 0).then_some(journal)
     }

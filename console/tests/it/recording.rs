@@ -151,7 +151,7 @@ fn a_segment_is_complete_without_those_before_it() {
     assert_eq!(past.cluster.raft.leader_name(), Some("srv-1"));
     assert_eq!(past.cluster.raft.elections.len(), 3);
     assert_eq!(past.cluster.checks.rows().len(), 1);
-    // With the file before it, the timeline and the events reach further back.
+    // The replay also reads the previous segment, so the timeline and the events reach further back.
     let mut past = replay(directory.path(), SeekTo::End);
     press(&mut past, directory.path(), "2 [ [");
     assert_shows(&mut past, &["◀ 11-21 10:00:09.000"]);
@@ -429,7 +429,7 @@ fn old_segments_are_removed_by_size_and_age() {
     let live = fixture::three();
     feed(&mut recorder, &live.sent);
     for second in 100..1_500 {
-        // Random letters do not compress.
+        // The text consists of random letters, so that it does not compress.
         let text: String = (0..100_u64).map(|at| char::from(b'a' + (mix(second * 100 + at) % 26) as u8)).collect();
         let polled = Polled::MonitorLine(format!("{} [INFO] agent: {text}", t(0)));
         let at = t(i64::try_from(second).expect("small") * 1_000);

@@ -12,21 +12,21 @@ use shared_events::{Body, MemberEvent, MemberStatus};
 use crate::fixture::{self, IDS, Scenario, member, progress, t};
 use crate::scenarios::assert_shows;
 
-/// srv-1 leads, and the restart has begun.
+/// A scenario in which srv-1 leads, and a rolling restart has begun.
 struct Restart {
     scenario: Scenario,
     ms: i64,
-    /// The outcome of each roll call.
+    /// The outcome with which each quorum check is answered.
     quorum_check: Outcome,
 }
 
 impl Restart {
-    /// Only srv-1 is connected, and the command is trusted.
+    /// Begins a restart with only srv-1 connected, and with a command that is trusted.
     fn begin() -> Self {
         Self::of(fixture::healthy(), true)
     }
 
-    /// The followers are connected too, and report counts of allocations.
+    /// Begins a restart with the followers connected too, which report their counts of allocations.
     fn in_sight() -> Self {
         let mut scenario = fixture::healthy();
         for node in ["srv-2", "srv-3"] {

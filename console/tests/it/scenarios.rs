@@ -168,7 +168,7 @@ fn start_without_an_agent_names_the_ways_on() {
     assert_hides(&mut scenario, &["console demo"]);
     scenario.lost(500, ConnectionError::Refused, 1, 1_000);
     assert_shows(&mut scenario, &["No agent at 127.0.0.1:8500", "console --addr HOST:8500", "console demo"]);
-    // The agent is there, so another one is no remedy.
+    // An agent that answers 403 is there, so the screen does not suggest another one.
     scenario.lost(500, ConnectionError::Forbidden, 1, 1_000);
     assert_hides(&mut scenario, &["console demo"]);
     assert_hides(&mut fixture::disconnected(), &["console demo"]);
@@ -208,7 +208,7 @@ fn quit_key_goes_back_before_it_closes() {
     assert_eq!(scenario.press("2 / s r v enter q"), []);
     assert_shows(&mut scenario, &["5 of 5"]);
     assert_eq!(scenario.press("2 / q C-c"), [Effect::Quit]);
-    // A zoomed pane, the instances of a service, the history.
+    // `q` does not quit from a zoomed pane, from the instances of a service, or from the history.
     for keys in ["1 z", "4 enter", "1 ["] {
         let mut scenario = fixture::catalog();
         scenario.press(keys);
@@ -218,7 +218,7 @@ fn quit_key_goes_back_before_it_closes() {
     }
 }
 
-/// `esc` and `q` agree, except at the top.
+/// `esc` and `q` do the same, except at the top level, where `q` quits.
 #[test]
 fn escape_and_quit_undo_one_level_each() {
     for key in ["esc", "q"] {
@@ -230,7 +230,7 @@ fn escape_and_quit_undo_one_level_each() {
         assert!(!scenario.model.shown().place.zoomed && scenario.model.past.is_some());
         assert_eq!(scenario.press(key), []);
         assert_eq!(scenario.model.past, None);
-        // A row of the Overview opened this screen.
+        // A screen that was opened from a row of the Overview returns there.
         scenario.press("1 tab tab enter");
         assert_eq!(scenario.model.place.screen, Screen::Events);
         assert_eq!(scenario.press(key), []);
@@ -435,7 +435,7 @@ fn lag_is_relative_to_the_leader() {
     assert_eq!(scenario.model.place.screen, Screen::Raft);
 }
 
-/// `benches/frame.rs` measures the speed.
+/// This test checks only the results. `benches/frame.rs` measures the speed.
 #[test]
 fn ten_thousand_members_are_filtered_and_scrolled() {
     let mut scenario = Scenario::new(&["127.0.0.1:8500"]);

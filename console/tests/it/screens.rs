@@ -320,7 +320,7 @@ fn the_overview_of_a_healthy_cluster_has_no_warning_colour_above_its_problems() 
         let alarming = colours(fixture::three(), "▲✖");
         let mut healthy = fixture::healthy();
         healthy.polled(60_100, Polled::Checks(Vec::new()));
-        // Forgets that a server had failed.
+        // Remove the earlier failure of srv-3 from the timeline.
         healthy.model.cluster.raft.timeline.retain(|node| node != "srv-3");
         assert!(alarming.len() > 1 && colours(healthy, "").iter().all(|colour| !alarming.contains(colour)), "{width}");
     }

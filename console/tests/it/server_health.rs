@@ -37,7 +37,7 @@ fn raft_screen_shows_the_health_of_each_server() {
     scenario.contact(60_000, 900);
     scenario.tick(60_000);
     assert_shows(&mut scenario, &["CONTACT  STABLE  HEALTHY", "2m  yes", "?  NO, down"]);
-    // The leader's events are newer than autopilot's data.
+    // The leader's events are newer than autopilot's data, so their index is shown.
     assert_shows(&mut scenario, &["18,2"]);
     assert_hides(&mut scenario, &["1h"]);
     scenario.event(61_000, "srv-1", progress(1, 0, 17_000, 31));

@@ -16,7 +16,7 @@ const BAD: &str = "HTTP GET http://10.0.0.2/health: 503 Service Unavailable";
 fn interest(scenario: &mut Scenario) -> Vec<CatalogWatch> {
     let effects = refresh_derived(&mut scenario.model).into_iter();
     let watched = effects.filter_map(|it| if let Effect::Watch(interest) = it { Some(interest) } else { None });
-    // The agent of the selected instance is tested elsewhere.
+    // Ignore which agent is watched for the selected instance, since that is tested elsewhere.
     watched.map(|interest| CatalogWatch { agent: None, ..interest }).collect()
 }
 
@@ -231,7 +231,7 @@ fn maintenance_is_enabled_and_disabled_at_the_nodes_own_agent() {
     scenario.polled(590_600, web("warning", BAD, &[maintenance_check("new disk")]));
     scenario.press("esc");
     assert_shows(&mut scenario, &["◐ db-1", "maint"]);
-    // The same key disables it.
+    // The key that has enabled maintenance also disables it.
     scenario.press("M");
     assert_shows(&mut scenario, &["web on db-1: out of maintenance"]);
     send_probed_agent(&mut scenario, 590_700, "172.20.20.31:8500", "db-1");

@@ -59,12 +59,12 @@ fn removed_service_stays_selected_until_escape() {
     scenario.press("M");
     assert_shows(&mut scenario, &["no node or service instance is selected"]);
     assert_hides(&mut scenario, &["tab goes to the instances"]);
-    // It returns, like a service that is registered at each start.
+    // redis returns to the catalog, like a service that is registered at each start.
     scenario.polled(590_200, service_names(&["api", "consul", "queue", "redis", "web"]));
     let entry_again = entry("db-1", "172.20.20.31", "redis", 6379, &[], &[serf("db-1")]);
     scenario.polled(590_200, instances("redis", vec![entry_again]));
     assert_shows(&mut scenario, &["▸✖ redis", "172.20.20.31:6379"]);
-    // Again, with its instances arriving before its name.
+    // redis vanishes and returns again, this time with its instances arriving before its name.
     scenario.polled(590_250, service_names(&["api", "consul", "queue", "web"]));
     let entry_again = entry("db-1", "172.20.20.31", "redis", 6379, &[], &[serf("db-1")]);
     scenario.polled(590_260, instances("redis", vec![entry_again]));
@@ -206,7 +206,7 @@ fn removed_server_is_shown_as_not_in_raft() {
     scenario.event(36_400, "srv-2", Body::Raft(RaftEvent::State(state)));
     let words = "NOT IN RAFT  srv-2 (in use) was removed from Raft, or not added yet · a: other agent";
     assert_shows(&mut scenario, &[words, "L (leave) removes it for good"]);
-    // Recovery on this server would create a second cluster.
+    // No recovery is suggested, because recovery on this server would create a second cluster.
     assert_hides(&mut scenario, &["NO LEADER"]);
     assert!(!recovery::state::is_due(&scenario.model));
     let narrow = scenario.screen(80, 24);

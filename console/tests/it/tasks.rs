@@ -23,7 +23,7 @@ pub(crate) fn close_after(console: &Console, result: &str) {
     });
     let was_open = is_open(&console.contents());
     console.press("\x1b");
-    // A letter right after escape would form another key.
+    // Wait until the escape has taken effect, because a letter right after it would be read as Alt and that letter.
     if was_open { console.wait_until_gone("[ Close  esc ]") } else { console.wait_for_text("finished: ") }
 }
 

@@ -105,7 +105,7 @@ fn address_is_probed_and_sent_as_corrected() {
     assert_eq!(scenario.press("home"), []);
     let probe = AddressProbe::Gossip { addresses: vec!["10.0.0.9:8301".into()] };
     assert_eq!(scenario.press("1"), [Effect::Probe { agent: scenario.model.cluster.active, probe }]);
-    // On the pool, an arrow chooses.
+    // In the field of the pool, an arrow key chooses between LAN and WAN.
     scenario.press("tab left");
     let join = ChangeRequest::Join { address: "10.0.0.9".into(), wan: true };
     assert!(matches!(&scenario.press("enter")[..], [Effect::Send { request, .. }] if *request == join));

@@ -28,7 +28,7 @@ impl Demo {
 
     #[track_caller]
     fn shows(&mut self, text: &str) {
-        // Each frame makes one step.
+        // Draw twice, because the tour advances by only one step in each frame.
         for _ in 0..2 {
             self.ms += 10;
             self.scenario.tick(self.ms);

@@ -101,7 +101,7 @@ fn create_edit_and_delete_each_kind(mut operator: Operator, has_mesh: bool) {
             continue;
         }
         let path = request.path.trim_start_matches("/v1/");
-        // The keys of tokens open their form, and the palette their text.
+        // On tokens, the keys open a form, so their editor is opened through the palette.
         let open_editor = |operator: &mut Operator, key, command| match writable.object {
             ObjectType::Token => operator.run(command),
             _ => operator.press(key),

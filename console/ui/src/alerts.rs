@@ -15,7 +15,8 @@ use crate::msg::CatalogWatch;
 use crate::subjects::services::catalog;
 use crate::subjects::services::state::Service;
 
-/// A transfer of the leadership, or a switch to another agent, is over sooner.
+/// How long a change must last to cause an alert. A transfer of the leadership, or a switch to another agent, is over
+/// sooner.
 const LASTING_US: u64 = 3_000_000;
 
 /// `[alerts]` of `console.toml`.
@@ -52,14 +53,15 @@ fn is_on(model: &Model, topic: Topic) -> bool {
     !settings.by.is_empty() && settings.on.contains(&topic)
 }
 
-/// Asks on every screen for the instances without checks, which decide whether a service is down.
+/// Requests, on every screen, the instances of services that may be down. Instances without checks decide whether they
+/// are.
 pub(crate) fn watch(model: &Model, watch: &mut CatalogWatch) {
     if is_on(model, Topic::Services) && watch.counted.is_empty() && catalog::offers_instances(model) {
         watch.counted = model.cluster.services.unhealthy_to_count(&model.cluster.checks);
     }
 }
 
-/// The best first.
+/// The states of the quorum that alerts distinguish, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum QuorumState {
     Well,
@@ -68,11 +70,11 @@ enum QuorumState {
     NoWrites,
 }
 
-/// A value that takes a change only after [`LASTING_US`].
+/// A value that changes only once the change has lasted for [`LASTING_US`].
 #[derive(Debug)]
 struct Debounced<T> {
     value: Option<T>,
-    /// The value that has been reached or passed without a break, and since when.
+    /// The new value that has been reached or exceeded without a break, and since when.
     pending: Option<(T, WallTime)>,
 }
 
@@ -83,7 +85,7 @@ impl<T> Default for Debounced<T> {
 }
 
 impl<T: Copy + Ord> Debounced<T> {
-    /// Returns whether the value has risen. Its first one is no change.
+    /// Feeds the current value, and returns whether the debounced value has risen. The first value is no change.
     fn rises(&mut self, current: T, now: WallTime) -> bool {
         let pending = self.pending.take();
         let (reached, since) = match (self.value, pending) {
@@ -109,7 +111,8 @@ pub struct Alerts {
 }
 
 impl Alerts {
-    /// The texts to send now, which the status line shows too. Reads the present, also while the past is shown.
+    /// The alerts to send now, which the status line shows too. They are about the present, even while the past is
+    /// displayed.
     pub fn due(&mut self, model: &mut Model) -> Vec<String> {
         if std::mem::replace(&mut self.checked_in_second, model.second()) == model.second() {
             return Vec::new();
@@ -160,7 +163,7 @@ impl Alerts {
         }
         model.cluster.services.count_instances(&model.cluster.checks);
         let services = &model.cluster.services;
-        // A service that has left the catalog with its last instance stays until that is told.
+        // Keep a service that has left the catalog with its last instance, until the alert about it has been sent.
         self.services.retain(|name, is_down| is_down.value == Some(false) || services.find(name).is_some());
         for name in services.names() {
             self.services.entry(name.to_owned()).or_default();

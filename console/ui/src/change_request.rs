@@ -21,7 +21,7 @@ pub enum Response {
     },
     /// No response arrived. The change may still have happened.
     NoAnswer(ConnectionError),
-    /// Nothing has changed, for this reason.
+    /// The request was not sent, for this reason, so nothing has changed.
     NotSent(String),
 }
 
@@ -55,7 +55,7 @@ pub enum ProbeResult {
     /// One result for each address of [`AddressProbe::Gossip`].
     Ports(Vec<Result<OpenPort, ConnectionError>>),
     Agent(Identity),
-    /// A proxy is between, and the agents behind it would obey a request that is meant for another one.
+    /// A proxy is in between, and the agents behind it would obey a request that is meant for another node.
     Proxy,
     Unreachable(ConnectionError),
     /// One result for each probe of [`AddressProbe::Each`].

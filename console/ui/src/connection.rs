@@ -14,9 +14,9 @@ pub struct AgentId(pub u8);
 /// The vendor of an agent, which decides how data is received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AgentKind {
-    /// Pushes an event stream.
+    /// A Quorate agent, which pushes an event stream.
     Quorate,
-    /// Is polled; its log comes from the monitor endpoint.
+    /// A HashiCorp agent, which is polled. Its log comes from the monitor endpoint.
     HashiCorp,
 }
 
@@ -31,7 +31,8 @@ pub struct Identity {
     pub version: String,
     /// Advertised address without a port.
     pub address: String,
-    /// The agent that forwards to this datacenter is Quorate's. Such a connection is polled like one to HashiCorp's.
+    /// Whether the agent that forwards to this other datacenter is Quorate's. Such a connection is still polled like
+    /// one to a HashiCorp agent.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_quorate_gateway: bool,
 }
@@ -48,7 +49,7 @@ pub enum Route {
     Balancer(BTreeSet<String>),
 }
 
-/// Where an agent looks for its pools: addresses, and entries such as `provider=aws …`.
+/// The `retry_join` entries of an agent for its two pools: addresses, and entries such as `provider=aws …`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetryJoin {
     pub lan: Vec<String>,
@@ -64,19 +65,19 @@ pub enum Listing {
     Services,
     /// The instances of this service.
     Instances(String),
-    /// The folder that was listed last.
+    /// The keys of the folder that was listed last.
     Keys,
 }
 
 impl Listing {
-    /// Whether it lists the instances of a service that the catalog no longer has.
+    /// Whether this is the list of instances of a service that the catalog no longer has.
     pub fn is_of_removed_service(&self, catalog: &BTreeMap<String, Vec<String>>) -> bool {
         matches!(self, Self::Instances(service) if !catalog.contains_key(service))
     }
 }
 
-/// Destination of a change request: the agent itself, or another address that is contacted with that agent's
-/// settings. That one gets the token only if it is trusted.
+/// Destination of a change request: the agent itself, or another address that is contacted with that agent's settings.
+/// Such an address gets the token only if it is trusted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Destination {
     pub agent: AgentId,
@@ -85,12 +86,12 @@ pub struct Destination {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConnectionState {
-    /// Configured but not in use.
+    /// The agent is configured, but not in use.
     #[default]
     Idle,
-    /// Not in use, but its elections are read: from its event stream, or from its log.
+    /// The agent is not in use, but its elections are read: from its event stream, or from its log.
     Observed { kind: AgentKind },
-    /// Not in use, and its elections cannot be read.
+    /// The agent is not in use, and its elections cannot be read.
     Unobserved { error: ConnectionError },
     Connecting {
         attempt: u32,
@@ -98,7 +99,7 @@ pub enum ConnectionState {
         #[serde(default)]
         after: Option<ConnectionError>,
     },
-    /// Data arrives. Sent again when the agent kind becomes known.
+    /// The agent is in use, and its data arrive. This state is sent again when the kind of agent becomes known.
     Live { kind: AgentKind },
     Lost {
         error: ConnectionError,
@@ -131,7 +132,8 @@ pub enum ConnectionError {
     /// 403 for a request without the token, which this address may not get.
     Withheld,
     /// The agent does not know the token. Holds its response, such as `ACL not found`.
-    // Recordings hide the value of every field with "token" in its name.
+    // The serialised name avoids the word "token", because recordings hide the value of every field with that word in
+    // its name.
     #[serde(rename = "AclNotFound")]
     UnknownToken(String),
     /// Any other error, as one phrase.
@@ -149,7 +151,7 @@ impl ConnectionError {
         matches!(self, Self::Forbidden | Self::Withheld)
     }
 
-    /// The predicate in the operator's language, for the screen.
+    /// The error as the predicate of a sentence that starts with the address, in the operator's language.
     pub fn text(&self) -> String {
         let (text, why) = self.predicate();
         fill(translate(text), &[("why", &why)])
@@ -175,7 +177,7 @@ impl ConnectionError {
     }
 }
 
-/// The predicate in English, for scripts.
+/// Prints the error in English for scripts, as the predicate of a sentence that starts with the address.
 impl fmt::Display for ConnectionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (text, why) = self.predicate();

@@ -14,7 +14,8 @@ use crate::subjects::access::actions::write_token::TokenDraft;
 pub enum Job {
     /// Fails unless the token may transfer the leadership.
     AuthorizeTransfer,
-    /// Looks for new evidence that all servers follow the leader. Without it, the outcome has [`Mark::Quiet`].
+    /// Checks by new evidence that all servers follow the leader. If there is none, the outcome has a line with
+    /// [`Mark::Quiet`].
     #[serde(rename = "RollCall")]
     QuorumCheck,
     /// Transfers the leadership to the voter with this Raft ID.
@@ -40,7 +41,7 @@ pub enum Job {
     },
     Keyring(KeyringStep),
     Deregister(Vec<InstanceAt>),
-    /// `from` is a key, or a folder with a `/` at its end.
+    /// Exports keys to a file. `from` is a key, or a folder with a `/` at its end.
     ExportKeys {
         from: String,
         file: String,
@@ -56,11 +57,11 @@ pub enum Job {
         index: u64,
         draft: Box<TokenDraft>,
     },
-    /// `service` may be empty.
+    /// Asks each datacenter for its state, and for the instances of `service` unless that is empty.
     Datacenters {
         service: String,
     },
-    /// `question` names a permission, as in `key:write app/db`.
+    /// Explains why a token has or lacks a permission. `question` names the permission, as in `key:write app/db`.
     ExplainToken {
         accessor: String,
         question: String,
@@ -84,14 +85,14 @@ pub type Outcome = Vec<(Mark, String)>;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MigrationEvent {
     Step(Mark, String),
-    /// It waits for the operator to confirm the steps so far.
+    /// The migration is planned, and waits for the operator's confirmation.
     Planned,
     Ended {
         has_failed: bool,
     },
 }
 
-/// The new key is in no message: only the client has it.
+/// A step in the rotation of the gossip key. The new key is in no message; only the client has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyringStep {
     Install,
@@ -103,7 +104,7 @@ pub enum KeyringStep {
 pub struct InstanceAt {
     pub node: String,
     pub id: String,
-    /// The HTTP address of the node's agent, if that lives.
+    /// The HTTP address of the node's agent, if that agent is alive.
     pub agent: Option<String>,
 }
 

@@ -1,6 +1,6 @@
 //! Derives changes from Consul's lists: reads one after the other, and compares each with its last state.
 //!
-//! It uses no blocking queries, each of which would hold a connection and repeat its whole list after every write.
+//! Blocking queries are not used, because each would hold a connection and repeat its whole list after every write.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -19,9 +19,10 @@ use crate::agent_session::AgentSession;
 const LIST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause after a read, as a multiple of its duration.
 const PAUSE_FACTOR: u32 = 20;
-/// The agent logs each refusal as an error.
+/// The pause after the agent has refused a read. It is long because the agent logs each refusal as an error.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(300);
-/// Consul has the indexes of keys only together with their values. A larger store is not read with them.
+/// The most keys whose indexes are read. Consul returns the indexes of keys only together with their values, which is
+/// too expensive for a larger store.
 const KEYS_MAX: usize = 20_000;
 
 type Query = &'static [(&'static str, &'static str)];
@@ -30,12 +31,13 @@ struct List {
     subject: Subject,
     path: &'static str,
     query: Query,
-    /// Gets the same index with a short body.
+    /// A cheap query that returns the same index as the list with a short body, to find out whether the list has
+    /// changed.
     probe: Option<Query>,
     decode: Decode,
-    /// 0 before the first response.
+    /// The index of the last response, or 0 before the first one.
     index: u64,
-    /// `None` if the list is not read again on this connection.
+    /// When the list is read next; `None` if it is not read again on this connection.
     due: Option<Instant>,
     has_failed: bool,
     is_filtered: bool,
@@ -47,7 +49,8 @@ pub(super) struct Comparison {
     lists: [List; 4],
     key_names: List,
     key_versions: List,
-    /// When the keys first had each index, oldest first. Dates the updates that are read later.
+    /// Each index of the key store with the time at which it was first seen, oldest first. These times date the updates
+    /// of keys that are read later.
     key_times: VecDeque<(u64, WallTime)>,
 }
 
@@ -100,7 +103,7 @@ impl Comparison {
         }
         let now = clock::now();
         self.key_times.push_back((*index, now));
-        // One time before the last hour stays, for the updates that are too old to show.
+        // Keep one entry from before the last hour, so that older updates can be recognised as too old to show.
         while self.key_times.get(1).is_some_and(|(_, time)| now.micros() - time.micros() > WINDOW_US) {
             self.key_times.pop_front();
         }
@@ -138,7 +141,7 @@ impl List {
         }
     }
 
-    /// Returns the differences to the last state. The first state has none.
+    /// Stores the current state of the list, and returns its differences to the previous one. The first state has none.
     fn replace(&mut self, current: Inventory) -> Vec<Change> {
         let differences = self.known.as_ref().map(|known| known.differences(&current)).unwrap_or_default();
         self.known = Some(current);
@@ -177,7 +180,7 @@ impl List {
         let answer = self.send(session, self.query).await?;
         let index = answer.index().unwrap_or(0);
         self.is_filtered = answer.header(FILTERED_BY_ACLS) == Some("true");
-        // A server that trails would undo the latest changes.
+        // Ignore the response of a server that is behind, because it would seem to undo the latest changes.
         if index <= self.index {
             return Ok(None);
         }

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use shared_api::changes::{Action, Kind, Object};
 use shared_cluster::health::SERF_HEALTH;
 
-/// A longer list fails to decode.
+/// The most bytes that are read of one list. A longer list fails to decode.
 const BODY_BYTES_MAX: u64 = 64 << 20;
 
 pub(super) type Decode = fn(&mut dyn Read) -> serde_json::Result<Inventory>;
@@ -21,7 +21,8 @@ pub(super) struct Inventory(HashMap<Object, State>);
 #[derive(Debug, PartialEq)]
 struct State {
     name: String,
-    /// Differs after an update. A key's is the index up to which its writes are reported.
+    /// A number that changes with each update of the object. For a key, it is the index up to which its writes have
+    /// been reported.
     version: u64,
 }
 
@@ -60,14 +61,16 @@ impl Inventory {
         found
     }
 
-    /// Gives the names of keys their earlier versions, and new ones the index of their list.
+    /// Completes a list of key names, which has no versions: a known key keeps its version from `earlier`, and a new
+    /// key gets `index`.
     pub(super) fn inherit_versions(&mut self, earlier: Option<&Self>, index: u64) {
         for (object, state) in &mut self.0 {
             state.version = earlier.and_then(|earlier| earlier.0.get(object)).map_or(index, |known| known.version);
         }
     }
 
-    /// Takes the higher versions of known keys, and returns them in ascending order.
+    /// Raises the version of each known key to that in `current`. Returns the keys whose version has risen, in
+    /// ascending order.
     pub(super) fn raise_versions(&mut self, current: Self) -> Vec<(Object, u64)> {
         let mut raised = Vec::new();
         for (object, State { version, .. }) in current.0 {
@@ -112,11 +115,12 @@ fn rows<T: DeserializeOwned>(body: &mut dyn Read) -> serde_json::Result<std::vec
 pub(super) fn nodes(body: &mut dyn Read) -> serde_json::Result<Inventory> {
     let mut objects = Vec::new();
     for Node { node, address, meta, services, checks } in rows(body)? {
-        // Consul: this list has no index for a node.
+        // Consul: this list has no index for a node, so a hash of its address and metadata serves as its version.
         objects.push((Object::node(&node), BuildHasherDefault::<DefaultHasher>::new().hash_one((address, meta))));
         let object = |kind, row: &Row| Object::on_node(kind, &node, &row.id, &row.service);
         objects.extend(services.iter().flatten().map(|row| (object(Kind::Service, row), row.modify_index)));
-        // The index of a check grows with its results, which are no changes.
+        // Checks get a constant version, because their index grows with each new result, and a result is no change of
+        // the catalog.
         let checks = checks.iter().flatten().filter(|row| row.id != SERF_HEALTH);
         objects.extend(checks.map(|row| (object(Kind::Check, row), 0)));
     }

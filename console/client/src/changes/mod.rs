@@ -24,7 +24,8 @@ use crate::agent_session::{AgentSession, REQUEST_TIMEOUT};
 use crate::poll_timer::PollTimer;
 use crate::request_error::{RequestError, poll_error};
 
-/// The first screen loads before the first request, and most verbs have ended.
+/// The delay before changes are first read, unless their screen is opened earlier. By then the first screen has loaded,
+/// and most verbs have ended.
 const START_DELAY: Duration = Duration::from_secs(3);
 const SERVER_PERIOD: Duration = Duration::from_secs(1);
 const SHOWN_PERIOD: Duration = Duration::from_secs(2);
@@ -55,9 +56,10 @@ async fn until_shown(session: &AgentSession) {
     }
 }
 
-/// Returns if the servers keep no changes.
+/// Reads the changes that Quorate servers keep, whenever their screen is open. Returns `Ok` only if the servers keep
+/// none.
 async fn read_from_servers(session: &AgentSession) -> Result<(), ConnectionError> {
-    // An empty list shows whether they do.
+    // While the screen is closed, only ask for an empty list, to learn whether the servers keep changes.
     while !is_shown(&session.interest().borrow()) {
         match read(session, u64::MAX).await {
             Ok(None) => return Ok(()),
@@ -83,7 +85,7 @@ async fn read_from_servers(session: &AgentSession) -> Result<(), ConnectionError
     }
 }
 
-/// `None` if the agent lacks the endpoint, or its servers do.
+/// Reads the changes after the index `after`. Returns `None` if the agent or its servers lack the endpoint.
 async fn read(session: &AgentSession, after: u64) -> Result<Option<RecentChanges>, RequestError> {
     let _permit = session.shared_connection().await;
     let answer = session.get("/v1/changes").query("after", after).within(REQUEST_TIMEOUT).send_any().await?;

@@ -12,21 +12,21 @@ use shared_api::acl::Link;
 use shared_snapshot::{Error, Metadata};
 use shared_text::format;
 
-/// The largest state that our servers restore. The keys are held in memory.
+/// The size limit of a backup's state, which is the largest that Quorate servers restore. Its keys are held in memory.
 const STATE_BYTES_MAX: u64 = 4 << 30;
 
 pub fn read(path: &Path) -> Result<Backup> {
     verify_and_read(path).wrap_err_with(|| format!("open the backup {}", path.display()))
 }
 
-/// Verifies the file, while `read_state` reads its records.
+/// Verifies the checksums of a backup file, while `read_state` reads its records.
 pub(crate) fn read_with<T>(
     path: &Path,
     read_state: impl FnOnce(&mut dyn Read) -> Result<T, StateError>,
 ) -> Result<(Metadata, T)> {
     let file = BufReader::new(File::open(path)?);
     let (metadata, state) = shared_snapshot::read(file, STATE_BYTES_MAX, read_state).map_err(explain)?;
-    // The checksum has vouched for the size, so this checks the version.
+    // The size was verified with the checksum, so only the version of the snapshot can fail this check.
     metadata.check_restorable(metadata.size).map_err(explain)?;
     Ok((metadata, state))
 }

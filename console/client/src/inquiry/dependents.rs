@@ -12,7 +12,7 @@ use super::reader::{datacenters, within};
 use crate::json;
 
 pub(crate) const OWN_TOKEN: &str = "/v1/acl/token/self";
-/// A dialog waits for the result.
+/// The time limit for reading the dependents, for which a dialog is waiting.
 const TIME_LIMIT: Duration = Duration::from_secs(15);
 
 /// The dependents of all objects together. A failed read becomes dependents that are unknown.
@@ -44,7 +44,8 @@ async fn try_read(client: &Client, groups: &[&[AclObject]]) -> Result<Vec<Depend
     Ok(groups.iter().map(of).collect())
 }
 
-/// Sends a request for [`OWN_TOKEN`]. Consul: one without a token is refused.
+/// Returns the accessor ID of the token in use, from a request for [`OWN_TOKEN`]. Consul: the request is refused
+/// without a token.
 pub(crate) async fn own_accessor(request: Request<'_>) -> Result<String, Error> {
     match json::token(request).await {
         Err(Error::Status { code: 403, .. }) => Ok(ANONYMOUS.to_owned()),

@@ -11,7 +11,8 @@ use super::grants::{Decision, Grant, Resolver, decide};
 use super::{InquiryError, permission};
 use crate::json;
 
-/// The verdict comes first, with [`Mark::Good`] if the token has the permission.
+/// Explains whether a token has a permission. The verdict comes first in the answer, with [`Mark::Good`] if the token
+/// has it.
 pub fn run<'a>(
     client: &'a Client,
     accessor: &'a str,

@@ -13,10 +13,11 @@ use super::InquiryError;
 use super::reader::Reader;
 use crate::restore;
 
-/// Lines of one value in the details of a row.
+/// The most lines of one value that the details of a row show.
 const LINES_MAX: usize = 20;
 const EXCERPT_BYTES_MAX: usize = 120;
-/// The part of an excerpt before the place of interest. A narrow column still shows the place.
+/// The bytes of an excerpt that precede the match or difference. They are few, so that a narrow column still shows that
+/// place.
 const LEAD_BYTES: usize = 16;
 
 pub(super) struct Folder {
@@ -52,7 +53,8 @@ fn hidden() -> String {
     t!("(hidden: may be a secret)").to_owned()
 }
 
-/// The part of a line around the byte `at`. It is hidden if it may have the value of a field such as `password`.
+/// The part of a line around the byte `at`. The text is hidden if the line may contain the value of a field such as
+/// `password`.
 pub(super) fn excerpt(line: &str, at: usize) -> String {
     let start = line.floor_char_boundary(at.saturating_sub(LEAD_BYTES));
     let end = line.floor_char_boundary(start + EXCERPT_BYTES_MAX);
@@ -63,7 +65,7 @@ pub(super) fn excerpt(line: &str, at: usize) -> String {
     format!("{}{}{}", ellipsis(&line[..start]), line[start..end].trim(), ellipsis(&line[end..]))
 }
 
-/// The first lines as details, and the number of the others.
+/// Turns the first [`LINES_MAX`] lines into details, followed by the number of the remaining ones.
 pub(super) fn first_lines<T>(lines: &[T], detail: impl Fn(&T) -> (String, String)) -> Vec<(String, String)> {
     let count = lines.len().saturating_sub(LINES_MAX);
     let more = (count > 0).then(|| (String::new(), t!("more lines: {count}", count)));

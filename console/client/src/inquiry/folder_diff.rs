@@ -72,7 +72,7 @@ impl<'a> Side<'a> {
 }
 
 pub(super) async fn ask(client: &Client, argument: &str, contexts: &Contexts) -> Result<Answer, InquiryError> {
-    // A folder with blanks in its name needs its last slash.
+    // Split after a slash first, so that a folder with blanks in its name can be given with its final slash.
     let parts = argument.split_once("/ ").or_else(|| argument.split_once(' '));
     let (name, other) = parts.ok_or(InquiryError::Usage(Question::CompareFolder))?;
     let prefix = folder::prefix(name);
@@ -86,7 +86,7 @@ pub(super) async fn ask(client: &Client, argument: &str, contexts: &Contexts) ->
     let mut rows = Vec::new();
     for key in &keys {
         rows.extend(row(key, here.entries.get(*key), there.entries.get(*key)));
-        // The screen runs on the same thread.
+        // Yield now and then, because the screen is drawn on the same thread.
         tokio::task::consume_budget().await;
     }
     let omission = |(name, folder): (&str, &Folder)| {
@@ -118,7 +118,7 @@ pub(super) async fn ask(client: &Client, argument: &str, contexts: &Contexts) ->
     Ok(Answer { summary, titles: ["KEY", "HERE", "THERE"].map(str::to_owned), rows })
 }
 
-/// None if both sides have the same.
+/// The row that describes how a key differs between the two sides, or `None` if it is equal on both.
 fn row(key: &str, here: Option<&Entry>, there: Option<&Entry>) -> Option<AnswerRow> {
     let both = here.zip(there);
     if both.is_some_and(|(here, there)| here.has_content_of(there)) {

@@ -18,11 +18,11 @@ use super::reader::{own_datacenter, read_all};
 #[derive(Clone)]
 pub(super) struct Grant {
     pub(super) name: String,
-    /// The role through which the token has it.
+    /// The role through which the token has this policy or identity.
     pub(super) role: Option<String>,
-    /// None if they cannot be parsed.
+    /// The rules of the grant, or `None` if they cannot be parsed.
     pub(super) rules: Option<Arc<Rules>>,
-    /// It is valid in this datacenter.
+    /// Whether the grant is valid in the datacenter that the question is about.
     pub(super) is_valid: bool,
 }
 
@@ -31,7 +31,7 @@ impl Grant {
         Self { name, role: None, rules: rules.map(Arc::new), is_valid }
     }
 
-    /// Its name, with the role through which the token has it.
+    /// The name of the grant, with the role through which the token has it.
     pub(super) fn origin(&self) -> String {
         match &self.role {
             Some(role) => t!("{name} of the role {role}", name = self.name, role),
@@ -39,12 +39,12 @@ impl Grant {
         }
     }
 
-    /// Whether its own rules grant the permission, wherever they are valid.
+    /// Whether the rules of this grant alone give the permission, regardless of the datacenters in which it is valid.
     pub(super) fn grants(&self, permission: &Permission) -> bool {
         permission.is_granted(self.rules.as_deref(), DefaultPolicy::Deny)
     }
 
-    /// Its part in the decision, as a sentence.
+    /// A sentence on whether this grant gives the permission, and if not, why.
     pub(super) fn describe(&self, permission: &Permission) -> String {
         let name = &self.name;
         if !self.is_valid {
@@ -59,7 +59,7 @@ impl Grant {
     }
 }
 
-/// A grant whose rules follow from a name.
+/// A service identity, node identity or templated policy: a grant whose rules are generated from a name.
 #[derive(Clone, Copy)]
 pub(super) enum Identity<'a> {
     Service,
@@ -148,7 +148,8 @@ impl Resolver {
         Self::read(client, &[token], roles, datacenter).await
     }
 
-    /// Consul: the list of policies lacks their rules, so each linked one is read.
+    /// Reads the roles and policies that the tokens link to. Consul: the list of policies lacks their rules, so each
+    /// policy is read separately.
     pub(super) async fn read(
         client: &Client,
         tokens: &[&Token],

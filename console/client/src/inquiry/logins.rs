@@ -9,7 +9,8 @@ use super::grants::{Grant, Identity};
 
 /// The identity of a service also has rules for the name with this suffix.
 const SIDECAR_SUFFIX: &str = "-sidecar-proxy";
-/// Servers accept a rule only if such a claim gives a valid name.
+/// The value that stands for any claim when a bind name is filled in. Servers accept a binding rule only if such a
+/// value gives a valid name.
 const SAMPLE_CLAIM: &str = "a";
 
 /// One token for each role or policy that the rule can bind.
@@ -47,8 +48,9 @@ pub(super) fn identities(rule: &BindingRule, permission: &Permission) -> Vec<Gra
     }
 }
 
-/// An identity can have a rule for the permission's name only if it has that name, or is the service of that sidecar.
-/// One more grant, with a sample name, stands for all other identities that the pattern can bind.
+/// The grants of the identities that a pattern of a binding rule can bind. An identity can have a rule for the
+/// permission's name only if it has that name, or is the service of that sidecar. One more grant, with a sample name,
+/// stands for all other identities that the pattern can bind.
 fn instances(identity: Identity<'_>, pattern: &str, permission: &Permission) -> Vec<Grant> {
     let special = match permission {
         Permission::Named(_, name, _) => [Some(name.as_str()), name.strip_suffix(SIDECAR_SUFFIX)],

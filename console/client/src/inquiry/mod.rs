@@ -30,7 +30,7 @@ pub use self::error::InquiryError;
 use crate::Contexts;
 
 const TIME_LIMIT: Duration = Duration::from_secs(60);
-/// An answer has room for a token or an instance on each of 10,000 nodes.
+/// The most rows of an answer: enough for a token or an instance on each of 10,000 nodes.
 const ROWS_MAX: usize = 20_000;
 
 /// Answers a question. `argument` is the text after its name, and `contexts` has an agent of each other cluster.
@@ -70,7 +70,7 @@ fn for_display(mut answer: Answer) -> Answer {
     answer
 }
 
-/// Details under one label, which only the first of them has.
+/// Turns texts into details under one label. Only the first detail shows the label.
 fn labelled(label: &str, texts: impl IntoIterator<Item = String>) -> Vec<(String, String)> {
     std::iter::once(label.to_owned()).chain(std::iter::repeat(String::new())).zip(texts).collect()
 }

@@ -1,4 +1,5 @@
-//! Reads the permission of a question. The name in a pasted error depends on the program that wrote it.
+//! Parses the permission that a question names. It may be a pasted error, in which the meaning of the name depends on
+//! whether Consul or Quorate wrote it.
 
 use shared_acl::{Permission, Quoting};
 use shared_client::Client;
@@ -11,7 +12,7 @@ use crate::past_events;
 /// The kinds of permissions that only Consul's service mesh uses. Parsed rules omit them.
 const OF_MESH: [&str; 4] = ["mesh", "peering", "intention", "identity"];
 
-/// Returns the permission, and a line for the answer if the text has a second reading.
+/// Returns the permission in the text, and a line for the answer if the text can also mean another permission.
 pub(super) async fn read(client: &Client, text: &str) -> Result<(Permission, Option<(Mark, String)>), InquiryError> {
     let of_quorate = parse(text, Quoting::Escaped)?;
     let of_consul = parse(text, Quoting::Verbatim)?;
@@ -31,7 +32,8 @@ fn parse(text: &str, quoting: Quoting) -> Result<Permission, InquiryError> {
     })
 }
 
-/// Only Quorate has the event stream. Consul answers with 404, whatever the token may do.
+/// Whether the agent is HashiCorp's. Only Quorate has the event stream; Consul answers a request for it with 404,
+/// whatever the token may do.
 async fn is_consul(client: &Client) -> bool {
     let answer = client.get(past_events::PATH).query("kind", "agent").send_any().await;
     answer.is_ok_and(|answer| answer.status() == 404)

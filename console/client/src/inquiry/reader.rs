@@ -16,15 +16,16 @@ use shared_i18n::t;
 use super::{InquiryError, grants};
 use crate::json;
 
-/// Requests at a time. Each takes one of the connections that an agent allows this host.
+/// The most requests in flight. Each takes one of the connections that an agent allows this host.
 const IN_FLIGHT_MAX: usize = 4;
 
 pub(super) struct Reader<'a> {
     pub(super) client: &'a Client,
-    /// None: that of the client.
+    /// The datacenter to read from, or `None` for that of the client.
     datacenter: Option<&'a str>,
     is_filtered: AtomicBool,
-    /// Consul: 1.8 has neither the header for hidden rows nor that for the default policy, which later ones always send.
+    /// Whether the agent marks responses in which ACLs have hidden rows. Consul: the versions that do so always send
+    /// the header with the default policy, and 1.8 sends neither.
     reports_filtering: AtomicBool,
 }
 
@@ -55,7 +56,8 @@ impl<'a> Reader<'a> {
         self.reports_filtering.fetch_or(answer.header(DEFAULT_ACL_POLICY).is_some(), Ordering::Relaxed);
         match answer.status() {
             200 => answer.large_json().await,
-            // Consul: a folder without keys. A proxy that does not know the path sends no index.
+            // Consul: 404 with an index is a folder without keys. A proxy that does not know the path also answers 404,
+            // but without an index.
             404 if answer.index().is_some() => Ok(T::default()),
             _ => Err(answer.into_error().await),
         }
@@ -78,7 +80,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The line of a summary for rows that may be missing.
+/// The warning in a summary that ACLs hide rows or may do so. `None` if the list is complete.
 pub(super) fn hidden_rows(visibility: &Visibility) -> Option<(Mark, String)> {
     let text = match visibility {
         Visibility::Complete => return None,
@@ -88,7 +90,8 @@ pub(super) fn hidden_rows(visibility: &Visibility) -> Option<(Mark, String)> {
     Some((Mark::Unknown, text.to_owned()))
 }
 
-/// Consul: the endpoints of ACLs then answer with 401 and this word. A proxy's 401 lacks it.
+/// Whether the error says that ACLs are disabled. Consul: the ACL endpoints then answer 401 with a text that a proxy's
+/// 401 lacks.
 pub(super) fn are_acls_off(error: &Error) -> bool {
     matches!(error, Error::Status { code: 401, body } if body.contains("disabled"))
 }

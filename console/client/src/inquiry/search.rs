@@ -14,7 +14,7 @@ pub(super) async fn ask(client: &Client, argument: &str) -> Result<Answer, Inqui
     let mut rows = Vec::new();
     for (key, entry) in &found.entries {
         rows.extend(row(key, &entry.value, text));
-        // The screen runs on the same thread.
+        // Yield now and then, because the screen is drawn on the same thread.
         tokio::task::consume_budget().await;
     }
     let verdict =
@@ -24,7 +24,8 @@ pub(super) async fn ask(client: &Client, argument: &str) -> Result<Answer, Inqui
     Ok(Answer { summary, titles: ["KEY", "LINE", "TEXT"].map(str::to_owned), rows })
 }
 
-/// Returns the prefix and the text. The first word is a folder if it ends in a slash.
+/// Splits the argument into the folder to search and the text to find. The first word is the folder if it ends in a
+/// slash.
 fn parse(argument: &str) -> Option<(String, &str)> {
     let (name, text) = argument.split_once(' ').filter(|(first, _)| first.ends_with('/')).unwrap_or(("", argument));
     (!text.is_empty()).then(|| (folder::prefix(name), text.trim_start()))
@@ -33,7 +34,7 @@ fn parse(argument: &str) -> Option<(String, &str)> {
 fn row(key: &str, value: &[u8], text: &str) -> Option<AnswerRow> {
     let has_capital = text.bytes().any(|byte| byte.is_ascii_uppercase());
     let find = |line: &str| if has_capital { line.find(text) } else { line.to_ascii_lowercase().find(text) };
-    // Each `find` first reads the whole text, also for a line that is too short to have it.
+    // Skip lines that are shorter than the text, because `find` would read the whole text for each of them.
     let is_long_enough = |(_, line): &(usize, &str)| line.len() >= text.len();
     let content = String::from_utf8_lossy(value);
     let lines = (1..).zip(content.lines()).filter(is_long_enough);

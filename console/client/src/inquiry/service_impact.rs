@@ -1,4 +1,5 @@
-//! Reads the effect of an action on services and locks: only its nodes, their services, and keys if a session ends.
+//! Reads the effect of an action on services and locks. Only the affected nodes and their services are read, and keys
+//! only if a session would end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,17 +17,17 @@ use shared_cluster::service_impact::{Disruption, LostLock, ServiceImpact, Servic
 use super::InquiryError;
 use super::reader::{Reader, read_all, within};
 
-/// A dialog waits for the result.
+/// The time limit for reading the effect, for which a dialog is waiting.
 const TIME_LIMIT: Duration = Duration::from_secs(15);
 
-/// A failed read becomes an effect that is unknown.
+/// Reads the effect of these disruptions on services and locks. If a read fails, the effect is reported as unknown.
 pub fn read<'a>(client: &'a Client, disruptions: &'a [Disruption]) -> BoxFuture<'a, ServiceImpact> {
     let unknown = |error: InquiryError| ServiceImpact::unreadable(error.to_string());
     within(TIME_LIMIT, try_read(client, disruptions)).unwrap_or_else(unknown).boxed()
 }
 
 async fn try_read(client: &Client, disruptions: &[Disruption]) -> Result<ServiceImpact, InquiryError> {
-    // Without a leader each read would wait for one, and delay the actions that repair the cluster.
+    // Give up at once without a leader: each read would wait for one, and delay the actions that repair the cluster.
     if client.get("/v1/status/leader").query("stale", "").json::<String>().await?.is_empty() {
         return Err(InquiryError::NoLeader);
     }
@@ -91,7 +92,7 @@ async fn ending_sessions(reader: &Reader<'_>, disruption: &Disruption) -> Result
     Ok(sessions)
 }
 
-/// The text of an error becomes a part of the impact, which may be recorded.
+/// Removes the session ID from an error, because the error's text becomes part of the impact, which may be recorded.
 fn without_session_id(mut error: Error) -> Error {
     if let Error::Request { url, .. } | Error::Decode { url, .. } = &mut error {
         url.truncate(url.rfind('/').unwrap_or(0));
@@ -107,7 +108,7 @@ struct HeldKey {
     session: Option<String>,
 }
 
-/// Consul has no way from a session to its keys but through all of them.
+/// The locks that these sessions hold. All keys are read, because Consul cannot list the keys of a session.
 async fn locks(reader: &Reader<'_>, sessions: &BTreeMap<String, Session>) -> Result<Vec<LostLock>, Error> {
     let keys: Vec<HeldKey> = reader.send(reader.client.get("/v1/kv/").query("recurse", "")).await?;
     Ok(keys.into_iter().filter_map(|it| Some(LostLock::new(it.key, sessions.get(&it.session?)?))).collect())

@@ -16,10 +16,10 @@ use super::grants::{Resolver, default_policy};
 use super::reader::{self, Reader, are_acls_off, read_all};
 use crate::json;
 
-/// Consul's limit for one request.
+/// The most permissions that Consul checks in one request.
 const QUESTIONS_MAX: usize = 64;
 
-/// All policies and roles. Their links need only names.
+/// All policies and roles of a cluster. The links from roles to policies need only names, not IDs.
 #[derive(Debug)]
 pub struct Grants {
     pub policies: Vec<Policy>,
@@ -59,14 +59,14 @@ pub fn has_acls(client: &Client) -> BoxFuture<'_, Result<bool, InquiryError>> {
 pub fn visibility(client: &Client, resource: Resource) -> BoxFuture<'_, Result<Visibility, InquiryError>> {
     async move {
         let reader = Reader::new(client);
-        // Any response tells whether the agent would have sent that header.
+        // Read any endpoint first, because each response reveals whether this agent marks hidden rows.
         reader.get::<String>("/v1/status/leader").await?;
         Ok(reader.visibility(&[resource]).await)
     }
     .boxed()
 }
 
-/// Asks the agent for each of these resources.
+/// Asks the agent whether the token may read each of these resources.
 pub fn may_read<'a>(client: &'a Client, resources: &[(Resource, &str)]) -> BoxFuture<'a, Result<Vec<bool>, Error>> {
     let question =
         |(resource, name): &(Resource, &str)| json!({ "Resource": resource.name(), "Segment": name, "Access": "read" });
@@ -100,7 +100,8 @@ pub fn losses<'a>(
             Ok(default) => return lost_with(default),
             Err(error) => error,
         };
-        // Consul: before 1.12, the default policy takes `agent:read`. Most losses do not depend on it.
+        // Consul: before 1.12, reading the default policy needs `agent:read`. Most losses do not depend on the default,
+        // so they are computed without it first.
         let if_denying = lost_with(DefaultPolicy::Deny)?;
         let if_allowing = lost_with(DefaultPolicy::Allow)?;
         let certain: Vec<Permission> = if_denying.iter().filter(|it| if_allowing.contains(it)).cloned().collect();
@@ -110,12 +111,13 @@ pub fn losses<'a>(
     .boxed()
 }
 
-/// A policy that does not exist yet has no ID.
+/// Makes a link refer to its policy by name, because a policy that does not exist yet has no ID.
 fn link_by_name(link: &mut Link) {
     link.id = link.name.to_lowercase();
 }
 
-/// Decisions change only at the names of rules, so these stand for all others. Each has its lowest lost access.
+/// The permissions that `before` grants and `after` does not, each with its lowest lost access. Decisions change only
+/// at the names of rules, so these names stand for all others.
 fn lost_permissions(before: &Authorizer, after: &Authorizer) -> Vec<Permission> {
     const ACCESSES: [Access; 2] = [Access::Read, Access::Write];
     let of_scope = |scope| {
@@ -132,7 +134,7 @@ fn lost_permissions(before: &Authorizer, after: &Authorizer) -> Vec<Permission> 
         };
         let names: BTreeSet<&str> =
             [before, after].iter().flat_map(|it| it.as_prefixes(resource).into_keys()).collect();
-        // The second name stands for those below a prefix.
+        // Test each rule's own name, and then that name with `…`, which stands for all names below the prefix.
         lost.extend(
             names.iter().filter_map(|name| of_name((*name).to_owned()).or_else(|| of_name(format!("{name}…")))),
         );

@@ -53,7 +53,8 @@ pub(super) async fn ask(client: &Client, argument: &str) -> Result<Answer, Inqui
     Ok(Answer { summary, titles, rows })
 }
 
-/// Consul: the list omits the rules of tokens from before 1.4, which then seem to have nothing.
+/// Reads the rules of a legacy token, from before Consul 1.4. The list of tokens omits them, so such a token would seem
+/// to have no permissions.
 async fn add_legacy_rules(client: &Client, token: &mut Token) -> Result<(), Error> {
     let links = token.policies.len() + token.roles.len() + token.templated_policies.len();
     let identities = token.service_identities.len() + token.node_identities.len();
@@ -87,7 +88,8 @@ fn summary(permission: &Permission, rows: &[AnswerRow], all: usize, resolver: &R
     lines
 }
 
-/// A token that lacks the permission has a row only if a grant or the default policy suggests that it has it.
+/// The row of a token in the answer. A token that lacks the permission has a row only if a grant or the default policy
+/// suggests that it has it.
 fn token_row(
     permission: &Permission,
     token: &Token,
@@ -120,7 +122,8 @@ fn token_row(
     Some(AnswerRow { mark, cells: [token_label(token), through, rule], subject, details })
 }
 
-/// The row of a binding rule, from those of the tokens that it can give. None if they all lack the permission.
+/// The row of a binding rule, made from the rows of the tokens that a login by it can get. `None` if they all lack the
+/// permission.
 fn login_row(rule: &BindingRule, of_tokens: impl Iterator<Item = AnswerRow>) -> Option<AnswerRow> {
     let of_token = of_tokens.filter(|row| row.mark != Mark::Quiet).min_by_key(|row| row.mark != Mark::Good)?;
     let [_, through, deciding] = of_token.cells;

@@ -14,9 +14,10 @@ use tokio::time::timeout;
 
 use super::JobError;
 
-/// The end of the error output that is kept.
+/// How many bytes are kept from the end of a command's error output.
 const OUTPUT_BYTES_MAX: usize = 400;
-/// A process that the command has left behind may keep the output open.
+/// How long the error output is read after the command has exited. A process that it has left behind may keep the pipe
+/// open.
 const OUTPUT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A placeholder, its environment variable and its value.
@@ -42,7 +43,8 @@ pub enum Input {
     Terminal,
     /// The command has no terminal, and the end of its error output becomes part of a failure.
     Detached(Stdio),
-    /// Detached without input. If it is given up, its children are killed too, since a schedule would pile them up.
+    /// The command has no terminal and no input. If it is abandoned, its children are killed too, since repeated runs
+    /// would pile them up.
     Scheduled,
 }
 
@@ -83,7 +85,8 @@ async fn execute(
     let mut command = Command::from(console_platform::shell(&script, matches!(input, Input::Terminal)));
     command.envs(variables.iter().map(|(_, name, value)| (name, value))).kill_on_drop(true);
     match input {
-        // Standard output has the steps.
+        // Send the command's output to standard error, because standard output is reserved for the console's list of
+        // steps.
         Input::Terminal => command.stdout(std::io::stderr()),
         Input::Detached(input) => command.stdin(input).stdout(Stdio::null()).stderr(Stdio::piped()),
         Input::Scheduled => command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()),

@@ -22,7 +22,7 @@ const PATH: &str = "/v1/operator/keyring";
 pub struct NewKey(Arc<Mutex<Option<Secret>>>);
 
 impl NewKey {
-    /// The key; a new one for the first step.
+    /// The gossip key for this step of a rotation. The first step generates it, and the later ones reuse it.
     fn for_step(&self, step: KeyringStep) -> Result<Secret, JobError> {
         let mut key = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if step == KeyringStep::Install {
@@ -37,7 +37,7 @@ pub(super) async fn run(client: &Client, step: KeyringStep, new_key: &NewKey) ->
     let key = new_key.for_step(step)?;
     let key = key.reveal();
     let list = || client.get(PATH).json::<Vec<KeyringResponse>>();
-    // Fails if gossip is not encrypted, or a member does not answer.
+    // List the keys first, which fails if gossip is not encrypted or a member does not answer.
     let before = list().await?;
     match step {
         KeyringStep::Install => drop(client.post(PATH).json_body(&json!({ "Key": key })).send().await?),

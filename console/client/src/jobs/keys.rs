@@ -11,7 +11,7 @@ use shared_i18n::t;
 
 use super::{JobError, create, of_file};
 
-/// One key, or all of a folder.
+/// Reads one key, or all keys of a folder.
 async fn read(client: &Client, name: &str) -> Result<Vec<KvPair>, JobError> {
     let request = client.get(&format!("/v1/kv/{name}")).query_some("recurse", name.ends_with('/').then_some(""));
     Ok(request.json_if_found().await?.unwrap_or_default())

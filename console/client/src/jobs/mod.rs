@@ -33,7 +33,7 @@ use crate::inquiry::{InquiryError, explain_token};
 use crate::quorum_check::{self, Wanted};
 
 pub const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3_600);
-/// The limit of one request. Servers hold it during an election.
+/// The timeout of one request. It is long because servers hold a request during an election.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
@@ -70,7 +70,8 @@ pub fn run<'a>(settings: &'a Settings, job: Job, new_key: &'a NewKey) -> BoxFutu
     run_for_secret(settings, job, new_key).map(|(outcome, _)| outcome).boxed()
 }
 
-/// Also returns the secret of a token that the job has created, which no line of the outcome has.
+/// Runs a job. Besides the outcome, it returns the secret of a token that the job has created; the outcome never
+/// contains that secret.
 pub async fn run_for_secret(settings: &Settings, job: Job, new_key: &NewKey) -> (Outcome, Option<NewSecret>) {
     let mut secret = None;
     let outcome = try_run(settings, job, new_key, &mut secret).boxed().await;
@@ -132,7 +133,8 @@ async fn try_run(
     })
 }
 
-/// Runs all steps, and gives each a line with its label. The failures come last, where the status line reads.
+/// Runs all steps, and gives each a line with its label. Failures are listed last, because the status line shows the
+/// last line.
 async fn one_by_one<T: Display>(steps: Vec<(String, impl Future<Output = Result<T, JobError>>)>) -> Outcome {
     let mut outcome = Vec::new();
     for (label, step) in steps {
@@ -145,7 +147,7 @@ async fn one_by_one<T: Display>(steps: Vec<(String, impl Future<Output = Result<
     outcome
 }
 
-/// Never overwrites a file.
+/// Creates a new file, and fails if one exists at this path.
 fn create(path: &str) -> Result<File, JobError> {
     shared_files::create(path.as_ref(), Access::Owner, IfExists::Fail).map_err(of_file(path))
 }
@@ -160,7 +162,8 @@ async fn snapshot(client: &Client, path: &str) -> Result<String, JobError> {
     Ok(t!("saved and verified {path}: {bytes} bytes, up to index {index}", path, bytes, index = metadata.index))
 }
 
-/// Returns the metadata and the size of the file. Leaves no file behind that is not a verified snapshot.
+/// Saves and verifies a snapshot, and returns its metadata and the size of the file. After a failure, the file is
+/// removed.
 pub async fn save_snapshot(request: Request<'_>, path: &str) -> Result<(Metadata, u64), JobError> {
     let mut file = create(path)?;
     let verified = async {
@@ -180,7 +183,8 @@ pub async fn save_snapshot(request: Request<'_>, path: &str) -> Result<(Metadata
     verified.await.inspect_err(|_: &JobError| drop(std::fs::remove_file(path)))
 }
 
-/// An agent that has the instance would register it again, so the catalog is changed only if none has it.
+/// Deregisters an instance. An agent that has the instance would register it again, so the catalog is changed directly
+/// only if no agent has it.
 async fn deregister(settings: &Settings, here: &Client, instance: &InstanceAt) -> Result<&'static str, JobError> {
     let InstanceAt { node, id, agent } = instance;
     if let Some(address) = agent {

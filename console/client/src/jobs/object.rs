@@ -19,7 +19,7 @@ pub(super) async fn forecast(client: &Client, object: ObjectType, id: &str) -> R
     let stored = objects::read(client, object, id).await?.ok_or(WriteError::Gone(object))?;
     let mut fields = object.editable(&stored);
     secrets::hide(&mut fields);
-    // The edit of an auth method affects later logins only.
+    // An auth method has no dependents to report, because editing it affects only later logins.
     let dependents = match acl_object(object, id) {
         Some(changed) if object != ObjectType::AuthMethod => Some(dependents::read(client, &[changed]).await),
         _ => None,
@@ -27,7 +27,7 @@ pub(super) async fn forecast(client: &Client, object: ObjectType, id: &str) -> R
     Ok(Forecast::Object { current: Box::new(Version { fields, index: console_objects::index(&stored) }), dependents })
 }
 
-/// Returns the line of the outcome, and the secret of a new token.
+/// Writes an object. Returns the line for the outcome, and the secret if the object is a new token.
 pub(super) async fn write(
     settings: &Settings,
     client: &Client,
@@ -52,7 +52,7 @@ pub(super) async fn write(
     Ok((written(*object, document), None))
 }
 
-/// Keeps the fields that the draft lacks, also those of later versions.
+/// Applies a draft to a stored token. Fields that the draft lacks are kept, including those of later versions.
 pub(super) async fn edit_token(
     client: &Client,
     accessor: &str,

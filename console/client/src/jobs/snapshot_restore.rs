@@ -20,7 +20,7 @@ use super::{CHANGE_TIMEOUT, JobError, SNAPSHOT_TIMEOUT, describe, of_file};
 use crate::inquiry::backup_file;
 use crate::inquiry::dependents::OWN_TOKEN;
 
-/// The counted objects, in the order of the dialog.
+/// The kinds of objects that are counted, in the order in which the dialog lists them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Counted {
     Keys,
@@ -37,7 +37,8 @@ enum Counted {
 struct Contents {
     counts: BTreeMap<Counted, u64>,
     datacenter: String,
-    /// The names of the policies and roles of the token in use, if the snapshot has that.
+    /// The names of the policies and roles that the token in use has in the snapshot; `None` if the snapshot lacks that
+    /// token.
     grants: Option<Vec<String>>,
 }
 
@@ -56,7 +57,8 @@ struct NodeDump {
 pub(super) async fn preview(client: &Client, path: &str) -> Result<SnapshotPreview, JobError> {
     check_is_file(path)?;
     let own = client.get(OWN_TOKEN).within(CHANGE_TIMEOUT).json::<OwnToken>().await;
-    // Accessors do not identify it: each cluster gives a configured token another one.
+    // The token in use is looked up in the snapshot by its secret, because each cluster gives a configured token a
+    // different accessor ID.
     let secret = own.as_ref().ok().map(|token| token.secret.clone());
     let file = path.to_owned();
     let read = move || backup_file::read_with(Path::new(&file), |state| read_contents(state, secret.as_deref()));
@@ -64,7 +66,7 @@ pub(super) async fn preview(client: &Client, path: &str) -> Result<SnapshotPrevi
     let (metadata, contents) = read.map_err(|error| JobError::Refused(format!("{path}: {error}")))?;
     let token = match own {
         Ok(_) => contents.grants.map_or(TokenFate::Lost, TokenFate::Kept),
-        // Consul: the status of a cluster without ACLs.
+        // Consul: a cluster without ACLs answers 401.
         Err(Error::Status { code: 401, .. }) => TokenFate::Unused,
         Err(error) => TokenFate::Unknown(describe(&error)),
     };
@@ -76,7 +78,7 @@ pub(super) async fn preview(client: &Client, path: &str) -> Result<SnapshotPrevi
     Ok(SnapshotPreview { index: metadata.index, id: metadata.id, time, datacenter: contents.datacenter, counts, token })
 }
 
-/// Sends the file if it is still the snapshot with this ID and index.
+/// Restores the snapshot in the file, provided that the file still has the snapshot with this ID and index.
 pub(super) async fn run(client: &Client, path: &str, id: &str, index: u64) -> Result<Outcome, JobError> {
     check_is_file(path)?;
     let mut file = File::open(path).map_err(of_file(path))?;
@@ -101,7 +103,7 @@ pub(super) async fn run(client: &Client, path: &str, id: &str, index: u64) -> Re
     Ok(outcome)
 }
 
-/// Opening a pipe would block, and its contents cannot be read twice.
+/// Fails unless the path is a regular file. Opening a pipe would block, and its contents cannot be read twice.
 fn check_is_file(path: &str) -> Result<(), JobError> {
     let is_file = std::fs::metadata(path).map_err(of_file(path))?.is_file();
     if is_file { Ok(()) } else { Err(JobError::Refused(t!("{path} is not a file", path))) }

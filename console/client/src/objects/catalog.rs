@@ -42,7 +42,7 @@ pub(super) async fn register_instance(client: &Client, mut document: Fields) -> 
     rename(&mut document, "Name", "Service");
     let mut checks = document.shift_remove("Checks").unwrap_or_default();
     for check in checks.as_array_mut().into_iter().flatten().filter_map(Value::as_object_mut) {
-        // Without it, the check would be one of the whole node.
+        // Give the check the instance's ID. Without a `ServiceID`, it would be a check of the whole node.
         check.entry("ServiceID").or_insert_with(|| id.as_str().into());
     }
     let body = json!({"Node": node, "SkipNodeUpdate": true, "Service": document, "Checks": checks});
@@ -60,7 +60,8 @@ pub(crate) async fn register_at_agent(
     if let Some(stored) = stored {
         drop_derived_addresses(&mut document, &stored);
     } else {
-        // The catalog lacks an instance that its agent could not sync.
+        // Ask the agent whether the instance exists, because the catalog lacks an instance that its agent could not
+        // sync.
         let (_, id) = place(&document);
         let services: Value = own.get("/v1/agent/services").within(TIME_LIMIT).json().await?;
         if services.get(&id).is_some() {
@@ -71,7 +72,7 @@ pub(crate) async fn register_at_agent(
     send(INSTANCE, own.put("/v1/agent/service/register").json_body(&document)).await
 }
 
-/// With an empty `id`, removes the whole node.
+/// The request that removes an instance from the catalog, or the whole node if `id` is empty.
 pub(super) fn deregister<'a>(client: &'a Client, node: &str, id: &str) -> Request<'a> {
     client.put("/v1/catalog/deregister").json_body(&json!({"Node": node, "ServiceID": id}))
 }
@@ -87,7 +88,8 @@ fn place(document: &Fields) -> (String, String) {
     (node, id.to_owned())
 }
 
-/// Lets the agent derive them again: they would keep the old address and port.
+/// Removes the tagged addresses that the agent had derived from the stored address and port, so that it derives them
+/// anew. They would otherwise keep the old values.
 fn drop_derived_addresses(document: &mut Fields, stored: &Fields) {
     let derived = json!({"Address": text_of(stored, "Address"), "Port": stored.get("Port")});
     if let Some(Value::Object(addresses)) = document.get_mut("TaggedAddresses") {

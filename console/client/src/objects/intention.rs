@@ -39,7 +39,7 @@ pub(super) async fn delete<'a>(client: &'a Client, id: &str) -> Result<Request<'
 async fn addresses_by_names(client: &Client, id: &str) -> Result<bool, Error> {
     match by_names(client.get(EXACT), id).within(TIME_LIMIT).send().await {
         Ok(_) | Err(Error::Status { code: 404, .. }) => Ok(true),
-        // Consul 1.8 takes `exact` for an ID.
+        // Consul 1.8 lacks this endpoint, and takes the path segment `exact` for an invalid ID.
         Err(Error::Status { body, .. }) if body.contains("UUID must be 36 characters") => Ok(false),
         Err(error) => Err(error),
     }

@@ -17,10 +17,10 @@ use serde_json::Value;
 use shared_client::{Client, Error, Request};
 use shared_i18n::t;
 
-/// The limit of one request. Servers hold it during an election.
+/// The timeout of one request. It is long because servers hold a request during an election.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 
-/// Only [`Self::Request`] may have changed something.
+/// Why an object was not written. Only after [`Self::Request`] may the cluster have changed.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
     #[error("{}", t!("not written: somebody else has changed the {object} meanwhile", object = .0.word()))]
@@ -37,7 +37,7 @@ pub enum WriteError {
     Request(#[from] Error),
 }
 
-/// A consistent read, with the secrets. `None` if the object does not exist.
+/// Reads an object consistently, with its secrets. Returns `None` if the object does not exist.
 pub fn read<'a>(client: &'a Client, object: ObjectType, id: &'a str) -> BoxFuture<'a, Result<Option<Fields>, Error>> {
     async move {
         match object {
@@ -46,7 +46,7 @@ pub fn read<'a>(client: &'a Client, object: ObjectType, id: &'a str) -> BoxFutur
             ObjectType::Intention => intention::read(client, id).await,
             ObjectType::Session => read_path(client, &format!("/v1/session/info/{id}")).await,
             _ => match read_path(client, &path(object, id)).await {
-                // Consul: a missing policy or token has the response of an unknown caller.
+                // Consul: a missing policy or token gets the same response as a caller whose own token is unknown.
                 Err(Error::Status { code: 403, body }) if body.contains("ACL not found") => {
                     client.get("/v1/acl/token/self").within(TIME_LIMIT).send().await.map(|_| None)
                 }
@@ -57,7 +57,8 @@ pub fn read<'a>(client: &'a Client, object: ObjectType, id: &'a str) -> BoxFutur
     .boxed()
 }
 
-/// Returns the response, which has the ID that the servers have chosen. Replaces no object.
+/// Creates an object, and never replaces an existing one. Returns the response, which has the ID that the servers have
+/// chosen.
 pub fn create<'a>(
     client: &'a Client,
     object: ObjectType,
@@ -100,7 +101,8 @@ pub fn replace<'a>(
     .boxed()
 }
 
-/// With an index, deletes the object only if it still has it. Nodes and instances are deleted in the catalog.
+/// Deletes an object. If an index is given, the object must still have it. Nodes and instances are deleted in the
+/// catalog.
 pub fn delete<'a>(
     client: &'a Client,
     object: ObjectType,
@@ -133,7 +135,7 @@ fn path(object: ObjectType, id: &str) -> String {
 async fn read_path(client: &Client, path: &str) -> Result<Option<Fields>, Error> {
     let response = client.get(path).query("consistent", "").within(TIME_LIMIT).json_if_found().await?;
     Ok(match response {
-        // Queries and sessions come as a list of one.
+        // The API returns a prepared query or a session as a list with one item.
         Some(Value::Array(list)) => list.into_iter().next().and_then(into_fields),
         other => other.and_then(into_fields),
     })
@@ -144,8 +146,8 @@ async fn read_unchanged(client: &Client, object: ObjectType, id: &str, index: u6
     if console_objects::index(&stored) == index { Ok(stored) } else { Err(WriteError::Changed(object)) }
 }
 
-/// Checks that the write replaces the version with this ID and index, or else nothing. Returns the document with its
-/// secrets, and that version.
+/// Checks that the stored object has the expected ID and index, or that none exists if the write creates one. Returns
+/// the document with its secrets restored, and the stored version.
 async fn prepare(
     client: &Client,
     object: ObjectType,
@@ -154,7 +156,7 @@ async fn prepare(
 ) -> Result<(Fields, Option<Fields>), WriteError> {
     let stored = match (replaced, object.id_in(document)) {
         (Some((id, index)), _) => Some(read_unchanged(client, object, id, index).await?),
-        // The API would replace an object of the same name without a word.
+        // Refuse an existing name, because the API would silently replace that object.
         (None, Some(id)) if read(client, object, &id).await?.is_some() => return Err(WriteError::Exists(object, id)),
         (None, _) => None,
     };

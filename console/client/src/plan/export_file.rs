@@ -12,7 +12,7 @@ use shared_text::encoding;
 
 use crate::jobs::JobError;
 
-/// The limit of `kv import`.
+/// The size limit of the file, which is the same as that of `kv import`.
 const BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Default, Deserialize)]
@@ -20,13 +20,13 @@ const BYTES_MAX: u64 = 1 << 30;
 struct Entry {
     key: String,
     flags: Option<u64>,
-    /// Responses of the HTTP API have `null` for an empty value.
+    /// The value in Base64. It is optional because responses of the HTTP API have `null` for an empty value.
     value: Option<String>,
     namespace: Option<String>,
     partition: Option<String>,
 }
 
-/// No text quotes the file, which may have secrets. Entries count from 1.
+/// Why the file is no valid export. No message quotes the file, which may contain secrets. Entries are counted from 1.
 #[derive(Debug, thiserror::Error)]
 enum FormatError {
     #[error(transparent)]
@@ -41,7 +41,8 @@ enum FormatError {
     Enterprise(String),
 }
 
-/// Blocks. Of several entries with one key the last counts, as in `kv import`.
+/// Reads the keys of an export file, blocking the thread. Of several entries with the same key the last one counts, as
+/// in `kv import`.
 pub fn read(path: &Path) -> Result<Wanted, JobError> {
     let shown = path.display().to_string();
     let data = input::read_file(path, BYTES_MAX).map_err(|cause| JobError::File { path: shown.clone(), cause })?;
@@ -55,7 +56,7 @@ fn parse(data: Vec<u8>) -> Result<Wanted, FormatError> {
 }
 
 fn entry(number: usize, object: Map<String, Value>) -> Result<(Name, Option<Content>), FormatError> {
-    // Consul: names match in any case.
+    // Consul: the names of JSON fields match regardless of case.
     let object = object.into_iter().map(|(name, value)| (name.to_lowercase(), value)).collect();
     let entry: Entry = serde_json::from_value(object).map_err(|_| FormatError::Entry(number))?;
     let mut scopes = entry.namespace.iter().chain(&entry.partition);
@@ -70,7 +71,7 @@ fn entry(number: usize, object: Map<String, Value>) -> Result<(Name, Option<Cont
     Ok((Name::key(entry.key), Some(Content::Value { bytes, flags: entry.flags.unwrap_or(0) })))
 }
 
-/// Also decodes UTF-16 with a byte order mark, which PowerShell writes when it redirects output.
+/// Decodes the file as UTF-8, or as UTF-16 with a byte order mark, which PowerShell writes when it redirects output.
 fn text(data: Vec<u8>) -> Result<String, FormatError> {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();

@@ -36,7 +36,7 @@ impl Store for History<'_> {
             let HistoryRestore { keys, to_index, preview_index } = self.restore;
             let request = select(self.client.put(&path(RESTORE_PATH, keys).map_err(WriteError::Refused)?), keys);
             let sent = request.query("to-index", to_index).query("cas", preview_index).send().await;
-            // No part of the plan can be sent alone.
+            // A restore is one write that cannot be split, so "too large" is a final refusal.
             sent.map_err(|error| match error.into() {
                 WriteError::TooLarge(_, error) => WriteError::Refused(error),
                 other => other,
@@ -51,7 +51,8 @@ impl Store for History<'_> {
     }
 }
 
-/// The servers refuse the restore if a key changes after their preview, so the later reads agree with that.
+/// Plans the restore of keys to an earlier index. The servers refuse the restore if a key changes after their preview,
+/// so the later reads here agree with that preview.
 pub(super) async fn propose(client: &Client, keys: Selection, to_index: u64) -> Result<Proposal, JobError> {
     let request = select(client.get(&path(RESTORE_PATH, &keys)?), &keys).query("to-index", to_index);
     let preview: RestorePlan = request.query("consistent", "").json().await?;
@@ -75,7 +76,7 @@ pub(super) async fn propose(client: &Client, keys: Selection, to_index: u64) -> 
     Ok(proposal)
 }
 
-/// The value for a diff. The restore does not depend on it.
+/// The value that a key had at an index. It is used only for the diff; the restore does not depend on it.
 async fn value_at(client: &Client, key: &str, index: u64) -> Option<Content> {
     let history = key_history::list(client, &Selection::key(key), View::Versions).await.ok()?;
     let version = history.versions.into_iter().find(|version| version.index <= index)?;

@@ -17,7 +17,7 @@ use super::history::History;
 use super::keys::Keys;
 use crate::jobs::JobError;
 
-/// Returns [`PlanEvent::Ended`]. `progress` is that of [`apply`].
+/// Applies a proposal, and returns [`PlanEvent::Ended`]. `progress` is passed on to [`apply`].
 pub fn run<'a>(
     settings: &'a Settings,
     proposal: &'a Proposal,

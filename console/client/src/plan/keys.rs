@@ -20,9 +20,9 @@ use shared_i18n::t;
 use super::{Store, TRANSACTION_MAX, WriteError};
 use crate::jobs::JobError;
 
-/// Requests for a list of names. More names are read by their common prefixes.
+/// The most requests for reading a list of keys. A longer list is read by the common prefixes of its names.
 const READS_MAX: usize = 32;
-/// Consul: only the text of an operation's error tells a stale index from a denial.
+/// The error texts of a transaction that mean a stale index. Consul: only the text tells such a conflict from a denial.
 const CONFLICTS: [&str; 3] = ["index is stale", "current modify index", "doesn't exist"];
 
 /// The key-value store of a datacenter.
@@ -51,7 +51,8 @@ impl Store for Keys<'_> {
 
     fn write<'a>(&'a self, steps: &'a [Step]) -> BoxFuture<'a, Result<State, WriteError>> {
         async move {
-            // Base64 lets the largest values fit into no transaction.
+            // A single write may have to go without a transaction, because the largest values exceed its size limit
+            // once they are in Base64.
             let alone = match steps {
                 [step] if step.after.is_some() && has_plain_path(&step.name.text) => step,
                 _ => return transact(self.0, steps).await,
@@ -105,12 +106,13 @@ fn addressable_prefix(name: &str) -> &str {
     &name[..plain.map(str::len).sum()]
 }
 
-/// The names and prefixes (`true`) to read, so that few other keys are read too.
+/// Chooses the requests that read these names and few other keys. Each is a path, with `true` if it is read as a
+/// prefix.
 fn reads<'a>(names: &BTreeSet<&'a str>) -> BTreeSet<(&'a str, bool)> {
     let names: Vec<&str> = names.iter().copied().collect();
     let mut depths: Vec<usize> = names.windows(2).map(|pair| common_prefix(pair[0], pair[1]).len()).collect();
     depths.sort_unstable();
-    // Neighbours that share less than this are read apart.
+    // Neighbouring names whose common prefix is shorter than `depth` are read by separate requests.
     let depth = depths.get(READS_MAX - 1).copied().unwrap_or(usize::MAX);
     let read = |range: &[&'a str]| {
         let common = common_prefix(range.first()?, range.last()?);
@@ -142,7 +144,8 @@ fn entry(pair: KvPair) -> (Name, Stored) {
     (Name::key(pair.key), Stored { is_locked: pair.session.is_some(), ..version })
 }
 
-/// JSON replaces the invalid bytes of a name, and no key has the resulting one.
+/// Fails if the name of a key may not be UTF-8. JSON replaces the invalid bytes of such a name, and no key has the
+/// resulting one.
 async fn check_name(client: &Client, name: &Name, index: u64) -> Result<(), JobError> {
     let request = client.put("/v1/txn").query("consistent", "").json_body(&[condition("check-index", name, index)]);
     match request.send().await {
@@ -172,7 +175,7 @@ async fn transact(client: &Client, steps: &[Step]) -> Result<State, WriteError> 
     }
     let results = results.into_iter().flatten().filter_map(|result| result.kv?.into_text());
     let mut versions: State = results.map(entry).collect();
-    // The results have no values.
+    // The results of a transaction have no values, so each step's own content is combined with the returned version.
     let left = |step: &Step| {
         let version = Stored { content: step.after.clone()?, ..versions.remove(&step.name)? };
         Some((step.name.clone(), version))
@@ -225,7 +228,7 @@ async fn put(client: &Client, step: &Step) -> Result<State, WriteError> {
     if !is_applied {
         return Err(WriteError::conflict(&step.name));
     }
-    // The response has no index.
+    // Read the key back, because the response to a plain write has no index.
     named(client, &[&step.name.text]).await.map_err(WriteError::Unknown)
 }
 

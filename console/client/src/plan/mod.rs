@@ -20,13 +20,15 @@ use shared_i18n::t;
 
 use crate::jobs::JobError;
 
-/// The agent's refusal names its own limits. The bytes are those that Raft recommends for an entry.
+/// The size of the first transaction to try. An agent with lower limits names them in its refusal. The bytes are the
+/// size that Raft recommends for a log entry.
 const TRANSACTION_MAX: Size = Size { operations: 1_024, bytes: 512 << 10 };
-/// Attempts at a transaction without a response.
+/// The most attempts to send a transaction that gets no response.
 const ATTEMPTS_MAX: u32 = 4;
-/// Attempts at the read that settles it. Their pauses outlast an election with Consul's default timing.
+/// The most attempts at the read that finds out whether an unanswered transaction was applied. Their pauses outlast an
+/// election with Consul's default timing.
 const READS_MAX: u32 = 12;
-/// The pause before the next attempt grows by this.
+/// The pause before a retry grows by this much with each attempt.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The place where the objects of a plan are stored.
@@ -45,11 +47,12 @@ pub trait Store: Sync {
 
 #[derive(Debug)]
 pub enum WriteError {
-    /// Nothing has changed. The size is the limit, as far as the agent has named it.
+    /// The transaction was too large, and nothing has changed. The size is the agent's limit, as far as the agent has
+    /// named it.
     TooLarge(Size, JobError),
-    /// Nothing has changed.
+    /// The agent has refused the transaction, and nothing has changed.
     Refused(JobError),
-    /// The steps may have been applied, or may still be.
+    /// The outcome is unknown: the steps may have been applied, or may still be applied later.
     Unknown(JobError),
 }
 
@@ -77,7 +80,7 @@ impl From<Error> for WriteError {
 
 /// Applies the rest of a plan, and stops at the first transaction that is refused.
 ///
-/// `progress` is called before each transaction. If it breaks, the result is `Ok` although steps remain.
+/// `progress` is called before each transaction. If it returns `Break`, the result is `Ok` although steps remain.
 pub fn apply<'a>(
     store: &'a dyn Store,
     journal: &'a mut Journal,
@@ -118,7 +121,8 @@ pub fn apply<'a>(
             } else if attempts >= ATTEMPTS_MAX {
                 return Err(error);
             } else {
-                // The request may still be on its way. Its indexes make it safe to send another.
+                // The request may still be on its way. Sending it again is safe, because its check-and-set indexes let
+                // only one of them succeed.
                 journal.doubt(count);
                 tokio::time::sleep(PAUSE * (attempts - 1)).await;
             }
@@ -128,7 +132,8 @@ pub fn apply<'a>(
     .boxed()
 }
 
-/// A response is often lost to an election, during which reads fail too.
+/// Reads the objects of these steps, with retries. A response is often lost because of an election, during which reads
+/// fail too.
 async fn read_patiently(store: &dyn Store, steps: &[Step]) -> Option<State> {
     for attempt in 0..READS_MAX {
         tokio::time::sleep(PAUSE * attempt).await;
@@ -141,7 +146,8 @@ async fn read_patiently(store: &dyn Store, steps: &[Step]) -> Option<State> {
     None
 }
 
-/// Consul: only the text of a response with status 413 has the limit.
+/// The limit that an agent names when it refuses a transaction as too large. Consul: it is only in the text of the
+/// response with status 413.
 fn named_limit(body: &str) -> Size {
     let number_after = |text: &str, lead: &str| {
         let digits = text.split_once(lead)?.1.split(|c: char| !c.is_ascii_digit()).next()?;

@@ -69,7 +69,7 @@ fn outdated_note(mut keys: Vec<String>) -> Option<(Mark, String)> {
     (!keys.is_empty()).then(|| (Mark::Warning, t!("Left out, since somebody else has changed them: {names}.", names)))
 }
 
-/// Only a deletion may take a key from its holder.
+/// Refuses a plan that would write a locked key. Only a deletion may take a key from the holder of its lock.
 fn unlocked(plan: Plan) -> Result<Plan, JobError> {
     if let Some(name) = plan.summary().locked.first() {
         return Err(JobError::Refused(t!("a session holds {key}: release it, or leave the key out", key = name.text)));
@@ -77,7 +77,7 @@ fn unlocked(plan: Plan) -> Result<Plan, JobError> {
     Ok(plan)
 }
 
-/// The keys with these names, and those in the folders among them.
+/// Reads the keys with these names. A name that is a folder stands for all keys in it.
 async fn read(client: &Client, names: &[&str], notes: &mut Notes) -> Result<State, JobError> {
     let (folders, single): (Vec<&str>, Vec<&str>) = names.iter().partition(|name| name.ends_with('/'));
     let mut state = keys::named(client, &single).await?;
@@ -99,7 +99,8 @@ async fn deletion(client: &Client, names: &[String], notes: &mut Notes) -> Resul
     Ok(Plan::between(&current, current.keys().map(|name| (name.clone(), None)).collect()))
 }
 
-/// A copy that exists with the same content is done already. Any other key is never overwritten.
+/// Plans to copy keys, or to move them if `removes` is set. A target that exists with the same content is skipped; any
+/// other existing key is never overwritten.
 async fn copy(client: &Client, from: &str, to: &str, removes: bool, notes: &mut Notes) -> Result<Plan, JobError> {
     if !has_plain_path(to) {
         return Err(JobError::Refused(t!("Consul's API cannot address {name}: choose another name", name = to)));
@@ -115,7 +116,7 @@ async fn copy(client: &Client, from: &str, to: &str, removes: bool, notes: &mut 
     for ((name, original), target) in originals.iter().zip(targets) {
         let target = Name::key(target);
         let differs = current.get(&target).is_some_and(|stored| stored.content != original.content);
-        // A folder that moves up can have a key with the new name of another.
+        // Also refuse a target that is itself one of the originals, which can happen when a folder moves up.
         if differs || originals.contains_key(&target) {
             return Err(JobError::Refused(t!("{key} exists already: choose another name", key = target.text)));
         }
@@ -132,7 +133,7 @@ async fn copy(client: &Client, from: &str, to: &str, removes: bool, notes: &mut 
 async fn import(client: &Client, file: &str) -> Result<Plan, JobError> {
     let path = PathBuf::from(file);
     let read = move || {
-        // A part of the typed name can be a pipe or a device, whose read would never end.
+        // Refuse anything but a regular file: a half-typed name can be a pipe or a device, whose read would never end.
         if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
             return Err(JobError::Refused(t!("{path} is not a regular file", path = path.display())));
         }

@@ -1,4 +1,4 @@
-//! Finds the instances whose addresses lead no caller to them.
+//! Finds the service instances whose registered addresses callers cannot reach.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -12,7 +12,7 @@ use super::agent::Contact;
 use super::census::catalog::{self, Node};
 use super::paths::connect;
 
-/// Instances whose ports are tried.
+/// The most instances whose ports are tried.
 const INSTANCES_MAX: usize = 32;
 
 pub(super) async fn find_bad(here: &Contact<'_>) -> Vec<BadAddress> {
@@ -20,7 +20,7 @@ pub(super) async fn find_bad(here: &Contact<'_>) -> Vec<BadAddress> {
     [bad_addresses(nodes), closed_ports(here, nodes).await].concat()
 }
 
-/// Connects to the passing instances at the address of this very host.
+/// Finds the passing instances on the doctor's own host whose ports refuse a connection.
 async fn closed_ports(here: &Contact<'_>, nodes: &[Node]) -> Vec<BadAddress> {
     if !here.api.run.may_discover {
         return Vec::new();
@@ -70,11 +70,11 @@ fn bad_addresses(nodes: &[Node]) -> Vec<BadAddress> {
             found.entry((&instance.service, fault)).or_insert_with(first).nodes.insert(node.name.clone());
         }
     }
-    // A network that most services use is an overlay.
+    // A foreign network that most services use is taken for an overlay network, and is no fault.
     let services: HashSet<&String> = nodes.iter().flat_map(Node::instances).map(|it| &it.service).collect();
     let is_overlay = found.values().filter(|it| it.fault == AddressFault::Foreign).count() * 2 > services.len();
     found.retain(|_, it| !is_overlay || it.fault != AddressFault::Foreign);
-    // A local address is right on a single host, and for a service that every host has.
+    // A loopback address is no fault in a cluster of one host, or for a service that runs on every host.
     let hosts: HashSet<&str> =
         nodes.iter().map(|it| it.address.as_str()).filter(|it| address_fault(it).is_none()).collect();
     found.into_values().filter(|it| it.fault != AddressFault::Local || it.nodes.len() < hosts.len()).collect()
@@ -102,7 +102,8 @@ mod tests {
 
     use super::*;
 
-    /// Each node has an instance at its address in the list, or none.
+    /// Asserts the faults of a catalog with one node for each item of `addresses`. The node has an instance at that
+    /// address, or none for `None`.
     #[track_caller]
     fn check(addresses: &[Option<&str>], expected: &[AddressFault]) {
         let node = |(at, address): (usize, &Option<&str>)| {

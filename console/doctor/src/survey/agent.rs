@@ -23,9 +23,10 @@ use tokio::sync::OnceCell;
 use super::omissions::OTHER_AGENTS;
 use super::{ALIVE, AgentApi, REQUEST_LIMIT, Run, connection_limit, paths};
 
-/// A response that took longer dates the agent's clock too vaguely.
+/// The longest round trip at which a response is used to measure the agent's clock. A slower one dates the clock too
+/// vaguely.
 const CLOCK_ROUND_TRIP_US: u64 = 1_000_000;
-/// A smaller offset of a clock may be the error of its measurement.
+/// The measuring error of an agent's clock. A smaller offset is treated as none.
 const CLOCK_ERROR_MS: i64 = 1_500;
 /// A local answer within this time shows that the agent itself is not slow.
 pub(super) const PROMPT: Duration = Duration::from_millis(400);
@@ -34,7 +35,7 @@ pub(super) const PROMPT: Duration = Duration::from_millis(400);
 pub(super) struct Contact<'a> {
     pub(super) api: AgentApi<'a>,
     pub(super) facts: AgentFacts,
-    /// `/v1/agent/self`; null if it was refused.
+    /// The response of `/v1/agent/self`, or null if the agent has refused it.
     pub(super) agent_self: Value,
     pub(super) members: Option<Vec<AgentMember>>,
     pub(super) is_prompt: bool,
@@ -48,7 +49,8 @@ impl<'a> Contact<'a> {
         Self { api, facts, agent_self, members: None, is_prompt: false, peer: None, self_test: OnceCell::new() }
     }
 
-    /// Runs once in a survey. `None` if the agent has no self-test, or refuses it.
+    /// The result of the agent's self-test, which runs once in a survey. `None` if the agent has no self-test, or
+    /// refuses it.
     pub(super) async fn self_test(&self) -> Option<&SelfTest> {
         if self.agent_self.is_null() {
             return None;
@@ -64,7 +66,7 @@ impl<'a> Contact<'a> {
         &self.facts.config
     }
 
-    /// Converts a time of the agent's clock, unless the clocks seem to agree.
+    /// Converts a time of the agent's clock to the doctor's clock, unless the two seem to agree.
     pub(super) fn by_own_clock(&self, time: WallTime) -> WallTime {
         let offset_ms = self.facts.process.clock_offset_ms.filter(|ms| ms.abs() > CLOCK_ERROR_MS).unwrap_or(0);
         WallTime::from_micros(time.micros().saturating_sub(offset_ms.saturating_mul(1_000)))
@@ -91,7 +93,8 @@ impl<'a> Contact<'a> {
 pub(super) async fn contact(api: AgentApi<'_>) -> Result<Contact<'_>, Error> {
     let mut contact = first_contact(api).await?;
     contact.members = json::members(contact.api.get("/v1/agent/members")).await.ok();
-    // The token may read members, and not the agent.
+    // If the token may read the members but not the agent itself, take the agent's facts from its entry in the member
+    // list.
     let host = contact.api.client.host();
     if let Some(member) =
         contact.members.iter().flatten().find(|member| contact.agent_self.is_null() && member.addr == host)
@@ -102,7 +105,8 @@ pub(super) async fn contact(api: AgentApi<'_>) -> Result<Contact<'_>, Error> {
     Ok(contact)
 }
 
-/// The same for an address behind which no single agent answers. Its facts get this name, and not that of a node.
+/// Makes the first contact with an address at which no single agent answers, such as a balancer. The facts get `name`
+/// instead of the name of a node.
 pub(super) async fn contact_intermediary<'a>(api: AgentApi<'a>, name: &str) -> Result<Contact<'a>, Error> {
     let mut contact = if address::datacenter(api.client.address()).is_some() {
         let members = catalog_members::read(&api.client, REQUEST_LIMIT).await.ok();
@@ -116,7 +120,8 @@ pub(super) async fn contact_intermediary<'a>(api: AgentApi<'a>, name: &str) -> R
     Ok(contact)
 }
 
-/// The same for a member of the list, if there is a way to it. Only servers are asked for their members.
+/// Makes the first contact with the agent of a member, if there is a way to reach it. Only servers are asked for their
+/// members.
 pub(super) async fn contact_member<'a>(
     run: &Run,
     api: Option<AgentApi<'a>>,
@@ -139,7 +144,7 @@ pub(super) async fn contact_member<'a>(
     };
     match error {
         _ if member.status != ALIVE => {}
-        // The HTTP API listens on loopback by default.
+        // A refused connection is usual, because the HTTP API listens only on loopback by default.
         ConnectionError::Refused => {
             let why = t!("the HTTP API is not open to this host at");
             run.omit(OTHER_AGENTS, why, &member.name, t!("the doctor sees more on their hosts"));
@@ -158,7 +163,8 @@ fn describe(facts: &mut AgentFacts, member: &AgentMember) {
 async fn first_contact(mut api: AgentApi<'_>) -> Result<Contact<'_>, Error> {
     let sent = clock::now();
     let answer = match api.get("/v1/agent/self").send_any().await {
-        // An agent that is cut off may wait for the servers to resolve the token. It answers this path itself.
+        // An agent that is cut off may time out while it waits for the servers to resolve the token. It answers `/v1/`
+        // by itself, which shows whether it is alive.
         Err(error) if error.failure() == Some(&Failure::TimedOut) && !api.is_anonymous => {
             api.get("/v1/").send_any().await?;
             Err(error)
@@ -192,7 +198,7 @@ async fn first_contact(mut api: AgentApi<'_>) -> Result<Contact<'_>, Error> {
 
 fn clock_offset_ms(answer: &Answer, sent: WallTime) -> Option<i64> {
     let date = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(answer.header("date")?).ok()?;
-    // The header drops the fraction of its second.
+    // The `Date` header is truncated to whole seconds, so add half a second.
     Some(date.as_millisecond() + 500 - sent.micros().midpoint(clock::now().micros()) / 1_000)
 }
 

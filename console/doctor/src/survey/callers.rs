@@ -11,7 +11,7 @@ const WHAT: &str = "callers and their tokens";
 /// The timers of a server's writes, by the ends of their names.
 const WRITES: [&str; 5] = ["kvs.apply", "txn.apply", "session.apply", "catalog.register", "catalog.deregister"];
 
-/// `None` if this agent keeps no such list.
+/// The heaviest callers as a Quorate agent lists them. `None` if this agent keeps no such list.
 pub(super) async fn listed(here: &Contact<'_>) -> Option<Top> {
     let api = &here.api;
     let top: Top = match api.wait_for(top::PATH).json().await {
@@ -45,7 +45,8 @@ pub(super) fn from_metrics(agent: &str, metrics: &Value) -> Vec<Caller> {
 fn operation(series: &Value) -> Option<(String, bool)> {
     let (_, name) = series["Name"].as_str()?.split_once('.')?;
     let label = |key| series["Labels"][key].as_str();
-    // Consul: `http.GET.v1.kv._` up to 1.8, and since then labels such as `v1_kv_`.
+    // Consul: up to 1.8 the endpoint is part of the name, as in `http.GET.v1.kv._`. Later versions have labels such as
+    // `v1_kv_`.
     let endpoint = match name.strip_prefix("http.") {
         Some(rest) => rest.split_once('.').filter(|(_, path)| path.starts_with("v1")),
         None if name == "api.http" => label("method").zip(label("path")),

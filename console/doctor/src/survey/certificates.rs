@@ -24,7 +24,7 @@ pub(super) fn read(contact: &Contact<'_>, prometheus: &str, facts: &mut AgentFac
     let api = &contact.api;
     let tls = &contact.config().tls;
     let measured = expiries(prometheus, &api.node, tls.is_automatic);
-    // HTTPS may show the automatic certificate, which always expires soon.
+    // HTTPS may present the certificate of `auto_encrypt`, which always expires soon and so must not be reported.
     let serves_automatic = tls.is_automatic && !tls.has_https_certificate;
     let is_leaf_measured = measured.iter().any(|it| it.file != CertificateExpiry::CA_ROOT);
     if is_leaf_measured || serves_automatic {
@@ -38,7 +38,7 @@ pub(super) fn read(contact: &Contact<'_>, prometheus: &str, facts: &mut AgentFac
         let fix = t!("give the address of the HTTPS API, with `https://`");
         api.run.omit("certificates", t!("no expiry is reported by"), &api.node, fix);
     }
-    // A bundle may keep an expired CA beside its successor.
+    // Only the CA that expires last counts, because a bundle may keep an expired CA beside its successor.
     facts.certificates.extend(in_file(contact, tls.ca_file.as_deref()).into_iter().max_by_key(|expiry| expiry.until));
 }
 
@@ -48,12 +48,12 @@ pub(super) async fn ca_root(contact: &Contact<'_>) -> Option<CertificateExpiry> 
     if !config.has_connect && !config.tls.is_automatic && contact.facts.is_server == Some(true) {
         return None;
     }
-    // The first request for the roots makes Quorate servers create their CA.
+    // Ask only Consul servers, because the first request for the roots would make Quorate servers create their CA.
     if !may_have_consul_servers(contact).await {
         return None;
     }
     let roots: Value = match contact.api.get("/v1/connect/ca/roots").query("stale", "").json().await {
-        // Only the servers know whether they have a CA.
+        // Only the servers know whether they have a CA, so this error is expected and no omission.
         Err(shared_client::Error::Status { body, .. }) if body.contains(CA_IS_OFF) => return None,
         response => contact.api.or_omit("the built-in CA", "", response)?,
     };
@@ -62,7 +62,8 @@ pub(super) async fn ca_root(contact: &Contact<'_>) -> Option<CertificateExpiry> 
     Some(CertificateExpiry { file: CertificateExpiry::CA_ROOT.to_owned(), until })
 }
 
-/// Only Quorate agents have a list of callers, and it names the servers that contribute to it.
+/// Whether some servers may be Consul's. Only Quorate agents have a list of callers, and that list names the Quorate
+/// servers that contribute to it.
 async fn may_have_consul_servers(Contact { api, facts, .. }: &Contact<'_>) -> bool {
     match api.get(top::PATH).json::<Top>().await {
         Ok(top) => facts.is_server == Some(false) && top.agents.iter().all(|agent| *agent == api.node),

@@ -51,7 +51,7 @@ async fn read_records(here: &Contact<'_>, settings: &Settings, discover: Discove
     survey.services = census::catalog::shared(&here.api).await.map(census::catalog::services);
 }
 
-/// Only Quorate servers keep them.
+/// Reads the recent changes, which only Quorate servers keep, and converts their times to the doctor's clock.
 async fn changes(here @ Contact { api, .. }: &Contact<'_>) -> Option<RecentChanges> {
     let mut recent: RecentChanges = match async { api.get("/v1/changes").send().await?.large_json().await }.await {
         Err(error) if matches!(error.status(), Some(404 | 405 | 409 | 501)) => return None,
@@ -64,11 +64,11 @@ async fn changes(here @ Contact { api, .. }: &Contact<'_>) -> Option<RecentChang
     Some(recent)
 }
 
-/// A coordinate leaves the origin with the first answer to a UDP probe. An agent sends it 15 s after its start at the
-/// earliest, over RPC.
+/// The nodes whose network coordinate is still at the origin, which it leaves with the first answer to a UDP probe. An
+/// agent sends its coordinate over RPC, 15 s after its start at the earliest.
 async fn unmeasured(Contact { api, .. }: &Contact<'_>) -> BTreeSet<String> {
     let nodes = match api.get("/v1/coordinate/nodes").query("stale", "").json::<Vec<Value>>().await {
-        // Consul: coordinates are disabled.
+        // Consul: 401 means that coordinates are disabled.
         Err(error) if error.status() == Some(401) => None,
         response => api.or_omit("round trips of gossip", "node:read", response),
     };
@@ -76,7 +76,8 @@ async fn unmeasured(Contact { api, .. }: &Contact<'_>) -> BTreeSet<String> {
     nodes.iter().flatten().filter(is_origin).filter_map(|it| Some(it["Node"].as_str()?.to_owned())).collect()
 }
 
-/// Lists leave out what the token may not read, and most versions do not say so.
+/// Notes an omission unless the token is known to read everything. Lists leave out what the token may not read, and
+/// most versions do not say so.
 async fn hidden_rows(here @ Contact { api, .. }: &Contact<'_>) {
     if !here.may_have_acls() {
         return;
@@ -114,7 +115,7 @@ async fn tokens(here @ Contact { api, .. }: &Contact<'_>) -> Vec<ExpiringToken> 
     }
     let tokens = json::tokens(api.get("/v1/acl/tokens").query("stale", "")).await;
     let tokens = api.or_omit("tokens", "acl:read", tokens).unwrap_or_default();
-    // Programs that log in renew their tokens themselves.
+    // Tokens from a login are left out, because programs that log in renew their tokens themselves.
     let expiring = tokens.into_iter().filter(|token| token.auth_method.is_empty()).filter_map(|token| {
         let until = WallTime::from_micros(token.expiration_time?.micros()?);
         Some(ExpiringToken { accessor: token.accessor_id, description: token.description, until })
@@ -144,7 +145,8 @@ async fn logins(here @ Contact { api, .. }: &Contact<'_>) -> Logins {
     api.or_omit("binding rules", "acl:read", all.await).unwrap_or_default()
 }
 
-/// The own datacenter has rules of its own, so alone it is left out.
+/// Reads the state of all datacenters of a federation. Returns nothing if there is only the local one, which other
+/// rules cover.
 async fn federation(Contact { api, .. }: &Contact<'_>, settings: &Settings, discover: Discover) -> Vec<Datacenter> {
     let names = api.get("/v1/catalog/datacenters").json::<Vec<String>>().await.unwrap_or_default();
     let [local_datacenter, others @ ..] = &names[..] else { return Vec::new() };
@@ -166,7 +168,7 @@ async fn federation(Contact { api, .. }: &Contact<'_>, settings: &Settings, disc
         Ok::<_, shared_client::Error>(all)
     };
     let all = match read().await {
-        // One server may hang. The next request goes to another.
+        // Try again before reporting a one-way link: a single server may hang, and the next request goes to another.
         Ok(all) if all.iter().any(Datacenter::is_one_way) => read().await,
         all => all,
     };

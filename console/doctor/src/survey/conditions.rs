@@ -8,20 +8,22 @@ use super::{AgentApi, BUFFER_LIMIT, Depth};
 
 pub(crate) const WHAT: &str = "conditions of agents";
 
-/// They are the best evidence, so the read may take the rest of the survey. `None` if the agent keeps none.
+/// Reads the conditions that an agent reports; `None` if it keeps none. They are the doctor's best evidence, so the
+/// read may take the rest of the survey.
 pub(super) async fn read(api: &AgentApi<'_>) -> Option<Conditions> {
     let ask = async || api.wait_for(PATH).json::<Conditions>().await;
     match ask().await {
-        // The first look has a report to fall back on, or a gap.
+        // A failure in the second pass is no omission, because the first pass has already given a report or noted one.
         response if api.run.depth == Depth::Transient => response.ok().filter(|it| !it.collector.is_empty()),
         Err(error) if matches!(error.status(), Some(404 | 405 | 501)) => None,
-        // A client waits only briefly for a server.
+        // Ask again if no server has contributed, because a client waits only briefly for a server.
         Ok(own) if own.collector.is_empty() && api.run.time_left() > BUFFER_LIMIT => Some(ask().await.unwrap_or(own)),
         response => api.or_omit(WHAT, "node:read", response),
     }
 }
 
-/// Takes the first report of a server, and from the others only the conditions of the agents that gave them.
+/// Merges the reports of several agents. The first report of a server is taken whole; each other report adds only the
+/// conditions of the agent that gave it.
 pub(super) fn merge(here: &Contact<'_>, mut reports: Vec<(String, Conditions)>) -> Option<Conditions> {
     reports.sort_by_key(|(_, report)| report.collector.is_empty());
     let mut reports = reports.into_iter();

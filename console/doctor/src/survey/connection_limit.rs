@@ -10,23 +10,26 @@ use tokio::time::timeout;
 
 use super::{AgentApi, REQUEST_LIMIT, loopback_socket};
 
-/// An agent closes a connection beyond the limit as soon as it has accepted it.
+/// How long a test connection is watched. An agent closes a connection beyond its limit as soon as it has accepted it.
 const CLOSE_TIME: Duration = Duration::from_millis(500);
-/// Fewer closed connections may be chance.
+/// The number of closed connections that suggests a connection limit. Fewer may be chance.
 const REFUSALS_MIN: usize = 3;
 const OTHER_LOOPBACK: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
-/// Consul: only the text tells this limit from that of the rate.
+/// Whether the agent has refused a request at its connection limit. Consul: only the text tells this limit from the
+/// rate limit.
 pub(super) fn is_refusal(error: &Error) -> bool {
     matches!(error, Error::Status { code: 429, body } if body.contains("concurrent connections"))
 }
 
-/// Consul: 1.8 closes the connection without a response. Later versions do so if a TLS handshake takes over 10 ms.
+/// Whether the connection was closed in a way that a connection limit may explain. Consul: 1.8 then closes it without a
+/// response, and later versions do so if a TLS handshake takes over 10 ms.
 pub(super) fn may_be_refusal(error: &Error) -> bool {
     matches!(error.failure(), Some(Failure::Closed | Failure::Broken(_)))
 }
 
-/// Returns the evidence. A dead tunnel closes connections too, but from every address.
+/// Returns the evidence that a request has failed at the agent's connection limit. A dead tunnel closes connections
+/// too, but does so for every source address.
 pub(super) async fn evidence(address: &str, error: &Error) -> Option<String> {
     if is_refusal(error) {
         return Some("429 Too Many Requests".to_owned());
@@ -40,7 +43,8 @@ pub(super) async fn evidence(address: &str, error: &Error) -> Option<String> {
         .then(|| t!("it closes connections from 127.0.0.1, and keeps one from {other}", other = OTHER_LOOPBACK))
 }
 
-/// The same for an agent that had room for some of the connections. One that has stopped answers on none.
+/// Returns the evidence of a connection limit at an agent that has accepted only some of the doctor's connections. An
+/// agent that has stopped answers on none.
 pub(super) async fn partial_evidence(api: &AgentApi<'_>) -> Option<String> {
     let count = api.run.refused_by.borrow().iter().filter(|node| **node == api.node).count();
     if count < REFUSALS_MIN {
@@ -50,7 +54,8 @@ pub(super) async fn partial_evidence(api: &AgentApi<'_>) -> Option<String> {
     Some(t!("it closed {count} connections of the doctor, and answers on another", count))
 }
 
-/// Opens a connection and sends nothing. `None` if this system cannot connect from `source`.
+/// Opens a connection, sends nothing, and returns whether the agent closes it. `None` if this system cannot connect
+/// from `source`.
 async fn is_closed(source: Ipv4Addr, agent: SocketAddr) -> Option<bool> {
     let socket = TcpSocket::new_v4().ok()?;
     socket.bind((source, 0).into()).ok()?;

@@ -1,4 +1,5 @@
-//! Watches the requests that programs send to an agent that keeps no misses, in its log of level `DEBUG`.
+//! Watches the requests of programs in an agent's log of level `DEBUG`, for agents that do not list their failed, empty
+//! or slow requests themselves.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -15,20 +16,22 @@ use super::agent::Contact;
 use super::misses::{KEYS, subject};
 use super::{REQUEST_LIMIT, logs};
 
-/// For `console top`.
+/// How long `console top` watches the log.
 pub(super) const WATCH_TIME: Duration = Duration::from_secs(5);
-/// A survey of a Consul agent follows its log to the end anyway.
+/// How long the doctor watches the log. It can be long, because the survey of a Consul agent follows the log to its end
+/// anyway.
 pub(super) const LONG_WATCH_TIME: Duration = Duration::from_millis(7_500);
-/// Different requests that are kept: the most frequent ones.
+/// The most different requests that are kept. The most frequent ones are preferred.
 const REQUESTS_MAX: usize = 128;
 /// The endpoints that look up one name.
 const LOOKUPS: [&str; 5] = [KEYS, "/v1/health/service/", "/v1/health/checks/", "/v1/catalog/service/", "/v1/query/"];
 pub(super) const WHAT: &str = "requests of programs";
 
-/// Returns the requests that may be misses, most frequent first, and the rates of those that repeat.
+/// Watches the log for `time`. Returns the requests that may have been slow or found nothing, most frequent first, and
+/// the rates of those that repeat.
 pub(super) async fn watch(Contact { api, .. }: &Contact<'_>, time: Duration) -> (Vec<Miss>, Vec<Caller>) {
     let began = Instant::now();
-    // The lookups are repeated afterwards.
+    // Stop early enough to leave time for repeating the lookups afterwards.
     let chunks = logs::follow(api, "debug", (api.run.end - REQUEST_LIMIT).min(began + time)).await;
     let seconds = began.elapsed().as_secs_f64();
     let log: Vec<u8> = api.or_omit(WHAT, "agent:read", chunks).into_iter().flatten().flat_map(|(_, it)| it).collect();
@@ -40,7 +43,7 @@ pub(super) async fn watch(Contact { api, .. }: &Contact<'_>, time: Duration) -> 
         known.count += 1;
         known.milliseconds = milliseconds.max(known.milliseconds);
     }
-    // A program may poll less often than the watch lasts.
+    // Keep a lookup even if it was seen only once, because a program may poll less often than the watch lasts.
     let is_of_program = |it: &Miss| is_lookup(it) && !api.run.own.borrow().targets.contains(&it.target);
     let mut requests: Vec<Miss> = counted.into_values().collect();
     requests.retain(|it| it.count > 1 || it.outcome == Outcome::Slow || is_of_program(it));
@@ -62,7 +65,8 @@ pub(super) async fn watch(Contact { api, .. }: &Contact<'_>, time: Duration) -> 
     (requests, callers)
 }
 
-/// The doctor tries no write itself, so it times those of programs. A read may be a blocking query, and is never slow.
+/// Parses the log line of a DNS or HTTP request. Only writes can count as slow: a read may be a blocking query, and the
+/// doctor tries no write itself.
 fn parse(line: &str) -> Option<Miss> {
     let (_, message) = line.split_once("[DEBUG] ")?;
     let field = |key: &str| message.split(' ').find_map(|word| Some(word.strip_prefix(key)?.trim_matches('"')));
@@ -98,11 +102,11 @@ fn parse(line: &str) -> Option<Miss> {
     })
 }
 
-/// Whether its caller expects a record or a row.
+/// Whether the caller of this request expects at least one record or row.
 pub(super) fn is_lookup(request: &Miss) -> bool {
     let has_name = |endpoint: &str| request.target.strip_prefix(endpoint).is_some_and(|name| !name.is_empty());
     match request.method.as_str() {
-        // Resolvers ask for both kinds of addresses, and most services have one.
+        // An empty AAAA answer is normal: resolvers ask for both kinds of addresses, and most services have only one.
         "DNS AAAA" => false,
         "GET" => LOOKUPS.into_iter().any(has_name),
         method => method.starts_with("DNS ") && method != "DNS ANY",

@@ -1,5 +1,5 @@
-//! Finds out whether an agent's DNS may read the catalog. Its tokens are hidden, but an HTTP request without a token
-//! gets the default token, as a DNS query does.
+//! Finds out whether an agent's DNS may read the catalog. The agent's tokens are hidden, but an HTTP request without a
+//! token gets the default token, as a DNS query does.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use shared_cluster::diagnosis::DnsToken;
 use super::agent::Contact;
 use super::resources::gauge;
 
-/// `None` if DNS or ACLs are off, or the agent does not answer.
+/// Finds out what the token of the agent's DNS may read. `None` if DNS or ACLs are off, or the agent does not answer.
 pub(super) async fn examine(contact: &Contact<'_>, prometheus: &str) -> Option<DnsToken> {
     let config = contact.config();
     if !config.has_acls() || !contact.serves_dns() {
@@ -22,7 +22,8 @@ pub(super) async fn examine(contact: &Contact<'_>, prometheus: &str) -> Option<D
         if !get("/v1/catalog/service/consul").json::<Vec<IgnoredAny>>().await?.is_empty() {
             return Ok(false);
         }
-        // A token may be meant for a few services. That of a node identity reads all services, on its own node only.
+        // Check services and nodes too: a token may be meant for only a few services, and that of a node identity reads
+        // all services, but only on its own node.
         let services: BTreeMap<String, IgnoredAny> = get("/v1/catalog/services").json().await?;
         Ok::<_, shared_client::Error>(
             services.is_empty() || get("/v1/catalog/nodes").json::<Vec<IgnoredAny>>().await?.len() <= 1,

@@ -16,15 +16,16 @@ use super::agent::Contact;
 use super::census::catalog::{self, Node, ServiceEntry};
 use super::resolver::{self, Resolver, WHAT};
 
-/// Services that the agent in use is asked for. The other agents get one request.
+/// The most services whose DNS answers are tried at the agent in use. Each other agent gets only one batch.
 const SERVICES_MAX: usize = 8 * DNS_SERVICES_MAX;
-/// Mismatches that get a second look. Further ones are not reported.
+/// The most mismatches between DNS and catalog that are checked a second time. Further ones are not reported.
 const MISMATCHES_MAX: usize = 16;
 /// The time for a change of the catalog to reach every server and cache.
 const SETTLE: Duration = Duration::from_millis(500);
-/// No further batch begins this long before the end of the survey, which leaves time for the second look.
+/// No further batch of DNS queries begins this long before the end of the survey, which leaves time to check mismatches
+/// again.
 const RESERVE: Duration = Duration::from_secs(2);
-/// A response with more addresses may be cut.
+/// A DNS response with more addresses than this may be truncated, so no more are expected.
 const WHOLE_ADDRESSES_MAX: usize = 100;
 
 /// The instances of a service that have no critical check.
@@ -32,7 +33,7 @@ const WHOLE_ADDRESSES_MAX: usize = 100;
 struct Healthy {
     instances: usize,
     passing: usize,
-    /// The IPv4 addresses of the passing ones.
+    /// The IPv4 addresses of the passing instances.
     addresses: BTreeSet<Ipv4Addr>,
 }
 
@@ -70,7 +71,8 @@ async fn compare(contact: &Contact<'_>, here: &Contact<'_>, has_self_test: bool)
     Some(DnsTrial { resolved, mismatches: mismatches.into_iter().flatten().collect(), port_error: None })
 }
 
-/// Asks again. A mismatch counts only if the catalog is the same before and after.
+/// Repeats the DNS queries that did not match the catalog. A mismatch counts only if the catalog is the same before and
+/// after.
 async fn confirm(
     contact: &Contact<'_>,
     here: &Contact<'_>,
@@ -111,7 +113,7 @@ impl Healthy {
         if self.instances == 0 {
             return answer.addresses == 0;
         }
-        // The self-test asks no recursor for the address of an alias.
+        // Accept an alias if the agent has recursors, because the self-test does not ask them for its address.
         if !answer.aliases.is_empty() && config.dns.has_recursors {
             return true;
         }

@@ -27,15 +27,16 @@ use super::{
 #[derive(Default)]
 pub(super) struct Examined {
     pub(super) facts: AgentFacts,
-    /// Its buffered events.
+    /// The events that the agent has buffered.
     pub(super) events: Option<Vec<Event>>,
-    /// The requests that its metrics and its log count.
+    /// The heaviest callers, as counted by the agent's metrics and log.
     pub(super) callers: Vec<Caller>,
     pub(super) lines: Vec<LogEntry>,
     pub(super) conditions: Option<Conditions>,
 }
 
-/// The catalog is read through `here`, whose conditions the survey has asked for before.
+/// Gathers the facts about the agent of `contact`. The catalog is read through `here`, the agent in use, whose
+/// conditions the survey has already requested.
 pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> Examined {
     let Contact { api, agent_self, members, .. } = contact;
     let is_whole = api.run.depth == Depth::Whole;
@@ -44,7 +45,7 @@ pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> Examin
             return read_details(contact, here).await;
         }
         let mut facts = contact.facts.clone();
-        // The counters may explain a transient finding.
+        // Read the agent's counters even in the second pass, because they may explain a transient finding.
         if !agent_self.is_null() {
             read_counters(&api.get("/v1/agent/metrics").json().await.unwrap_or_default(), &mut facts.log);
         }
@@ -60,7 +61,7 @@ pub(super) async fn examine(contact: &Contact<'_>, here: &Contact<'_>) -> Examin
     Examined { facts: AgentFacts { raft, registrations, ..examined.facts }, conditions, ..examined }
 }
 
-/// Reads all that needs `agent:read`.
+/// Reads all facts about an agent that need the permission `agent:read`.
 async fn read_details(contact: &Contact<'_>, here: &Contact<'_>) -> Examined {
     let api = &contact.api;
     let is_here = std::ptr::eq(contact, here);
@@ -104,7 +105,8 @@ async fn read_details(contact: &Contact<'_>, here: &Contact<'_>) -> Examined {
     Examined { facts, events, callers, lines: lines.unwrap_or_default(), conditions: None }
 }
 
-/// Sessions have a request of their own, since they could crowd out the other kinds.
+/// Reads the events that an agent has buffered. Those of sessions have a request of their own, since they could crowd
+/// out the other kinds.
 async fn past_events(contact @ Contact { api, .. }: &Contact<'_>, is_here: bool) -> Option<Vec<Event>> {
     let read = |kinds| past_events::read(api.get(past_events::PATH).within(BUFFER_LIMIT), kinds);
     let mut events = read(if is_here { "agent,check,member" } else { "agent,check" }).await?;
@@ -125,7 +127,8 @@ async fn failed_in_wan(contact @ Contact { api, .. }: &Contact<'_>) -> Vec<Strin
     failed.map(|member| member.name).collect()
 }
 
-/// Returns the metrics, which it reads before its own queries are counted in them.
+/// Tries the agent's network paths and its DNS. Returns the agent's metrics, which are read first so that they do not
+/// count the doctor's own queries.
 async fn try_paths(contact: &Contact<'_>, here: &Contact<'_>, facts: &mut AgentFacts) -> Value {
     let is_here = std::ptr::eq(contact, here);
     let (metrics, self_test) = tokio::join!(resources::read(contact, is_here, facts), contact.self_test());
@@ -161,12 +164,12 @@ fn read_counters(metrics: &Value, log: &mut Log) {
     }
 }
 
-/// `/v1/status` needs no token.
+/// Reads the agent's view of the leader and the peers from `/v1/status`, which needs no token.
 async fn read_leader(Contact { api, is_prompt, .. }: &Contact<'_>) -> RaftView {
     let began = tokio::time::Instant::now();
     let has_time = || api.run.end.saturating_duration_since(began) >= REQUEST_LIMIT;
     let is_late = |error: &Error| error.failure() == Some(&Failure::TimedOut) && *is_prompt && has_time();
-    // These reads must not wait for a leader.
+    // The reads are stale, so that they do not wait for a leader.
     let leader = api.get("/v1/status/leader").query("stale", "").json::<String>();
     let peers = api.get("/v1/status/peers").query("stale", "").json::<Vec<IgnoredAny>>();
     let (leader, peers) = tokio::join!(leader, peers);
@@ -179,11 +182,12 @@ async fn read_leader(Contact { api, is_prompt, .. }: &Contact<'_>) -> RaftView {
     RaftView { leader, peers: peers.ok().map(|peers| peers.len()) }
 }
 
-/// Reads the agent first: what it had by then has had the time to reach the catalog.
+/// Compares the agent's services and checks with the catalog. The agent is read first, so that what it had by then has
+/// had time to reach the catalog.
 async fn registrations(contact: &Contact<'_>, here: &Contact<'_>) -> Option<Registrations> {
     let Contact { api, agent_self, .. } = contact;
     let is_readable = here.members.iter().flatten().any(|member| member.name == api.node);
-    // ACLs filter both lists, which compare only if one token reads them.
+    // ACLs filter both the agent's list and the catalog, so the two can be compared only if the same token reads them.
     let may_have_acls = agent_self.is_null() || contact.config().has_acls();
     let lacks_token = api.is_anonymous && may_have_acls;
     if !is_readable || lacks_token {

@@ -1,4 +1,5 @@
-//! Says where this host has an agent, when a loopback address refuses the doctor. Only Linux lists its sockets so.
+//! Finds the ports at which this host has an agent, as a hint when a loopback address refuses the doctor. It reads the
+//! socket tables of Linux.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -13,7 +14,7 @@ const HTTP_PORT: u16 = 8500;
 const HTTPS_PORT: u16 = 8501;
 const GOSSIP_PORT: u16 = 8301;
 
-/// `None` if the host shows no sign of an agent.
+/// A hint at the address where an agent of this host listens. `None` if the host shows no sign of an agent.
 pub(super) fn hint(address: &str, error: &Error) -> Option<String> {
     let Some(Failure::Refused { .. }) = error.failure() else { return None };
     let refused = loopback_socket(address)?;
@@ -35,7 +36,8 @@ fn describe(refused_port: u16, listeners: &BTreeSet<SocketAddr>) -> Option<Strin
     ))
 }
 
-/// A row has its number, `ADDRESS:PORT` of both ends and the state. An address is words of 32 bits in the host's order.
+/// Parses a row of the kernel's TCP table, if it is a listening socket. A row has its number, `ADDRESS:PORT` of both
+/// ends and the state. An address consists of 32-bit words in the host's byte order.
 fn listener(row: &str) -> Option<SocketAddr> {
     let [_, local, _, LISTEN, ..] = row.split_whitespace().collect::<Vec<_>>()[..] else { return None };
     let (address, port) = local.split_once(':')?;

@@ -10,7 +10,8 @@ use super::{AgentApi, Depth, Omissions, Run, agent, callers, census, demand, no_
 
 #[derive(Debug)]
 pub struct Load {
-    /// Without the list of a Quorate agent it has only rows, from log, metrics and indexes.
+    /// The heaviest callers. If the agent keeps no such list, only `rows` is filled, from its log, its metrics and the
+    /// indexes.
     pub top: Top,
     pub omissions: Omissions,
 }

@@ -19,7 +19,8 @@ const LISTEN_MIN: Duration = Duration::from_secs(2);
 const BYTES_MAX: usize = 4 << 20;
 
 impl Surveyed {
-    /// Runs after the survey, when its own errors are known.
+    /// Groups the log lines of each agent. This runs after the survey, when the errors that the doctor itself has
+    /// caused are known.
     pub(crate) fn group_lines(&mut self) {
         for agent in &mut self.survey.agents {
             for line in self.lines.remove(&agent.node).unwrap_or_default() {
@@ -39,13 +40,14 @@ impl Surveyed {
     }
 }
 
-/// Adds the lines of a source that goes further back.
+/// Prepends the log lines of a source that reaches further back in time.
 pub(crate) fn prepend(older: Vec<LogEntry>, lines: &mut Vec<LogEntry>) {
     let begin = lines.first().map(|line| line.at);
     lines.splice(..0, older.into_iter().filter(|line| begin.is_none_or(|begin| line.at < begin)));
 }
 
-/// Returns the lines oldest first. The warnings of a self-test go further back than the buffer of all levels.
+/// Reads an agent's log, oldest line first. The warnings of its self-test reach further back than its buffer of all
+/// levels.
 pub(super) async fn read(contact: &Contact<'_>) -> Option<Vec<LogEntry>> {
     let asked = clock::now();
     let (lines, self_test) = tokio::join!(read_all_levels(contact), contact.self_test());
@@ -112,7 +114,7 @@ pub(super) async fn follow(api: &AgentApi<'_>, level: &str, until: Instant) -> R
     Ok(chunks)
 }
 
-/// An entry is `TIME [LEVEL]  logger: message`. Further lines of a message are indented.
+/// Parses log entries of the form `TIME [LEVEL]  logger: message`. Further lines of a message are indented.
 fn parse(chunks: &[(WallTime, Vec<u8>)]) -> Vec<LogEntry> {
     let mut entries: Vec<LogEntry> = Vec::new();
     let mut unfinished = Vec::new();

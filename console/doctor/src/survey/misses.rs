@@ -1,4 +1,5 @@
-//! Describes the misses that a Quorate agent has kept. At the agent in use, it looks for their causes.
+//! Describes the failed, empty or slow requests that a Quorate agent lists in its self-test. At the agent in use, it
+//! also looks for their causes.
 
 use futures_util::{StreamExt, stream};
 use shared_api::self_test::{Miss, Outcome};
@@ -10,9 +11,10 @@ use super::replay::{self, AT_ONCE};
 use super::resolver::is_port_trial;
 
 pub(super) const KEYS: &str = "/v1/kv/";
-/// The newest misses of the agent in use are looked up again.
+/// How many of the newest failed or empty requests are investigated at the agent in use.
 const REPLAYS_MAX: usize = 32;
-/// A read of these paths changes nothing, and has no secret in its answer that the doctor would keep.
+/// The paths whose reads the doctor may repeat. Such a read changes nothing, and has no secret in its answer that the
+/// doctor would keep.
 const REPLAYED: [&str; 4] = [KEYS, "/v1/catalog/", "/v1/health/", "/v1/internal/ui/"];
 
 pub(super) async fn describe(contact: &Contact<'_>, is_here: bool, misses: &[Miss]) -> Vec<MissedRequest> {
@@ -39,7 +41,7 @@ pub(super) fn parameters(miss: &Miss) -> impl Iterator<Item = (String, String)> 
     form_urlencoded::parse(miss.query.as_bytes()).into_owned()
 }
 
-/// The target with its parameters, and without IDs that may be secrets.
+/// The target of a request with its parameters, and without IDs that may be secrets.
 pub(super) fn subject(miss: &Miss) -> String {
     let shown = |(name, value): (String, String)| {
         if value.is_empty() { format!(" {name}") } else { format!(" {name}={value}") }
@@ -47,7 +49,8 @@ pub(super) fn subject(miss: &Miss) -> String {
     std::iter::once(masked(&miss.target)).chain(parameters(miss).map(shown)).collect()
 }
 
-/// Any program hangs up when it ends. A limit of time shows in that it happens again after the same wait.
+/// Whether a caller abandons a blocking query because of a timeout. Any program hangs up when it ends, so it takes a
+/// repetition after the same wait to show a timeout.
 fn is_time_limit(miss: &Miss, all: &[Miss]) -> bool {
     let is_alike = |it: &&Miss| it.outcome == Outcome::Abandoned && seconds(it) == seconds(miss);
     miss.count > 1 || all.iter().filter(is_alike).count() > 1
@@ -83,7 +86,7 @@ async fn cause(contact: &Contact<'_>, miss: &Miss) -> Cause {
     }
 }
 
-/// ACLs refuse the read of a single key, and do not hide it.
+/// Whether the request reads one key. ACLs refuse such a read with an error, instead of hiding the key.
 fn is_single_key(miss: &Miss) -> bool {
     miss.target.starts_with(KEYS) && parameters(miss).all(|(name, _)| name != "recurse" && name != "keys")
 }

@@ -1,6 +1,7 @@
 //! The requests of `console doctor`: reads from the given agents, from all servers and from a sample of the clients.
 //!
-//! Addresses of the member list get the token only if the operator agreed. What cannot be read becomes a gap.
+//! Addresses of the member list get the token only if the operator agreed. Whatever cannot be read is reported as not
+//! checked.
 
 mod addresses;
 mod agent;
@@ -63,23 +64,23 @@ use self::examination::Examined;
 
 const SERVERS_MAX: usize = 32;
 const CLIENTS_MAX: usize = 32;
-/// For each request. An agent that is slower than this is a finding or a gap.
+/// The timeout of each request. An agent that is slower causes a finding, or is reported as not checked.
 const REQUEST_LIMIT: Duration = Duration::from_millis(1_500);
-/// For the reads of an agent's buffers.
+/// The timeout for reading an agent's buffers, such as that of its events.
 const BUFFER_LIMIT: Duration = Duration::from_secs(4);
-/// For finding the agent behind an address, and for all requests of a second look.
+/// The time limit for finding the agent behind an address, and for all requests of the second pass together.
 const SHORT_LIMIT: Duration = Duration::from_millis(2_500);
-/// For a whole survey, so that it and a second look take less than 15 seconds.
+/// The time limit of the first pass of a survey, chosen so that both passes take less than 15 seconds.
 const SURVEY_LIMIT: Duration = Duration::from_secs(10);
 const DENIED: &str = "Permission denied";
-/// An agent also answers this when it cannot ask the servers.
+/// The error text for an unknown token. An agent also answers with it when it cannot ask the servers.
 const UNKNOWN_TOKEN: &str = "ACL not found";
 const METRICS_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
     Whole,
-    /// Only the facts of the rules that need a second look.
+    /// The second pass, which reads only the facts that confirm a transient finding.
     Transient,
 }
 
@@ -97,15 +98,15 @@ pub struct Surveyed {
 /// The traces of the doctor's requests in the log of an agent that does not know the console by its `User-Agent`.
 #[derive(Debug, Default)]
 struct OwnRequests {
-    /// Paths, and names in DNS.
+    /// The HTTP paths and DNS names that the doctor has requested.
     targets: BTreeSet<String>,
     errors: BTreeSet<String>,
 }
 
-/// What all requests of a survey share.
+/// The state that all requests of a survey share.
 struct Run {
     depth: Depth,
-    /// All requests have ended by then.
+    /// The deadline of all requests of the survey.
     end: Instant,
     /// The doctor may connect to addresses of the member list.
     may_discover: bool,
@@ -134,7 +135,7 @@ impl Run {
         if let Some(at) = refusal.find("AccessorID") {
             self.own.borrow_mut().errors.insert(refusal[at..].to_owned());
         } else if refusal.ends_with(DENIED) {
-            // Consul 1.8: a refusal names no token.
+            // Consul 1.8: a refusal names no token, so the doctor's own refusals cannot be told from those of others.
             self.own.borrow_mut().errors.insert(DENIED.to_owned());
             let why = t!("they cannot be told from the doctor's own");
             self.omit("refused requests in logs", why, "", t!("give a token with all read permissions"));
@@ -154,9 +155,9 @@ impl Run {
 struct AgentApi<'a> {
     run: &'a Run,
     client: Client,
-    /// Its name in the member list, or its address until it has named itself.
+    /// The agent's name in the member list, or its address until it has named itself.
     node: String,
-    /// It is from the member list, and gets no token.
+    /// Whether the agent is known only from the member list, and therefore gets no token.
     is_anonymous: bool,
 }
 
@@ -167,12 +168,12 @@ impl AgentApi<'_> {
 
     /// A request that may take the rest of the survey.
     fn wait_for(&self, path: &str) -> Request<'_> {
-        // An agent redirects a path with an empty segment.
+        // Remember the path with single slashes too, because an agent redirects a path with an empty segment.
         self.run.own.borrow_mut().targets.extend([path.to_owned(), path.replace("//", "/")]);
         self.client.get(path).within(self.run.time_left())
     }
 
-    /// The same for records, which any server may answer.
+    /// A stale read of records, which any server may answer. It may take the rest of the survey.
     fn read(&self, path: &str) -> Request<'_> {
         self.wait_for(path).query("stale", "")
     }
@@ -181,7 +182,8 @@ impl AgentApi<'_> {
         address::node(self.client.address()).is_some()
     }
 
-    /// The response, or else a gap in `what`, which needs this permission.
+    /// Returns the value of a response. After a failure, it notes that `what` was not checked, and for a denial that
+    /// `permission` is needed.
     fn or_omit<T>(&self, what: &'static str, permission: &str, response: Result<T, Error>) -> Option<T> {
         let error = match response {
             Ok(value) => return Some(value),
@@ -222,13 +224,13 @@ impl AgentApi<'_> {
     }
 }
 
-/// Fails if none of the given agents answers.
+/// Surveys the agents of the target. Fails if none of the given agents answers.
 pub fn take(target: &Target, depth: Depth) -> Result<Surveyed> {
     let executor = Executor::new()?;
     executor.block_on(async {
         let began = Instant::now();
         let access_paths = try_join_all(target.agents.iter().map(reach::given)).await?;
-        // A second look keeps its whole time, even if the address was slow to answer.
+        // The second pass gets its whole time from now on, even if the address was slow to answer.
         let run = Run::new(target, depth, if depth == Depth::Whole { began } else { Instant::now() });
         let surveyed = survey(&run, target, &access_paths).await?;
         Ok(Surveyed { omissions: run.omissions.into_inner(), own: run.own.into_inner(), ..surveyed })
@@ -355,7 +357,8 @@ fn choose<'a>(
     nodes: &[Node],
 ) -> Vec<&'a AgentMember> {
     let others = here.members.iter().flatten().filter(|member| !known.contains(member.name.as_str()));
-    // Autopilot turns a server that is cut off into one that left.
+    // Servers that have left are asked too, but last, because autopilot turns a server that is cut off into one that
+    // left.
     let (mut servers, clients): (Vec<_>, Vec<_>) =
         others.partition(|it| it.tags.get("role").is_some_and(|role| role == "consul"));
     servers.sort_by_key(|server| server.status == LEFT);

@@ -11,34 +11,36 @@ pub(super) const OTHER_AGENTS: &str = "other agents";
 
 #[derive(Debug, Default)]
 pub struct Omissions {
-    /// The nodes of each gap. Their names continue its reason.
+    /// Each omission with the nodes that it concerns. In the report, their names follow its reason.
     all: BTreeMap<Omission, BTreeSet<String>>,
-    /// ACLs have refused or hidden something.
+    /// Whether ACLs have refused a request of the doctor, or hidden rows from it.
     pub(crate) is_token_weak: bool,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Omission {
     severity: Severity,
-    /// In English.
+    /// The thing that was not checked, in untranslated English.
     what: &'static str,
     why: String,
     fix: &'static str,
 }
 
 impl Omissions {
-    /// Nodes with the same gap share a line. `node` may be empty.
+    /// Notes that `what` was not checked at `node`, which may be empty. Nodes with the same omission share a line of
+    /// the report.
     pub fn add(&mut self, what: &'static str, why: impl Into<String>, node: &str, fix: &'static str) {
         let nodes = self.all.entry(Omission { severity: Severity::Advice, what, why: why.into(), fix }).or_default();
         nodes.extend((!node.is_empty()).then(|| node.to_owned()));
     }
 
-    /// Adds the gaps of a second look, which may have hidden a finding of the first.
+    /// Adds the omissions of the second pass, which may have hidden a finding of the first.
     pub fn merge(&mut self, other: Self) {
         other.all.into_iter().for_each(|(omission, nodes)| self.all.entry(omission).or_default().extend(nodes));
     }
 
-    /// Removes the gaps about agents whose conditions stand in for their HTTP API.
+    /// Removes the omissions about unreachable agents that report their conditions to the servers, since those stand in
+    /// for their HTTP API.
     pub(crate) fn remove_agents(&mut self, reporting: &HashSet<&str>) {
         self.all.retain(|omission, nodes| {
             nodes.retain(|node| omission.what != OTHER_AGENTS || !reporting.contains(node.as_str()));
@@ -46,7 +48,7 @@ impl Omissions {
         });
     }
 
-    /// A gap so large that the other findings say little.
+    /// Notes an omission so large that the other findings say little. It is reported as a warning.
     pub fn add_serious(&mut self, what: &'static str, why: impl Into<String>, fix: &'static str) {
         self.all.insert(Omission { severity: Severity::Warning, what, why: why.into(), fix }, BTreeSet::new());
     }

@@ -20,13 +20,14 @@ use tokio::time::{Instant, sleep, timeout};
 use super::agent::{Contact, PROMPT};
 use super::{AgentApi, SERVERS_MAX, sample};
 
-/// Longer than the first retransmission of a SYN takes.
+/// The timeout of one connection attempt, which is longer than the first retransmission of a SYN takes.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(2);
-/// An agent repeats the result of a self-test for a second.
+/// The pause before a self-test is run again. For one second, an agent only repeats the previous result.
 const RETRY_PAUSE: Duration = Duration::from_millis(1_100);
 const WHAT: &str = "paths to other members";
 
-/// `None` if the agent has no self-test, or refuses it.
+/// Runs the agent's self-test, and repeats it if a probe has failed or was slow. `None` if the agent has no self-test,
+/// or refuses it.
 pub(super) async fn self_test(api: &AgentApi<'_>) -> Option<SelfTest> {
     let run = async || api.wait_for(self_test::PATH).json::<SelfTest>().await;
     let mut first = match run().await {
@@ -41,7 +42,8 @@ pub(super) async fn self_test(api: &AgentApi<'_>) -> Option<SelfTest> {
         let again = run().await.map(|second| second.probes).unwrap_or_default();
         for probe in first.probes.iter_mut().filter(|probe| is_doubtful(probe)) {
             let second = again.iter().find(|it| (it.path, &it.address) == (probe.path, &probe.address));
-            // A path that has worked has not failed twice.
+            // Take the second result, unless the first probe worked and only the second failed: a path must fail twice
+            // to count.
             if let Some(second) = second.filter(|second| probe.error.is_some() || second.error.is_none()) {
                 probe.clone_from(second);
             }
@@ -50,7 +52,8 @@ pub(super) async fn self_test(api: &AgentApi<'_>) -> Option<SelfTest> {
     Some(first)
 }
 
-/// The first test runs beside the doctor's largest reads, which may slow it down.
+/// Whether a probe should be repeated. The first self-test runs beside the doctor's largest reads, which may slow it
+/// down.
 fn is_doubtful(probe: &Probe) -> bool {
     let is_slow = probe.path != Path::CatalogSync && probe.milliseconds >= Some(ROUND_TRIP_MS_MAX);
     probe.error.is_some() || is_slow
@@ -69,7 +72,8 @@ pub(super) async fn request(api: &AgentApi<'_>) -> Option<Probe> {
         Ok(_) => None,
         Err(Error::Status { code: 500, body }) => Some(format!("{:.200}", body.trim())),
         Err(error) if is_unanswered(&error) => {
-            // An agent that is slow to answer by itself has no particular path at fault.
+            // Check that the agent answers promptly by itself. If it does not, the timeout says nothing about its path
+            // to the leader.
             let own = api.client.get("/v1/").within(PROMPT).send_any().await;
             api.or_omit("contact with the leader", "", own)?;
             Some(t!("a read from the leader {error}", error = classify(&error)))
@@ -106,7 +110,8 @@ pub(super) async fn connections(contact: &Contact<'_>) -> Vec<Probe> {
 /// Connects from a server to the WAN port of the other servers. A self-test knows only those that could join that pool.
 pub(super) async fn wan_connections(contact: &Contact<'_>) -> Vec<Probe> {
     let Contact { api, members, .. } = contact;
-    // The tags have only the port, so the pool must use the address of the LAN.
+    // The member tags have only the WAN port, so the other servers can be tried only if the WAN pool uses the LAN
+    // addresses.
     let shares_address = contact.config().advertised_wan == contact.facts.address.parse().ok();
     let is_in_pool = contact.agent_self["Member"]["Tags"]["wan_join_port"].is_string() && shares_address;
     if !api.run.may_discover || !is_in_pool {
@@ -131,7 +136,7 @@ async fn probe(source: IpAddr, member: &AgentMember, path: Path, port: u16) -> O
     Some(Probe { path, node: member.name.clone(), address: target.to_string(), error, milliseconds })
 }
 
-/// Returns the time of the handshake.
+/// Connects from `source` to `target`, and returns the duration of the TCP handshake.
 pub(super) async fn connect(source: IpAddr, target: SocketAddr) -> std::io::Result<Duration> {
     let began = Instant::now();
     let socket = if target.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;

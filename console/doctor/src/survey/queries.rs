@@ -30,7 +30,8 @@ pub(super) async fn find_empty(api: &AgentApi<'_>) -> Vec<EmptyQuery> {
 async fn execute(api: &AgentApi<'_>, name: &str, service: &str) -> Option<EmptyQuery> {
     let result = api.get(&format!("/v1/query/{name}/execute")).query("stale", "").query("limit", 1).json::<Value>();
     let error = match result.await {
-        // The query runs with a token of its own, which may have been deleted.
+        // A prepared query runs with a stored token of its own, which may have been deleted. So this error is a
+        // finding, not an omission.
         Err(Error::Status { code: 403 | 500, body }) => Some(format!("{:.200}", body.trim())),
         response => {
             api.or_omit(WHAT, "", response).filter(|result| result["Nodes"][0].is_null())?;

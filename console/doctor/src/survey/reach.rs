@@ -16,14 +16,16 @@ use tokio::time::timeout;
 
 use super::{AgentApi, REQUEST_LIMIT, Run, SHORT_LIMIT};
 
-/// The vantage of a given address. If that does not answer, the requests of the survey find the reason.
+/// Finds the access path of a given address. If the address does not answer, the requests of the survey find the reason
+/// later.
 pub(super) async fn given(settings: &Settings) -> Result<AccessPath, Error> {
     let client = Client::new(settings)?.paced();
     let found = timeout(SHORT_LIMIT, AccessPath::find(&client, &BTreeSet::new())).await;
     Ok(found.ok().and_then(Result::ok).unwrap_or_else(|| AccessPath::of_one_agent(client)))
 }
 
-/// The agent of a member: at its own address or, one of our servers, through the agent in use. `None` without a way.
+/// The API of a member's agent: at its own address or, for a Quorate server, through the agent in use. `None` if there
+/// is no way to reach it.
 pub(super) async fn member<'a>(
     run: &'a Run,
     settings: &Settings,

@@ -40,7 +40,7 @@ async fn empty_outcome(here: &Contact<'_>, request: &Miss) -> Option<String> {
     }
 }
 
-/// Reads only the start of the response.
+/// Repeats a lookup, and returns whether it finds nothing. Only the start of the response is read.
 pub(super) async fn is_empty(api: &AgentApi<'_>, path: &str, original: &Miss) -> Option<bool> {
     let mut request = api.get(path).query("stale", "");
     for (name, value) in parameters(original).filter(|(name, _)| SELECTORS.contains(&name.as_str())) {

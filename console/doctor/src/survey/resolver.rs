@@ -22,7 +22,7 @@ const UDP_ATTEMPTS: usize = 3;
 
 pub(super) struct Resolver<'a> {
     contact: &'a Contact<'a>,
-    /// `None` for the self-test.
+    /// The agent's DNS port, or `None` if the queries go through its self-test.
     port: Option<Endpoint>,
 }
 
@@ -53,7 +53,7 @@ impl<'a> Resolver<'a> {
 
     async fn ask(&self, port: &Endpoint, service: &str) -> io::Result<DnsAnswer> {
         let mut answer = DnsAnswer { service: service.to_owned(), code: "FORMERR".to_owned(), ..DnsAnswer::default() };
-        // No resolver can ask for such a name either.
+        // A name that cannot be encoded counts as `FORMERR`, since no resolver could ask for it either.
         let Ok(query) = encode(&name(self.contact, service), RecordType::ANY) else { return Ok(answer) };
         let response = Message::from_vec(&port.exchange(&query).await?).map_err(io::Error::other)?;
         answer.code = code(&response);
@@ -68,7 +68,8 @@ impl<'a> Resolver<'a> {
     }
 }
 
-/// The response code, if this query at the DNS port gets no record that leads anywhere.
+/// Sends a query to the agent's DNS port. Returns the response code if the answer has no record that leads to an
+/// address.
 pub(super) async fn empty_answer(contact: &Contact<'_>, name: &str, kind: RecordType) -> Option<String> {
     let port = endpoint(contact).await?;
     let packet = timeout_at(contact.api.run.end, port.exchange(&encode(name, kind).ok()?)).await.ok()?.ok()?;

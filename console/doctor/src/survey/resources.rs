@@ -63,13 +63,14 @@ pub(super) async fn read(contact: &Contact<'_>, is_here: bool, facts: &mut Agent
     metrics
 }
 
-/// Both programs have this gauge without Prometheus too. Consul may put its host name into the name.
+/// The number of goroutines. Both Consul and Quorate have this gauge even without Prometheus; Consul may put its host
+/// name into the name.
 fn goroutines(metrics: &Value) -> Option<u64> {
     let is_wanted = |gauge: &&Value| gauge["Name"].as_str().is_some_and(|name| name.ends_with(".num_goroutines"));
     Some(metrics["Gauges"].as_array()?.iter().find(is_wanted)?["Value"].as_f64()? as u64)
 }
 
-/// The value of the first series of Prometheus' text format whose name ends so.
+/// The value of the first series in Prometheus' text format whose name ends in `name`.
 pub(super) fn gauge(text: &str, name: &str) -> Option<f64> {
     let mut lines = text.lines().filter(|line| !line.starts_with('#'));
     let line = lines.find(|line| line.split(['{', ' ']).next().is_some_and(|series| series.ends_with(name)))?;

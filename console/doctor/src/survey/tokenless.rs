@@ -1,4 +1,4 @@
-//! Asks an agent what a caller without a token may do. Nothing of it is tried.
+//! Asks an agent what a caller without a token may do. None of these operations is actually tried.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,8 @@ use shared_cluster::diagnosis::Tokenless;
 
 use super::{AgentApi, REQUEST_LIMIT};
 
-/// Services that are asked about, and folders. Consul: one request has 64 questions at most.
+/// The most services, and the most folders, whose permissions are asked about. Consul: one request has 64 questions at
+/// most.
 const NAMES_MAX: usize = 26;
 /// The secret of the anonymous token.
 const ANONYMOUS: &str = "anonymous";
@@ -42,7 +43,7 @@ pub(super) async fn examine(api: &AgentApi<'_>) -> Option<Tokenless> {
     let questions: Vec<Value> = general.chain(services).chain(folders).collect();
     let (of_anonymous, of_default) = tokio::join!(granted(api, ANONYMOUS, &questions), granted(api, "", &questions));
     let what = "permissions of callers without a token";
-    // `allow_write_http_from` refuses every POST from other addresses.
+    // A denial here comes from `allow_write_http_from`, which refuses every POST from other addresses.
     let permission = "access by `allow_write_http_from`";
     let of_anonymous = api.or_omit(what, permission, of_anonymous)?;
     let is_default_unknown = matches!(&of_default, Err(Error::Status { body, .. }) if body.contains("ACL not found"));

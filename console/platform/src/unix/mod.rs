@@ -20,7 +20,8 @@ use tokio::signal::unix::{self, SignalKind, signal};
 use super::SignalAction;
 
 pub const EDITOR_DEFAULT: &str = "vi";
-/// Reports clicks and the wheel, but no motion, which would wake the console for nothing.
+/// The escape sequence that makes the terminal report clicks and the wheel. Motion is not reported, since it would wake
+/// the console for nothing.
 pub const MOUSE_ON: Print<&str> = Print("\x1b[?1000h\x1b[?1006h");
 pub const MOUSE_OFF: Print<&str> = Print("\x1b[?1006l\x1b[?1000l");
 
@@ -35,7 +36,7 @@ impl Termination {
         Ok(Self { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())? })
     }
 
-    /// Cancel-safe.
+    /// Waits for SIGINT or SIGTERM. Cancel-safe.
     pub async fn requested(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
@@ -50,7 +51,7 @@ pub struct Signals {
     hangup: unix::Signal,
     quit: unix::Signal,
     stop: unix::Signal,
-    /// `crossterm` reports a resize too, but misses it when a key arrives at the same moment.
+    /// The signal of a resize. `crossterm` reports resizes too, but misses one when a key arrives at the same moment.
     size: unix::Signal,
 }
 
@@ -66,7 +67,7 @@ impl Signals {
         })
     }
 
-    /// Cancel-safe.
+    /// Waits for the next signal, and returns what the screen should do about it. Cancel-safe.
     pub async fn next(&mut self) -> SignalAction {
         tokio::select! {
             () = self.termination.requested() => SignalAction::End,
@@ -78,7 +79,7 @@ impl Signals {
     }
 }
 
-/// The type of the terminal if `TERM` is not set. Nothing else tells it here.
+/// The type of the terminal if `TERM` is not set. On Unix nothing else tells it, so this is always `None`.
 pub fn implied_terminal_type() -> Option<&'static str> {
     None
 }
@@ -94,7 +95,8 @@ pub fn stop_process_group() -> io::Result<()> {
 /// a parent of one in it, as a shell with job control would be. That is the case after `ssh -t host console` and in
 /// containers, where the kernel ignores Control-Z too.
 pub fn is_orphaned() -> bool {
-    // `rustix` panics where a group or session has the ID 0: its leader is outside this container.
+    // Use `nix` instead of `rustix`, which panics if a group or session has the ID 0. That is so if its leader is
+    // outside this container.
     let group = getpgrp();
     let session = getsid(None);
     let mut parent = Some(getppid());
@@ -110,7 +112,7 @@ pub fn is_orphaned() -> bool {
     true
 }
 
-/// Known on Linux only.
+/// The parent of a process, which is known on Linux only.
 fn parent_of(pid: Pid) -> Option<Pid> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     Some(Pid::from_raw(status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()?))
@@ -122,18 +124,18 @@ pub fn set_missing_size() {
     if let Ok(size) = tcgetwinsize(&out)
         && (size.ws_col == 0 || size.ws_row == 0)
     {
-        // If this fails, the screen stays empty.
+        // An error is ignored, since nothing else can be done: the screen then stays empty.
         let _ = tcsetwinsize(&out, Winsize { ws_col: 80, ws_row: 24, ..size });
     }
 }
 
-/// Whether the terminal has input that `crossterm` has not read. It reads one buffer, then waits for new input.
-/// Setting the terminal's modes to their current values wakes it.
+/// Whether the terminal has input that `crossterm` has not read. `crossterm` reads one buffer and then waits for new
+/// input, so this function wakes it by setting the terminal's modes to their current values.
 pub fn has_unread_input() -> bool {
     let stdin = io::stdin();
     let is_ready = has_input(&stdin);
     if is_ready && let Ok(modes) = tcgetattr(&stdin) {
-        // If this fails, the next key wakes it.
+        // An error is ignored, because the next key wakes `crossterm` too.
         let _ = tcsetattr(&stdin, OptionalActions::Now, &modes);
     }
     is_ready
@@ -150,11 +152,12 @@ pub fn discard_input() {
     let _ = tcflush(io::stdin(), QueueSelector::IFlush);
 }
 
-/// The shell with this script. `C-c` does not reach it. Unless it is attached, it cannot read from the terminal.
+/// A command that runs this script in the shell, shielded from `C-c`. Unless it is attached, it cannot read from the
+/// terminal.
 pub fn shell(script: &str, is_attached: bool) -> Command {
     let mut command = Command::new("/bin/sh");
     if is_attached {
-        // Its children inherit this, so that `C-c` does not cut an upgrade short.
+        // The shell's children inherit the ignored SIGINT, so that `C-c` does not cut an upgrade short.
         command.args(["-c", &format!("trap '' INT\n{script}")]);
     } else {
         command.args(["-c", script]).process_group(0);
@@ -165,7 +168,7 @@ pub fn shell(script: &str, is_attached: bool) -> Command {
 /// Kills a detached [`shell`] and its children.
 pub fn kill_process_group(id: u32) {
     if let Some(group) = i32::try_from(id).ok().and_then(process::Pid::from_raw) {
-        // It may have ended already.
+        // An error is ignored, because the group may have ended already.
         let _ = process::kill_process_group(group, Signal::KILL);
     }
 }
@@ -176,14 +179,16 @@ pub fn run_editor(editor: &str, file: &Path) -> io::Result<i32> {
     run_in_foreground(Command::new("/bin/sh").args(["-c", &script, editor]).arg(file))
 }
 
-/// The shell with this script. It neither splits a variable into words nor takes it for a pattern of files.
+/// A command that runs this script in a shell that neither splits a variable into words nor expands it as a pattern of
+/// files.
 pub fn shell_with_literal_variables(script: &str) -> Command {
     let mut command = Command::new("/bin/sh");
     command.args(["-f", "-c", &format!("IFS=; {script}")]);
     command
 }
 
-/// Returns the exit code. If the program is suspended, this process is suspended too, so that the shell takes over.
+/// Runs a program in the foreground, and returns its exit code. If the program is suspended, this process is suspended
+/// too, so that the shell takes over.
 pub fn run_in_foreground(command: &mut Command) -> io::Result<i32> {
     let pid = process::Pid::from_child(&command.spawn()?);
     loop {
@@ -196,7 +201,7 @@ pub fn run_in_foreground(command: &mut Command) -> io::Result<i32> {
             return Ok(status.exit_status().unwrap_or(1));
         }
         if is_orphaned() {
-            // No shell could continue this process.
+            // Continue the program instead of suspending the console, because no shell could resume this process.
             kill_process(pid, Signal::CONT)?;
         } else {
             stop_process_group()?;

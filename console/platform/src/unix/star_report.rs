@@ -16,17 +16,18 @@ use crate::clock;
 /// Time for the terminal to report its cursor position. Most respond at once, one behind a slow connection needs a few
 /// hundred milliseconds, and some never do.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often the report is looked for. Most are there at the first time.
+/// How often the terminal's input is checked for the report. Most terminals have answered by the first check.
 const REPORT_POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// Keys kept until the terminal has reported. Further ones are dropped.
+/// The most keys that are kept while the terminal's report is awaited. Further ones are dropped.
 const EARLY_KEYS_MAX: usize = 64;
 
-/// The terminal's report on the width of ★, while it arrives. A key stream would take it, so it must be opened later.
+/// Receives the terminal's report on the width of ★. The key stream would swallow the report, so it must be opened
+/// afterwards.
 pub struct StarReport {
     until: WallTime,
-    /// The escape sequence that has begun.
+    /// The bytes of an escape sequence that is not complete yet.
     sequence: Vec<u8>,
-    /// Keys pressed meanwhile.
+    /// The keys that were pressed while the report was awaited.
     keys: Vec<KeyEvent>,
 }
 
@@ -44,7 +45,7 @@ impl StarReport {
     pub async fn receive(&mut self) -> (bool, Vec<KeyEvent>) {
         let stdin = io::stdin();
         while clock::now() < self.until {
-            // Byte by byte: what follows the report belongs to the key stream.
+            // Read byte by byte, because the input after the report belongs to the key stream.
             let mut byte = [0];
             // Nothing can be read from a closed terminal. A signal ends the console then.
             if !has_input(&stdin) || rustix::io::read(&stdin, &mut byte) != Ok(1) {
@@ -59,7 +60,8 @@ impl StarReport {
     }
 }
 
-/// Returns the columns before the cursor once the report is complete. Other sequences are dropped, such as arrow keys.
+/// Processes one byte of input, and returns the number of columns before the cursor once the report is complete. Other
+/// escape sequences, such as arrow keys, are dropped.
 fn take_byte(byte: u8, sequence: &mut Vec<u8>, keys: &mut Vec<KeyEvent>) -> Option<u16> {
     if sequence.is_empty() && byte != b'\x1b' {
         if keys.len() < EARLY_KEYS_MAX {

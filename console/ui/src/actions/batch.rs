@@ -15,22 +15,22 @@ use crate::model::dialog::Field;
 use crate::text_field::TextField;
 use crate::view::dialog::{DialogView, Line};
 
-/// Each part may need a login to its host.
+/// The most targets of one batch. Each part may need a login to its host.
 pub(crate) const PARTS_MAX: usize = 32;
 
 /// An action whose subject is a node, and of which several can be confirmed together.
 pub(crate) trait BatchPart: DialogAction + Clone + Into<AnyAction> {
-    /// The agent that must receive its request, unless any will do.
+    /// The agent that must receive this part's request, or `None` if any agent will do.
     fn own_agent(&self) -> Option<&OwnAgent> {
         None
     }
 
-    /// The effect on the quorum, if it removes a server.
+    /// The effect of this part on the quorum, if it removes a server.
     fn impact(&self, _model: &Model) -> Option<QuorumImpact> {
         None
     }
 
-    /// Its name in the list of the parts.
+    /// The name of this part in the dialog's list of parts.
     fn label(&self) -> String {
         self.subject().to_owned()
     }
@@ -38,18 +38,18 @@ pub(crate) trait BatchPart: DialogAction + Clone + Into<AnyAction> {
     /// The fields and the notes that all parts have in common.
     fn common_lines(&self, view: &DialogView<'_>) -> Vec<Line>;
 
-    /// Takes over the input of those fields.
+    /// Copies the input of the common fields from the first part.
     fn adopt(&mut self, _first: &Self) {}
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Batch<A> {
-    /// At least two, in the order of their requests. The first one holds the common input.
+    /// The parts, at least two, in the order of their requests. The first one holds the common input.
     parts: Vec<A>,
     nodes: String,
 }
 
-/// The dialog of the only part, or of all together.
+/// Opens the dialog of a single part, or one dialog for several parts together.
 pub(crate) fn open<A: BatchPart>(model: &Model, mut parts: Vec<A>) -> Result<Opening, Refusal>
 where
     Batch<A>: Into<AnyAction>,
@@ -60,7 +60,8 @@ where
     if parts.len() < 2 {
         return Ok(Opening::Dialog(Box::new(parts.pop().ok_or(Refusal::NoMember)?.into())));
     }
-    // The leader commits the other changes, and the agent in use reports them.
+    // Handle the leader and then the agent in use last: the leader commits the other changes, and the agent in use
+    // reports them.
     let rank = |node: &str| (model.cluster.agent_node() == node, model.cluster.raft.leader_name() == Some(node));
     parts.sort_by_key(|part| rank(part.subject()));
     let nodes = names(parts.iter().map(DialogAction::subject));
@@ -84,7 +85,7 @@ impl<A: BatchPart> DialogAction for Batch<A> {
         self.parts[0].button()
     }
 
-    /// An address and a scope belong to one part.
+    /// The common fields. The address and the choice of a scope are left out, because they belong to a single part.
     fn fields(&self) -> Vec<Field> {
         self.parts[0].fields().into_iter().filter(|field| ![ADDRESS, Field::Choice].contains(field)).collect()
     }

@@ -1,4 +1,5 @@
-//! The two forms of confirmation. An action states its [`Stakes`]; they and its forecast choose the form.
+//! The two forms of confirmation. An action only states its [`Stakes`]; these and its forecast decide between one key
+//! and typed words.
 
 use shared_cluster::impact::QuorumImpact;
 use shared_cluster::operation::{self, LOSE_QUORUM, OperationKind, Target};
@@ -38,7 +39,7 @@ pub(crate) struct Stakes {
     /// The name or count that the operator types if the effect is grave, or its forecast severe.
     name: String,
     pub(crate) is_grave: bool,
-    /// Typing this count confirms too, whichever form the dialog asks for.
+    /// A count that also confirms the action when it is typed, whichever form the dialog asks for.
     pub(crate) count: Option<String>,
 }
 
@@ -47,7 +48,8 @@ impl Stakes {
         Self { name: name.into(), is_grave: false, count: None }
     }
 
-    /// Keeps the keys of release 0.4.0 working, which asked for the count of the lost keys.
+    /// Also accepts this count as the typed confirmation. Release 0.4.0 asked for the count of the lost keys, and that
+    /// input keeps working.
     pub(crate) fn or_count(self, count: usize) -> Self {
         Self { count: (count > 0).then(|| count.to_string()), ..self }
     }
@@ -56,7 +58,7 @@ impl Stakes {
         Self { is_grave, ..self }
     }
 
-    /// The stakes of removing a member, by the rule that the web view follows too.
+    /// The stakes of removing a member, by the rule that the web UI follows too.
     pub(crate) fn of_removal(model: &Model, kind: OperationKind, name: &str, impact: Option<&QuorumImpact>) -> Self {
         let is_server = model.cluster.members.find(Pool::Lan, name).is_some_and(|member| member.is_server());
         let target = Target { name, is_server, impact, has_leader: model.cluster.raft.has_leader() };

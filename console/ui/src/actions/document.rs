@@ -11,11 +11,12 @@ pub(crate) struct Document {
     /// The name of the file, by which editors recognise the syntax.
     pub(crate) name: String,
     pub(crate) text: String,
-    /// It differs from its original, so closing the dialog would lose it.
+    /// Whether the text differs from its original, so that closing the dialog would lose it.
     pub(crate) is_edited: bool,
 }
 
-/// Both texts, for the operator to merge. `owner` is the type of the object, such as `key`.
+/// Puts both texts between conflict markers, for the operator to merge. `owner` is the type of the object, such as
+/// `key`.
 pub(crate) fn conflict(mine: &str, theirs: &str, owner: &str) -> String {
     let ended = |text: &str| if text.is_empty() { String::new() } else { format!("{}\n", text.trim_end_matches('\n')) };
     format!("{MINE}\n{}{MIDDLE}\n{}{THEIRS}{owner} now\n", ended(mine), ended(theirs))

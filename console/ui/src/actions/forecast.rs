@@ -1,6 +1,7 @@
 //! The forecast of a change: the services, locks, tokens or keys that it will affect.
 //!
-//! The client reads it while a dialog or the impact overlay is open. No recording has it, since it may hold values.
+//! The client reads the forecast while a dialog or the impact overlay is open. It is never recorded, since it may hold
+//! values.
 
 use std::sync::Arc;
 
@@ -16,13 +17,13 @@ use super::object::write::Version;
 use crate::model::Model;
 use crate::subjects::keys::plan::{PlanRequest, Proposal};
 
-/// The names that are listed for each kind of effect. The others are counted.
+/// The most names that are listed for each kind of effect. Further ones are only counted.
 const NAMED_MAX: usize = 12;
 /// A forecast is read again after this time, since a dialog can stay open for long.
 const PERIOD_US: u64 = 10_000_000;
-/// Finding the locks of a session takes a read of all keys.
+/// The longer refresh period of a forecast that ends sessions, because finding their locks takes a read of all keys.
 const PERIOD_WITH_SESSIONS_US: u64 = 60_000_000;
-/// A result stands for this long after its period, while the next one is read.
+/// How long a forecast remains valid after its period has ended, while the next one is read.
 const GRACE_US: u64 = 15_000_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +49,7 @@ pub enum Forecast {
     Dependents(Dependents),
     Object {
         current: Box<Version>,
-        /// `None` for a type on which nothing depends.
+        /// The tokens and roles that depend on the object; `None` for a type on which nothing depends.
         dependents: Option<Dependents>,
     },
     Snapshot(Box<SnapshotPreview>),
@@ -59,7 +60,7 @@ pub enum Forecast {
 }
 
 impl Forecast {
-    /// A severe or partly unknown effect needs typed words.
+    /// Whether the effect is severe or partly unknown, so that it must be confirmed by typed words.
     pub(crate) fn is_severe(&self) -> bool {
         match self {
             Self::Services(impact) => impact.is_severe(),
@@ -77,7 +78,7 @@ pub struct Reading {
     pub(crate) change: Change,
     /// The last result, and the time of its arrival.
     pub(crate) result: Option<(Forecast, WallTime)>,
-    /// The client reads the next result.
+    /// Whether the client is reading the next result.
     pub(crate) is_pending: bool,
 }
 
@@ -86,9 +87,9 @@ impl Reading {
     pub(crate) fn overdue_us(&self, now: WallTime) -> Option<u64> {
         let (forecast, at) = self.result.as_ref()?;
         let period_us = match forecast {
-            // A plan checks that the keys are as they were shown.
+            // A plan never expires, because applying it checks that the keys are as they were shown.
             Forecast::Keys(Ok(_)) => return None,
-            // The file can be large, and the restore verifies it again.
+            // The preview of a snapshot never expires: the file can be large, and the restore verifies it again.
             Forecast::Snapshot(_) => return None,
             Forecast::Services(impact) if impact.sessions > 0 => PERIOD_WITH_SESSIONS_US,
             _ => PERIOD_US,
@@ -98,7 +99,8 @@ impl Reading {
 }
 
 impl Model {
-    /// An old result, as after a suspension, counts as none.
+    /// The forecast for this change, if it is current. An outdated result, as after the console was suspended, counts
+    /// as none.
     pub(crate) fn forecast_of(&self, change: &Change) -> Option<&Forecast> {
         let reading = self.cluster.private.forecast.as_ref().filter(|reading| reading.change == *change)?;
         let is_current = reading.overdue_us(self.now).is_none_or(|us| us < GRACE_US);

@@ -36,7 +36,7 @@ impl Marks {
     }
 }
 
-/// A pane without a list, such as a value, belongs to the first one of its screen.
+/// The kind whose marks apply. A pane without a list, such as that of a value, belongs to the first list of its screen.
 fn list_in_focus(model: &Model) -> &'static ObjectKind {
     let focused = model.focused();
     if focused.list.is_some() {

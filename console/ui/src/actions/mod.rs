@@ -157,16 +157,19 @@ pub(crate) fn definition(kind: OperationKind) -> Definition {
 /// The facts about an action that do not depend on its target.
 pub(crate) struct Definition {
     pub(crate) name: fn() -> &'static str,
-    /// Takes the target from the marked or selected rows, or tells why they have none.
+    /// Opens the action for the marked or selected rows, or tells why they have no target for it.
     pub(crate) open: fn(&Model) -> Result<Opening, Refusal>,
     pub(crate) marks: Marks,
-    /// Whether the footer lists the key, if that is not whenever `open` succeeds.
+    /// Decides whether the footer lists the action's key. Without this function, it is listed whenever `open` would
+    /// succeed.
     pub(crate) offered_if: Option<fn(&Model) -> bool>,
-    /// It is refused through `?dc=`: the addresses of those members may mean other hosts here.
+    /// Whether the action is refused on a connection through `?dc=`, where the addresses of members may mean other
+    /// hosts.
     pub(crate) needs_local_agent: bool,
     /// The shell command that the palette shows, from the program and the typed argument.
     pub(crate) usage: fn(&str, Option<&str>) -> Option<String>,
-    /// The steps of its task enter the event log. That is part of the history, which has no names of keys and no rules.
+    /// Whether the steps of the action's task enter the event log. That log is part of the history, which must have no
+    /// names of keys and no ACL rules.
     pub(crate) logs_steps: bool,
 }
 
@@ -217,7 +220,7 @@ pub(crate) struct Title {
 pub(crate) enum Plan {
     /// Each request becomes an operation, which [`DialogAction::follow`] ends.
     Send(Delivery),
-    /// Each of these sends its request when the one before has had its effect.
+    /// Each of these actions sends its request when the one before has had its effect.
     Sequence(Vec<AnyAction>),
     /// A task that begins with this job.
     Run(Job),
@@ -232,7 +235,7 @@ pub(crate) enum Plan {
 
 pub(crate) struct Delivery {
     pub(crate) to: Destination,
-    /// The node whose own agent must receive the requests, if not any agent will do.
+    /// The node whose own agent must receive the requests, or `None` if any agent will do.
     pub(crate) node: Option<String>,
     pub(crate) requests: Vec<ChangeRequest>,
 }
@@ -262,7 +265,8 @@ pub(crate) trait DialogAction {
         (definition(self.kind()).name)()
     }
 
-    /// Its own fields in tab order, and last [`Field::Edit`] if it has a [`Self::document`]. The buttons follow them.
+    /// The action's input fields in tab order, with [`Field::Edit`] last if it has a [`Self::document`]. The buttons
+    /// follow them.
     fn fields(&self) -> Vec<Field> {
         Vec::new()
     }
@@ -271,12 +275,12 @@ pub(crate) trait DialogAction {
         self.fields().first().copied().filter(|field| field.is_text()).unwrap_or(Field::Cancel)
     }
 
-    /// The content of one of its text fields.
+    /// The content of one of the action's text fields.
     fn text_field(&mut self, _field: Field) -> Option<&mut TextField> {
         None
     }
 
-    /// Selects the next option of its choice, or toggles its checkbox.
+    /// Selects the next option of the action's choice field, or toggles its checkbox.
     fn next_choice(&mut self, _model: &Model) {}
 
     /// The text for the editor, once it is known.
@@ -287,30 +291,31 @@ pub(crate) trait DialogAction {
     /// Takes the text from the editor.
     fn set_document(&mut self, _model: &mut Model, _text: String) {}
 
-    /// The check of the entered address. It is sent whenever it changes.
+    /// The probe that checks the entered address. The dialog sends it whenever it changes.
     fn probe(&self) -> Option<AddressProbe> {
         None
     }
 
     fn set_probe_result(&mut self, _result: Option<ProbeResult>) {}
 
-    /// The input names a valid target.
+    /// Whether the input names a valid target.
     fn has_target(&self) -> bool {
         true
     }
 
-    /// Takes what it needs from the cluster or from its forecast, before each frame. Returns whether its question is
-    /// another one now.
+    /// Updates the action from the cluster or from its forecast, before each frame. Returns whether the question of the
+    /// dialog has changed.
     fn refresh(&mut self, _model: &Model) -> bool {
         false
     }
 
-    /// Why it cannot be done now.
+    /// Why the action cannot be carried out now, if it cannot.
     fn blocked_reason(&self, _model: &Model) -> Option<String> {
         None
     }
 
-    /// The change whose forecast the dialog reads and shows. One key confirms it only if that is known and harmless.
+    /// The change whose forecast the dialog reads and shows. A single key confirms the action only if the forecast is
+    /// known and harmless.
     fn change(&self, _model: &Model) -> Option<Change> {
         None
     }
@@ -319,19 +324,19 @@ pub(crate) trait DialogAction {
         Stakes::named(self.subject())
     }
 
-    /// Its fields and its effect.
+    /// The body of the dialog: the action's fields and its effect.
     fn lines(&self, view: &DialogView<'_>) -> Vec<Line>;
 
-    /// The shell command that does the same.
+    /// The shell command that has the same effect as the action.
     fn command(&self, model: &Model) -> Option<String> {
         let Plan::Send(delivery) = self.plan(model)? else { return None };
         delivery.requests.first()?.shell(model.cluster.shell())
     }
 
-    /// The work to do; `None` if something that it needs is missing.
+    /// The work that carries out the action; `None` if something that it needs is missing.
     fn plan(&self, model: &Model) -> Option<Plan>;
 
-    /// It was confirmed: notes the state that the result is compared with.
+    /// Called when the action is confirmed, to note the state with which its result is compared.
     fn begin(&mut self, _model: &mut Model) {}
 
     /// Ends the operation of a request when the cluster shows its effect. A task ends with its last job instead.

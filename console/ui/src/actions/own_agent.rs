@@ -21,7 +21,7 @@ pub(crate) const ADDRESS: Field = Field::Text("address");
 pub(crate) struct OwnAgent {
     pub(crate) node: String,
     datacenter: Option<String>,
-    /// Its HTTP address.
+    /// The HTTP address of the node's agent, which the operator can edit.
     pub(crate) address: TextField,
     pub(crate) probe_result: Option<ProbeResult>,
 }
@@ -37,7 +37,7 @@ impl OwnAgent {
         }
     }
 
-    /// The probed address belongs to the selected node.
+    /// Whether the probe has shown that the address belongs to the selected node.
     pub(crate) fn is_verified(&self) -> bool {
         let Some(ProbeResult::Agent(found)) = &self.probe_result else { return false };
         found.node == self.node && self.datacenter.as_ref().is_none_or(|datacenter| *datacenter == found.datacenter)
@@ -75,9 +75,10 @@ impl OwnAgent {
         command_at(model, &self.node, self.address.value(), self.is_refuted(), |shell| request.shell(shell))
     }
 
-    /// The address of the node's own agent, and whether that agent answers there. Only it can make the change.
+    /// The dialog's lines with the address of the node's own agent, and whether that agent answers there. No other
+    /// agent can make the change.
     ///
-    /// `consequence` continues the sentence that another agent answers, `alternative` the one that none does.
+    /// `consequence` is appended if another agent answers, and `alternative` if none does.
     pub(crate) fn lines(&self, view: &DialogView<'_>, consequence: &str, alternative: &str) -> Vec<Line> {
         let node = &self.node;
         let address = self.address.value();
@@ -117,7 +118,8 @@ impl OwnAgent {
     }
 }
 
-/// The shell command for a node's own agent. It checks nothing, so it has only an address that cannot lead to another agent.
+/// The shell command for a node's own agent. Unlike the dialog, the command cannot check who answers, so it names an
+/// address only if that cannot lead to another agent.
 pub(crate) fn command_at(
     model: &Model,
     node: &str,
@@ -141,9 +143,9 @@ pub(crate) fn agent_address(model: &Model) -> &str {
     model.cluster.agent().map_or("", |agent| agent.address.as_str())
 }
 
-/// Expected HTTP address of a node's agent: that of a connected agent, of a balancer before it, or else the node's
-/// address with the port of the active agent. With the identity, if the agent is known to listen there itself,
-/// and gets the token.
+/// The expected HTTP address of a node's agent: that of a connected agent or of a balancer in front of it, or else the
+/// node's address with the port of the active agent. The identity is returned too if the agent is known to listen there
+/// itself, and gets the token.
 pub(crate) fn node_agent_address(model: &Model, node: &str) -> (String, Option<Identity>) {
     let own = model.cluster.agents.iter().filter(|agent| agent.is_node(node) && agent.can_be_used());
     if let Some(agent) = own.min_by_key(|agent| agent.route != Route::Direct) {
@@ -152,7 +154,7 @@ pub(crate) fn node_agent_address(model: &Model, node: &str) -> (String, Option<I
     }
     let member = model.cluster.members.find(Pool::Lan, node);
     let is_server = |node: &str| model.cluster.members.find(Pool::Lan, node).is_some_and(|member| member.is_server());
-    // The samples may have missed one of the servers.
+    // A balancer that leads to one server is assumed to lead to all, because the samples may have missed some.
     let is_like = |other: &String| other == node || (is_server(other) && is_server(node));
     if let Some(Route::Balancer(nodes)) = model.cluster.agent().map(|agent| &agent.route)
         && nodes.iter().any(is_like)

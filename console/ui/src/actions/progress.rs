@@ -1,4 +1,4 @@
-//! The end of an operation whose effect does not show.
+//! Gives up an operation whose effect does not show in the cluster.
 
 use shared_cluster::mark::Mark;
 use shared_cluster::member::status_word;
@@ -12,7 +12,8 @@ use crate::model::operation::Operation;
 /// agent some seconds.
 pub(crate) const FOLLOW_US: u64 = 60_000_000;
 
-/// Gives up after [`FOLLOW_US`]. With `has_seat`, the subject should have left the Raft configuration and has not.
+/// Gives up the operation after [`FOLLOW_US`]. `has_seat` means that its subject should have left the Raft
+/// configuration, and has not.
 pub(crate) fn expire(model: &Model, operation: &mut Operation, has_seat: bool) {
     let now = model.now;
     if now.micros_since(operation.started) < FOLLOW_US {

@@ -7,7 +7,7 @@ use shared_i18n::t;
 
 use super::batch::PARTS_MAX;
 
-/// Its text is for the operator.
+/// Why an action cannot begin. The `Display` text is shown to the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
     #[error("{}", t!("no cluster: --addr compares with one, and restores into it"))]

@@ -50,7 +50,7 @@ pub(crate) fn instances(model: &Model, kind: &ObjectKind) -> Vec<(String, Servic
     marked.iter().map(|(node, id)| instance(node, id, &model.cluster.instances.service)).collect()
 }
 
-/// The same as the targets of a write.
+/// The marked or selected instances, in the form of the targets of a write.
 pub(crate) fn named_instances(model: &Model, kind: &ObjectKind) -> Vec<Named> {
     let named = |(node, instance): (String, ServiceInstance)| {
         Named::new(&console_objects::instance_id(&node, &instance.id), &format!("{node}/{}", instance.id))
@@ -109,7 +109,7 @@ pub(crate) fn member_status(model: &Model, node: &str) -> Title {
 
 /// The server on the selected row.
 pub(crate) fn selected_server(model: &Model) -> Option<&ServerRow> {
-    // Its row need not have the name of a node.
+    // In the list of servers, take the row itself, because a server there may have no node name.
     if model.focused().original() == &SERVERS {
         return selected_row(model);
     }

@@ -19,10 +19,10 @@ use crate::model::Model;
 use crate::model::screens::{self, SCREENS, ScreenRow};
 use crate::msg::{Action, CopyFormat, Screen, TimeStep, Zoom};
 
-/// Completions of an argument that are offered at a time.
+/// The most completions of an argument that are offered at a time.
 const ARGUMENTS_MAX: usize = 50;
 
-/// Names of actions where the words of their type would mislead.
+/// The command names of those actions whose Rust names would mislead. All other names are derived from the variant.
 const NAMES: &[(Action, &str)] = &[
     (Action::FilterOpen, "filter"),
     (Action::NextSort, "sort"),
@@ -44,7 +44,7 @@ const NAMES: &[(Action, &str)] = &[
     (Action::ZoomTimeline(Zoom::Out), "zoom-out"),
 ];
 
-/// Other names, from k9s, vim and Consul.
+/// Alternative names of commands, which users know from k9s, vim and Consul.
 const ALIASES: &[(&str, &str)] = &[
     ("q", "quit"),
     ("q!", "close"),
@@ -105,7 +105,7 @@ pub struct Command {
     /// The argument, once it is typed or completed.
     pub argument: Option<String>,
     pub help: String,
-    /// Name of a key that does the same; empty if there is none.
+    /// The name of a key that runs the same action; empty if there is none.
     pub key: String,
 }
 
@@ -134,7 +134,8 @@ impl Command {
         }
     }
 
-    /// The shell command that does or shows the same. It names no datacenter, so there is none in another one.
+    /// The shell command that does or shows the same as this command. There is none while another datacenter is shown,
+    /// because it would name no datacenter.
     pub fn shell(&self, model: &Model) -> Option<String> {
         if model.cluster.agent().is_some_and(|agent| agent.is_remote()) {
             return None;
@@ -241,7 +242,7 @@ pub fn all(model: &Model) -> Vec<Command> {
         commands.extend(Question::ALL.into_iter().map(ask));
     }
     commands.extend(without_keys(model));
-    // The keys that move come last, so that they win only where nothing else matches as well.
+    // The keys that move the selection come last, so that they win only where nothing else matches as well.
     let (moving, other): (Vec<&Binding>, Vec<&Binding>) =
         TABLE.iter().partition(|binding| binding.group == Group::Move);
     let bindings = other.into_iter().chain(moving);
@@ -300,7 +301,7 @@ fn show(row: &ScreenRow) -> Command {
     }
 }
 
-/// One command per action of a row. The help of a row with several actions lists them in the same order.
+/// One command for each action of a row of the key table. The row's help text lists its actions in the same order.
 fn of_binding(binding: &Binding) -> Vec<Command> {
     let help = translate(binding.help);
     let mut commands: Vec<Command> = Vec::new();
@@ -362,18 +363,20 @@ pub fn find(model: &Model, text: &str) -> Vec<Command> {
     let places = places.into_iter().map(|place| (if is_exact(&place) { 3 } else { 6 }, place));
     let mut found: Vec<(u8, Command)> =
         commands.into_iter().filter_map(|command| Some((rank(&command, text)?, command))).chain(places).collect();
-    // Stable, so that equal commands keep the order of the tables.
+    // The sort is stable, so that commands of equal rank keep the order of the tables.
     found.sort_by_key(|(rank, _)| *rank);
     // An unlisted command is still found by typing: it is shown when Enter would run it.
     let is_shown = |(at, (_, command)): &(usize, (u8, Command))| *at == 0 || is_listed(model, command);
     found.into_iter().enumerate().filter(is_shown).map(|(_, (_, command))| command).collect()
 }
 
-/// Whether the palette offers a command. It leaves out the keys that move, itself, and the twins of other commands.
+/// Whether the palette offers a command. It leaves out the keys that move the selection, the palette itself, and
+/// duplicates of other commands.
 fn is_listed(model: &Model, command: &Command) -> bool {
     let Run::Action(action) = command.run else { return true };
     let is_unlisted = |binding: &Binding| {
-        // Events has a `freeze` of its own.
+        // There are two commands to freeze, for the event log and for the other screens. Only the one that works here
+        // is listed.
         let is_other_freeze = matches!(binding.valid, Valid::Moving | Valid::Following) && !binding.is_valid(model);
         binding.group == Group::Move || is_other_freeze || binding.is_overridden(model)
     };
@@ -412,7 +415,7 @@ fn with_arguments(model: &Model, command: &Command, text: &str) -> Vec<Command> 
     let with = |argument: String| Command { argument: Some(argument), ..command.clone() };
     let lower = text.to_lowercase();
     let candidates: Box<dyn Iterator<Item = String>> = match command.takes {
-        // Free text.
+        // These arguments are free text, which has no completions.
         Argument::None | Argument::Address | Argument::Filter | Argument::Text(_) if text.is_empty() => {
             return vec![command.clone()];
         }
@@ -420,7 +423,7 @@ fn with_arguments(model: &Model, command: &Command, text: &str) -> Vec<Command> 
             return vec![with(text.to_owned())];
         }
         Argument::Datacenter => {
-            // A silent datacenter delays the list, so a name can be typed without it.
+            // A silent datacenter delays the list of datacenters, so a typed name is accepted without it.
             let all = match &model.cluster.private.lookup {
                 Some((Lookup::Datacenters, Some(all))) if !all.is_empty() => all,
                 _ => return vec![if text.is_empty() { command.clone() } else { with(text.to_owned()) }],
@@ -470,7 +473,7 @@ fn targets(model: &Model) -> impl Iterator<Item = String> {
         .iter()
         .filter(|(lookup, _)| *lookup == Lookup::Keys)
         .flat_map(|(_, found)| found.iter().flatten());
-    // The slash tells a key from a node or service of the same name.
+    // Keys are completed with a leading slash, which tells them from a node or service of the same name.
     let keys = keys.map(|key| format!("/{}", key.value));
     statuses.chain(leader).chain(nodes).chain(model.cluster.services.names().map(str::to_owned)).chain(keys)
 }

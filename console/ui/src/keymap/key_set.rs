@@ -24,7 +24,7 @@ pub enum KeySet {
     Sessions,
     Tokens,
     Policies,
-    /// Creating, editing and deleting objects as documents. Every writable kind has them.
+    /// Creating, editing and deleting objects as documents. Every writable kind has these keys.
     Objects,
     /// Restoring the whole of the open backup.
     Backup,

@@ -69,7 +69,7 @@ impl Binding {
         }
     }
 
-    /// Whether this is an action for any object, and the kind in focus has its own on the same key.
+    /// Whether this is a generic action for any object, and the kind in focus has an action of its own on the same key.
     pub fn is_overridden(&self, model: &Model) -> bool {
         let is_own =
             |other: &Self| matches!(other.valid, Valid::Change(_, keys) if model.focused().actions.contains(&keys));
@@ -144,7 +144,8 @@ pub fn action(model: &Model, key: KeyEvent) -> Option<Action> {
         return None;
     }
     let modifiers = modifiers(key);
-    // These keys close a result, also if its dialog has closed itself just before.
+    // Enter and Escape close a result, even if its dialog has closed itself just before, so that they do not act on the
+    // list behind it.
     if model.cluster.private.success.is_some() && matches!(key.code, KeyCode::Enter | KeyCode::Esc) {
         return Some(Action::Back);
     }

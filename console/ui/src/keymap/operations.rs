@@ -210,7 +210,7 @@ pub(super) const OPERATIONS: &[Binding] = &[
         group: Group::Change,
         valid: Valid::Change(OperationKind::Task(Task::DeletePolicy), KeySet::Policies),
     },
-    // These three follow the keys that a kind has of its own, which take precedence.
+    // The following three generic bindings come after those that a kind has of its own, which take precedence.
     Binding {
         keys: "E",
         presses: &[c('E', Action::OpenDialog(OperationKind::Task(Task::CreateObject)))],
@@ -317,7 +317,7 @@ pub(super) const OPERATIONS: &[Binding] = &[
     },
 ];
 
-/// Tasks that are too rare for a key.
+/// The palette's commands for the tasks that are too rare to have a key.
 pub(super) fn without_keys(model: &Model) -> impl Iterator<Item = Command> {
     let tasks = [
         (Task::Restart, t!("restart or upgrade the servers one by one")),

@@ -15,7 +15,7 @@ use crate::msg::{Action, CopyFormat, Motion, PlaySpeed, Screen, TimeStep, Zoom};
 pub enum Group {
     Move,
     View,
-    /// Changes the cluster after a confirmation.
+    /// The key changes the cluster after a confirmation.
     Change,
     /// Injects faults into the demo.
     Demo,
@@ -34,9 +34,9 @@ pub enum Valid {
     SeveralAgents,
     /// The present is displayed.
     Present,
-    /// Starts an operation. Disabled in read-only mode, in the past, and without room for a dialog.
+    /// The key starts an operation. It is disabled in read-only mode, in the past, and without room for a dialog.
     Change(OperationKind, KeySet),
-    /// Opens a dialog that only reads, so it works in read-only mode too.
+    /// The key opens a dialog that only reads, so it works in read-only mode too.
     Reading(KeySet),
     /// The cluster is the bundled demo.
     Demo,
@@ -86,7 +86,7 @@ const fn ctrl(c: char, action: Action) -> (KeyCode, KeyModifiers, Action) {
     (KeyCode::Char(c), CONTROL, action)
 }
 
-/// The keys of the table of screens.
+/// The digit keys that open the screens, taken from the table of screens.
 const SCREEN_KEYS: [(KeyCode, KeyModifiers, Action); SCREENS.len()] = {
     let mut keys = [c(SCREENS[0].key, Action::Show(SCREENS[0].screen)); SCREENS.len()];
     let mut at = 1;
@@ -179,7 +179,7 @@ const VIEWING: &[Binding] = &[
         group: Group::Move,
         valid: Valid::Without(KeySet::EventLog),
     },
-    // `l` is the level there.
+    // The event log has no `l` for the next pane, because `l` selects the log level there.
     Binding {
         keys: "h ← →",
         presses: &[c('h', Action::Left), k(KeyCode::Left, Action::Left), k(KeyCode::Right, Action::Right)],

@@ -14,14 +14,16 @@ pub struct UserCommand {
     pub name: String,
     pub help: String,
     pub kinds: Vec<&'static ObjectKind>,
-    /// On the rows of these kinds, it replaces the console's own meaning of the key.
+    /// The key that runs the command. On the rows of the command's kinds, it replaces the console's own meaning of that
+    /// key.
     pub key: Option<String>,
-    /// The text for the shell. No value is ever put into it.
+    /// The script for the shell. Values of the row are never put into its text; they are passed as environment
+    /// variables.
     pub script: String,
     pub gets_token: bool,
-    /// Its author says that it changes nothing, so a read-only console runs it.
+    /// Whether the command's author declares that it changes nothing, so that a read-only console runs it.
     pub is_read_only: bool,
-    /// Its output stays until a key is pressed. That of a failure always does.
+    /// Whether the command's output stays on screen until a key is pressed. The output of a failure always stays.
     pub waits: bool,
 }
 
@@ -30,7 +32,7 @@ impl UserCommand {
         self.kinds.contains(&model.focused().original())
     }
 
-    /// Why it does not run now, as the rest of a sentence that begins with its name.
+    /// Why the command cannot run now, as the rest of a sentence that begins with its name.
     pub(crate) fn refusal(&self, model: &Model) -> Option<String> {
         if !self.is_for_focus(model) {
             let kinds: Vec<&str> = self.kinds.iter().map(|kind| kind.name).collect();
@@ -60,12 +62,13 @@ pub(super) fn with_key(model: &Model, key: &str) -> Option<Action> {
     found.map(|(action, _)| action)
 }
 
-/// A key runs a command only while the operator sees the row.
+/// Whether the operator sees the selected row. A key runs a user's command only then.
 pub(super) fn is_row_visible(model: &Model) -> bool {
     model.layout() != Layout::Tiny && matches!(model.place.overlay, Overlay::None | Overlay::Detail)
 }
 
-/// Lists all of them, so that the name of one that is refused does not select another command.
+/// The user's commands for the palette. Refused ones are listed too, so that typing the name of one does not select
+/// another command.
 pub(super) fn in_palette(model: &Model) -> impl Iterator<Item = Command> {
     all(model).map(|(action, command)| Command {
         name: command.name.clone(),

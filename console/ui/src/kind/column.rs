@@ -15,7 +15,7 @@ use shared_time::WallTime;
 use crate::model::Model;
 use crate::model::panes::Layout;
 
-/// A shorter bound of an age tells only when the console was started.
+/// The shortest lower bound of an age that is shown. A shorter one would only tell when the console was started.
 const AGE_BOUND_US_MIN: u64 = 10_000_000;
 
 /// The content of a cell. Its text, its place in the sort order and its exported form follow from the type.
@@ -29,21 +29,21 @@ pub enum Value<'a> {
     Micros(u64),
     /// Host and port; a port of 0 is unknown.
     Address(&'a str, u64),
-    /// Displayed as the time since then.
+    /// A point in time, displayed as the time that has passed since.
     Age(WallTime),
-    /// Displayed as `>` and the time since then: the start is unknown, and earlier.
+    /// A lower bound of an age, displayed as `>` and the time since then. The real start is unknown, and earlier.
     AgeOver(WallTime),
     /// Time of the day.
     Clock(WallTime),
-    /// Time of today, or the number of days.
+    /// A point in time, displayed as a time of day if it is today, and otherwise with the number of days.
     DateTime(WallTime),
     /// Worst health in each part of a period; `None` where it was not observed.
     History(Vec<Option<Health>>),
     /// A bar with its value and its maximum.
     Bar(u64, u64),
-    /// The agent cannot know it: `?`
+    /// A value that the agent cannot know, displayed as `?`.
     Unknown,
-    /// Does not apply to this row: `-`
+    /// A value that does not apply to this row, displayed as `-`.
     Inapplicable,
     Empty,
 }
@@ -106,7 +106,7 @@ impl<'a> Value<'a> {
         match self {
             Self::Text(text) => test(&text),
             Self::Texts(texts) => texts.iter().any(|text| test(text)),
-            // With and without separators and port.
+            // A filter matches a count both with and without its thousands separators.
             Self::Count(n) => test(&n.to_string()) || n >= 1_000 && test(&format::count(n)),
             Self::Address(host, port) => test(host) || port > 0 && test(&host_port(host, port)),
             Self::Empty | Self::Bar(..) => false,
@@ -170,28 +170,28 @@ pub enum Emphasis {
 #[derive(Clone, Copy, Debug)]
 pub struct Heading {
     pub title: &'static str,
-    /// Names in filters, the first also in sort order, column choice and export. A column without names is a
-    /// decoration.
+    /// The names of the column in filters. The first is also its name in the sort order, the column menu and exports. A
+    /// column without names is a decoration.
     pub names: &'static [&'static str],
     /// Least and greatest width. Between them, the visible rows decide.
     pub width: (u16, u16),
-    /// Takes the remaining width. At most one column should.
+    /// Whether the column takes the remaining width. At most one column of a list should.
     pub grows: bool,
     pub right: bool,
     /// Columns with a high rank are dropped first in narrow terminals, those with rank 0 never.
     pub rank: u8,
     pub emphasis: Emphasis,
-    /// Searched for words without a field.
+    /// Whether filter words without a field name are searched for in this column.
     pub searched: bool,
-    /// Drops the ports of its addresses before whole columns are dropped.
+    /// Whether the column drops the ports of its addresses before whole columns are dropped.
     pub sheds_ports: bool,
-    /// Shrinks to its least width before whole columns are dropped.
+    /// Whether the column shrinks to its least width before whole columns are dropped.
     pub shrinks: bool,
-    /// Long values are cut without an ellipsis: their beginning identifies them.
+    /// Whether long values are cut without an ellipsis, because their beginning identifies them.
     pub cut: bool,
-    /// Exported in milliseconds.
+    /// Whether the values are durations, which are exported in milliseconds.
     pub is_duration: bool,
-    /// Displayed only if the user chose it.
+    /// Whether the column is displayed only if the user has chosen it.
     pub optional: bool,
     /// A glyph as the title.
     pub glyph: Option<Mark>,
@@ -208,13 +208,13 @@ pub struct Column<R: 'static> {
     pub value: for<'a> fn(&'a Model, &'a R) -> Value<'a>,
     /// Colour of the cell.
     pub mark: Option<fn(&Model, &R) -> Option<Mark>>,
-    /// Replaces the value in the sort order. Small numbers come first.
+    /// Computes a sort key that is used instead of the cell's value. Small numbers come first.
     pub order: Option<fn(&Model, &R) -> u64>,
-    /// Rank that depends on the data.
+    /// Computes the column's rank from the data, instead of the fixed rank of its heading.
     pub ranked: Option<fn(&Model) -> u8>,
     /// Title that depends on the data. `None` hides the column.
     pub title: Option<Title>,
-    /// More texts that a filter compares.
+    /// Offers further texts of a row to the filter, besides the cell's value.
     pub more: Option<MoreTexts<R>>,
 }
 
@@ -341,7 +341,7 @@ impl<R> Column<R> {
         match (field, self.title) {
             (None, _) => self.heading.searched,
             (Some(name), _) if self.heading.names.contains(&name) => true,
-            // Columns that are named after data, such as voters.
+            // A column whose title comes from the data, such as the name of a voter, also answers to that title.
             (Some(name), Some(title)) if !self.heading.names.is_empty() => {
                 title(model).is_some_and(|title| title.to_lowercase() == name)
             }

@@ -11,14 +11,14 @@ use super::column::Value;
 use super::object::ObjectRef;
 use crate::model::Model;
 
-/// Fields of a lookup that a popup shows.
+/// The most fields of a lookup that a popup shows.
 pub const FIELDS_MAX: usize = 500;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Detail {
     pub title: String,
     pub sections: Vec<Vec<Field>>,
-    /// Index of the section that a lookup adds. `None` is the end.
+    /// The index at which the section with the result of a lookup is inserted. `None` appends it.
     pub(crate) lookup_at: Option<usize>,
 }
 

@@ -15,16 +15,16 @@ use crate::text_width;
 use crate::view::popup;
 
 pub(crate) const LABEL_WIDTH: usize = 14;
-/// Borders, margins, the glyph of a status and the arrow of a link.
+/// The columns of the popup that hold no text: borders, margins, the glyph of a status and the arrow of a link.
 const FRAME_WIDTH: usize = 8;
 
 #[derive(Default)]
 pub(crate) struct DetailPage {
     pub(crate) title: String,
     pub(crate) lines: Vec<DetailLine>,
-    /// Each target once, from top to bottom.
+    /// The links from top to bottom, with each target only once.
     pub(crate) links: Vec<LinkAt>,
-    /// An index of `links`.
+    /// The selected link, as an index into `links`.
     pub(crate) selected: Option<usize>,
 }
 

@@ -14,7 +14,7 @@ pub struct JsonRequest {
     pub path: String,
     /// If the response is a list: the fields by which the object is found in it, with their values.
     identity: Vec<(String, String)>,
-    /// One more field that is not shown.
+    /// The name of a field that is hidden in addition to the usual secrets.
     hidden: Option<String>,
 }
 
@@ -68,7 +68,8 @@ pub(crate) fn request(model: &Model) -> Option<JsonRequest> {
     if model.playhead.is_none() && model.cluster.is_live() { (model.focused().json)(model) } else { None }
 }
 
-/// The response once it has arrived. An object without a request has the columns of its row.
+/// The JSON of the selected object, once the response has arrived. For an object without a request, it has the columns
+/// of its row.
 pub(crate) fn text(model: &Model) -> Option<String> {
     if request(model).is_none() {
         return Some(format!("{:#}", export::selected_object(model, model.focused().list?)?));

@@ -21,7 +21,7 @@ use crate::model::search_texts::SearchTexts;
 use crate::model::table_state::{TableSettings, TableState};
 use crate::msg::Motion;
 
-/// Shows exactly these columns of a list. Fails with the name that is none.
+/// Shows exactly these columns of a list. Fails with the first name that belongs to no column.
 pub fn choose_columns<'n>(model: &mut Model, kind: &'static ObjectKind, names: &'n [String]) -> Result<(), &'n str> {
     let Some(list) = kind.list else { return Ok(()) };
     let headings = list.headings();
@@ -34,7 +34,7 @@ pub fn choose_columns<'n>(model: &mut Model, kind: &'static ObjectKind, names: &
     Ok(())
 }
 
-/// Shows a column that is hidden at first. Lists without it stay as they are.
+/// Shows a column that is hidden by default. A list without such a column stays as it is.
 pub fn reveal_column(model: &mut Model, kind: &'static ObjectKind, name: &str) {
     let Some(list) = kind.list else { return };
     let is_hidden = |heading: &&Heading| heading.optional && heading.names.contains(&name);
@@ -46,7 +46,7 @@ pub fn reveal_column(model: &mut Model, kind: &'static ObjectKind, name: &str) {
 /// A list with rows of any type. Rows are addressed by their position on screen, columns by their index.
 pub trait List: Sync {
     fn settings<'a>(&self, model: &'a Model) -> &'a TableSettings;
-    /// Access for changes. The rows are arranged again at the next refresh.
+    /// Gives mutable access to the list's settings. The rows are arranged again at the next refresh.
     fn change<'a>(&self, model: &'a mut Model) -> &'a mut TableSettings;
     /// Number of rows that the filter admits.
     fn len(&self, model: &Model) -> usize;
@@ -62,7 +62,7 @@ pub trait List: Sync {
     fn row_mark(&self, model: &Model, at: usize) -> Option<Mark>;
     /// Columns with a high rank are dropped first in narrow terminals.
     fn rank(&self, model: &Model, column: usize) -> u8;
-    /// Column of the order before the user chooses one. `None` is the order of the data.
+    /// The column that sorts the list until the user chooses one. `None` keeps the order of the data.
     fn own_sort(&self) -> Option<usize>;
     /// Arranges the rows if they are outdated, and adapts the selection. `page` rows are visible.
     fn refresh(&self, model: &mut Model, page: usize, mode: SelectionMode);
@@ -88,7 +88,7 @@ pub trait List: Sync {
     fn selected_id(&self, model: &Model) -> Option<RowId>;
     /// Selects a row at the next refresh, or when the rows arrive.
     fn select_id(&self, model: &mut Model, id: &RowId);
-    /// Takes over settings and selection from another moment.
+    /// Copies the list's settings and selection from one model to another, such as from the present to the past.
     fn copy_view(&self, to: &mut Model, from: &Model);
 
     /// Whether the filter line also takes a time to go to.
@@ -133,7 +133,7 @@ pub trait List: Sync {
         (0..headings.len()).filter(|at| !headings[*at].names.is_empty() && self.title(model, *at).is_some()).collect()
     }
 
-    /// Shows or hides a column. The last one stays.
+    /// Shows or hides a column. The last visible column cannot be hidden.
     fn toggle(&self, model: &mut Model, column: usize) {
         let is_last = self.choices(model).into_iter().filter(|at| self.is_visible(model, *at)).eq([column]);
         let toggled = &mut self.change(model).toggled;
@@ -183,7 +183,7 @@ pub trait Rows: Sync + 'static {
     const COLUMNS: &'static [Column<Self::Row>];
     /// Column that sorts the rows until the user chooses another one. `None` keeps the order of the data.
     const SORT: Option<usize>;
-    /// Arranged before each frame. Only for lists that are short.
+    /// Whether the rows are arranged anew before each frame. This is only for lists that are short.
     const CHANGES_OFTEN: bool = false;
 
     fn table(model: &Model) -> &TableState<Self::Key>;
@@ -291,7 +291,7 @@ impl<R: Rows> List for R {
         if R::table(model).is_outdated() {
             R::prepare(model);
         }
-        // Taken out, since the columns read the model while the table changes.
+        // The table is taken out of the model, since the columns read the model while the table changes.
         let mut table = std::mem::take(R::table_mut(model));
         table.list.mode = mode;
         if table.is_outdated() {
@@ -310,7 +310,8 @@ impl<R: Rows> List for R {
 
     fn keep_selection(&self, model: &mut Model) {
         let table = R::table_mut(model);
-        // Only the first key after a frame: a later one may follow the opening of another folder.
+        // The drawn row is taken, so that only the first key after a frame uses it: a later key may follow the opening
+        // of another folder.
         let drawn = table.list.drawn.take();
         if !table.has_new_rows() && !R::CHANGES_OFTEN {
             return;
@@ -380,7 +381,7 @@ impl<R: Rows> List for R {
         let mut rows = (0..self.len(model)).filter_map(|at| row_at::<R>(model, at));
         let has_row = key.as_ref().is_some_and(|key| rows.any(|row| R::is(row, key)));
         if !has_row {
-            // A folded row is listed while it is selected.
+            // Arrange the rows again, because a folded row is listed while it is selected.
             R::table_mut(model).invalidate();
         }
         R::table_mut(model).list.selected = key;
@@ -395,7 +396,7 @@ impl<R: Rows> List for R {
 pub(crate) fn search_texts<R: Rows>(model: &Model) -> SearchTexts {
     let texts = RefCell::new(SearchTexts::default());
     let columns = R::COLUMNS.iter().filter(|it| it.heading.searched);
-    // A test that no text passes sees all of them.
+    // Collect the texts with a filter test that always fails, and so is called for all of them.
     let add = |text: &str| {
         texts.borrow_mut().add(text);
         false
@@ -444,7 +445,8 @@ fn order<R: Rows>(model: &Model, settings: &TableSettings) -> Vec<usize> {
 
 /// Sorts positions by their keys, then by `tie`. Has no type parameter, so that all lists share its code.
 fn sort(keyed: &mut [(SortKey<'_>, usize)], is_reversed: bool, tie: &dyn Fn(usize, usize) -> Ordering) {
-    // A stable sort keeps the order of equal keys. If the rows have theirs already, comparing the keys is enough.
+    // If the rows are already in the order of `tie`, comparing the keys is enough, because a stable sort keeps the
+    // order of equal keys.
     if keyed.is_sorted_by(|(_, one), (_, other)| tie(*one, *other).is_le()) {
         keyed.sort_by(|(a, _), (b, _)| a.compare(b, is_reversed));
     } else {

@@ -41,9 +41,9 @@ type ShellCommand = (&'static str, String);
 
 /// One kind of object, with the pane that shows it. All state is in the model; "the row" is the selected one.
 pub struct ObjectKind {
-    /// Identifies it in `console.toml` and in messages, and names its exported files.
+    /// The name of the kind in `console.toml`, in messages and in exported files.
     pub name: &'static str,
-    /// Describes it in the palette.
+    /// The description of the kind in the palette.
     pub(crate) words: fn() -> &'static str,
     pub screen: Screen,
     /// The kind whose rows this one shows in another place.
@@ -51,44 +51,44 @@ pub struct ObjectKind {
 
     /// The request for all rows, if one is enough.
     pub request: Option<ListRequest>,
-    /// The endpoints that the client polls for it with code of their own.
+    /// The endpoints of this kind that the client polls with dedicated code, instead of through `request`.
     pub sources: &'static [Source],
-    /// Asks for more data while its screen is open.
+    /// Adds the data that the client must watch while the kind's screen is open.
     pub(crate) watch: fn(&Model, &mut CatalogWatch),
-    /// Its responses are neither recorded nor kept in the history.
+    /// Whether the kind's responses may hold secrets, and so are neither recorded nor kept in the history.
     pub(crate) is_confidential: bool,
-    /// Whether it is incomplete if ACLs hide rows of this response.
+    /// Whether the kind's list is incomplete if ACLs hide rows of the given listing.
     pub(crate) depends_on: fn(&Model, &Listing) -> bool,
 
     /// Rows, their identity and their columns.
     pub list: Option<&'static dyn List>,
-    /// The table to export, without a list.
+    /// The table to export, for a kind that has no list.
     pub(crate) sheet: fn(&Model) -> Option<Sheet>,
     pub(crate) scope: Scope,
 
     /// The fields of the row, with their links.
     pub detail: fn(&Model) -> Option<Detail>,
-    /// Asks for more fields while the details are open.
+    /// The lookup that reads more fields while the details of a row are open.
     pub(crate) lookup: fn(&Model) -> Option<Lookup>,
     /// Answers a [`Lookup::Object`] of this kind.
     pub detail_request: Option<DetailRequest>,
     /// The request for the object of the row.
     pub(crate) json: fn(&Model) -> Option<JsonRequest>,
 
-    /// The keys that act on its rows.
+    /// The groups of keys that act on the rows of this kind.
     pub(crate) actions: &'static [KeySet],
-    /// Its objects are created, edited and deleted as documents.
+    /// Set if the objects of this kind are created, edited and deleted as documents.
     pub writable: Option<Writable>,
-    /// The node or service instance of the row, to which actions on those refer.
+    /// The node or service instance of the selected row, which is the target of actions on nodes and instances.
     pub(crate) location: fn(&Model) -> Option<Location>,
-    /// Lists each node or server once.
+    /// Whether the kind has exactly one row for each node or server.
     pub(crate) lists_nodes: bool,
     pub(crate) open: Open,
     /// Handles `esc`: goes to the folder or the pane above. Returns whether there is one.
     pub(crate) up: fn(&mut Model) -> bool,
-    /// `y`: the values of the row.
+    /// The values of the selected row, which the key `y` copies.
     pub(crate) row: fn(&Model) -> Option<Vec<String>>,
-    /// `Y`: a shell command that shows the same.
+    /// A shell command that prints the selected row, which the key `Y` copies.
     pub(crate) command: fn(&Model) -> Option<ShellCommand>,
 
     pub verb: Option<ListVerb>,
@@ -99,13 +99,13 @@ pub struct ObjectKind {
 #[derive(Clone, Copy)]
 pub(crate) enum Open {
     Detail,
-    /// Goes to the list of another kind. One on the same screen lists the parts of the row.
+    /// Goes to the list of another kind. If that list is on the same screen, it shows the parts of the row.
     List(&'static ObjectKind),
     With(fn(&mut Model) -> Vec<Effect>),
 }
 
 impl ObjectKind {
-    /// Has no rows. A definition replaces the fields that it needs.
+    /// A kind without rows or behaviour. Each definition starts from this and replaces the fields that it needs.
     pub(crate) const fn new(name: &'static str, screen: Screen, words: fn() -> &'static str) -> Self {
         Self {
             name,
@@ -146,17 +146,17 @@ impl ObjectKind {
         Self::all().filter(move |kind| kind.screen == screen)
     }
 
-    /// The kind that defines its rows.
+    /// The kind that defines this kind's rows: the one that it mirrors, or else itself.
     pub fn original(&'static self) -> &'static Self {
         self.mirrors.unwrap_or(self)
     }
 
-    /// Whether it has a request that this cluster can answer.
+    /// Whether the kind has a request that this cluster can answer.
     pub fn can_be_requested(&self, model: &Model) -> bool {
         self.request.is_some_and(|request| !request.needs_acls || model.cluster.has_access_control())
     }
 
-    /// Whether the responses of this endpoint are its data.
+    /// Whether the responses of this endpoint are the data of this kind.
     pub(crate) fn reads(&'static self, source: Source) -> bool {
         source == Source::List(self) || self.sources.contains(&source)
     }

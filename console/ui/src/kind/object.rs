@@ -24,9 +24,9 @@ impl RowId {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectRef {
     pub kind: &'static ObjectKind,
-    /// The folder, pool or service that lists it; empty for most kinds.
+    /// The folder, pool or service that lists the object; empty for most kinds.
     pub scope: String,
-    /// `None` stands for the list itself.
+    /// The row of the object, or `None` to refer to the list itself.
     pub id: Option<RowId>,
 }
 
@@ -35,13 +35,13 @@ pub struct ObjectRef {
 pub struct Hop {
     pub from: ObjectRef,
     pub to: ObjectRef,
-    /// Names `from` on the trail.
+    /// The name of `from` in the trail of followed links.
     pub label: String,
-    /// The link was one of the details of `from`.
+    /// Whether the link was followed from the details of `from`, instead of from its list.
     pub is_from_details: bool,
 }
 
-/// An object that is to be selected. No other row takes its place while it is missing.
+/// The target of a link, which is selected as soon as its row has arrived. No other row is selected in the meantime.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrival {
     pub target: ObjectRef,
@@ -99,7 +99,7 @@ impl Location {
         (!node.is_empty()).then(|| Self { node: node.to_owned(), instance: None })
     }
 
-    /// The node alone if `id` is empty.
+    /// The location of an instance, or of the node alone if `id` is empty.
     pub(crate) fn of_instance(node: &str, id: &str, service: &str) -> Option<Self> {
         let instance = (!id.is_empty()).then(|| ServiceInstance { id: id.to_owned(), name: service.to_owned() });
         Some(Self { instance, ..Self::of_node(node)? })

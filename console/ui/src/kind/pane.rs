@@ -1,4 +1,4 @@
-//! The size and the look of the pane that shows a kind of object.
+//! The size and the appearance of the pane that shows a kind of object.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -10,26 +10,26 @@ use crate::view::Scene;
 
 #[derive(Clone, Copy)]
 pub(crate) struct PaneSpec {
-    /// Draws it without the other panes of its screen.
+    /// Draws the pane alone, without the other panes of its screen.
     pub(crate) draw: fn(Scene<'_>, Rect, &mut Buffer),
-    /// Height beside other panes. Alone, it fills the body.
+    /// The height of the pane beside other panes. Alone, it fills the whole body of the screen.
     pub(crate) height: fn(&Model) -> u16,
-    /// Lines that are no rows: borders, header, details. Depends on the height.
+    /// The number of lines that are no rows, for a given height: borders, header and details.
     pub(crate) overhead: fn(&Model, u16) -> u16,
     pub(crate) has_header: bool,
-    /// Without one, the status line shows the filter while the user types.
+    /// Whether the pane has a line for its filter. Without one, the status line shows the filter while the user types.
     pub(crate) has_filter_line: bool,
-    /// The selection is drawn without the focus too, since other panes depend on it.
+    /// Whether the selection is drawn even without the focus, because other panes depend on it.
     pub(crate) keeps_selection: bool,
-    /// Other screens show its counts or rows. Otherwise they are sorted only while they are visible.
+    /// Whether the rows are kept sorted while the pane is hidden, because other screens show its counts or rows.
     pub(crate) is_refreshed_while_hidden: bool,
-    /// Applies unless an operation or the details hold the selection.
+    /// How the selection behaves when rows change, unless an operation or the open details hold it in place.
     pub(crate) selection_mode: fn(&Model) -> SelectionMode,
-    /// Moves or scrolls, without a list.
+    /// Moves the selection or scrolls, in a pane that has no list.
     pub(crate) select: fn(&mut Model, Motion),
-    /// Runs when the user opens its screen.
+    /// Runs when the user opens the pane's screen.
     pub(crate) opened: fn(&mut Model),
-    /// Updates what depends on the selection, after the rows were refreshed. So many rows are visible.
+    /// Updates what depends on the selection, after the rows were refreshed. The `usize` is the number of visible rows.
     pub(crate) refreshed: fn(&mut Model, usize, SelectionMode),
 }
 

@@ -34,10 +34,10 @@ pub enum Action {
     FilterChar(char),
     FilterEdit(Edit),
     FilterApply,
-    /// Goes to the next row that matches the filter, and shows the rows between.
+    /// Selects the next row that matches the filter, and stops hiding the rows that do not match.
     FindNext,
     FindPrevious,
-    /// Shows long texts in several lines, or cuts them.
+    /// Toggles between wrapping long cells over several lines and truncating them.
     Wrap,
     /// Opens or closes the menu of the list's columns.
     Columns,
@@ -60,7 +60,7 @@ pub enum Action {
     FolderHistory,
     /// Shows the history of the selected key or folder.
     Versions,
-    /// Shows another list of a history or a backup.
+    /// Switches to the next of the lists that the key history or the open backup offers.
     NextList,
     PollNow,
     OtherAgent,
@@ -72,7 +72,7 @@ pub enum Action {
     Discover {
         with_token: bool,
     },
-    /// Asks for another token.
+    /// Prompts the operator for another ACL token.
     Token,
     /// Shows or hides the selected object as the agent returns it.
     Json,
@@ -85,7 +85,7 @@ pub enum Action {
     Demo(DemoAction),
     /// Shows the cluster at another moment.
     TimeTravel(TimeStep),
-    /// Lets time pass in the past.
+    /// Starts, stops or changes the speed of the playback of the history.
     Play(PlaySpeed),
     /// Shows or hides the effect of losing each server.
     Impact,
@@ -119,7 +119,7 @@ pub enum Action {
 pub enum CopyFormat {
     /// The text of the row.
     Row,
-    /// A shell command that shows the same data.
+    /// A shell command that prints the data of the selected row.
     Command,
 }
 
@@ -138,22 +138,22 @@ pub enum TimeStep {
     PreviousLeader,
     NextLeader,
     Present,
-    /// Shows the present as it is now, while the cluster goes on.
+    /// Freezes the screen at the current state, while the console keeps receiving messages.
     Freeze,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PlaySpeed {
-    /// Starts at the original speed, or stops.
+    /// Starts the playback at the original speed, or stops it.
     Toggle,
     Faster,
     Slower,
 }
 
 impl Action {
-    /// Actions that are refused when several keys arrive at once, as in a paste. They change the cluster, a file,
-    /// the clipboard or the active agent. Quitting is refused too, because the shell would execute the rest of the
-    /// pasted text.
+    /// Actions that are refused when several keys arrive at once, as in a paste. Such actions change the cluster, a
+    /// file, the clipboard or the active agent. Quitting is refused too, because the shell would execute the rest of
+    /// the pasted text.
     pub fn is_refused_in_burst(self) -> bool {
         matches!(
             self,
@@ -177,13 +177,13 @@ impl Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DialogKey {
     Char(char),
-    /// On a choice, left and right select the next option.
+    /// An editing key. In a field with fixed options, left and right select the neighbouring option.
     Edit(Edit),
     NextField,
     PreviousField,
     /// Enter: activates the focused field or button.
     Confirm,
-    /// Accepts the addresses from which the token is withheld.
+    /// Agrees to send the token to the addresses that the dialog lists as not trusted yet.
     Accept,
 }
 
@@ -234,8 +234,8 @@ pub enum Screen {
     /// The live log of one node.
     Log,
     KeyHistory,
-    /// The file of `--snapshot`.
+    /// The contents of the backup file that `--snapshot` has opened.
     Backup,
-    /// A kind that has no tab, and fills the screen.
+    /// The full-screen list of a kind of object that has no tab of its own.
     List(&'static ObjectKind),
 }

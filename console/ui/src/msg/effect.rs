@@ -37,24 +37,27 @@ pub enum Effect {
     PollNow(AgentId),
     /// Disconnect from the active agent and connect to this one.
     Attach(AgentId),
-    /// Poll what these agents see of the cluster, and no others.
+    /// Poll each of these agents for its own view of the cluster, and stop polling those that were compared before.
     Compare(Vec<AgentId>),
     /// Find the HTTP addresses of these servers: at the port of this agent, or through it.
     Discover { agent: AgentId, servers: Vec<ListedServer>, with_token: bool },
     /// Find out whether these ports accept connections. The result is a [`Msg::RaftPorts`].
     ProbeRaftPorts(Vec<RaftPort>),
-    /// Connect to another agent, with the settings of the one in use. Its ID is the next one, or was disconnected.
+    /// Connect to another agent, with the settings of the one in use. `agent` is either the next unused ID, or that of
+    /// a disconnected agent.
     Connect { agent: AgentId, like: AgentId, address: String, with_token: bool, proven_name: Option<String> },
     /// Stop trying to reach this agent, and close its connections.
     Disconnect(AgentId),
     /// Trust these addresses with the token until the screen closes. The operator has accepted them.
     Accept(Vec<String>),
-    /// Ask the servers with these Raft addresses what they tell without a token, at the port of this agent.
+    /// Ask the servers with these Raft addresses for their leader and peers, which needs no token. The HTTP port of the
+    /// agent `like` is used.
     AskPublicStatus { like: AgentId, servers: Vec<String> },
     /// Give the terminal to a user's command. The result goes to [`crate::update::user_command::ended`].
     #[serde(skip)]
     RunCommand(Invocation),
-    /// Ask for another token for the trusted agents. It is in no message: only the client gets it.
+    /// Prompt for another token for the trusted agents. The token goes straight to the client, so no message or
+    /// recording contains it.
     AskToken,
     /// Set the minimum level of log events in the stream. Only Quorate agents support it; the monitor stream of
     /// HashiCorp's agents always runs at debug.
@@ -62,29 +65,30 @@ pub enum Effect {
     /// Send a change request. The response is a [`Msg::Answered`] with the same `id`. With `node`, it is sent only if
     /// it is certain to arrive at the agent of that node.
     Send { id: u64, to: Destination, node: Option<String>, request: ChangeRequest },
-    /// Ask whether the token may change anything. `node` is that of the agent.
+    /// Ask whether the token has any write permission. `node` is the name of the agent's node.
     Authorize { agent: AgentId, node: String },
-    /// Watch the processes of these agents, and no others.
+    /// Watch the processes of exactly these agents for a restart, and stop watching any other.
     WatchProcesses(Vec<AgentId>),
     /// Run the doctor on this agent and those given at the start.
     Examine { agent: AgentId, discover: Discover },
-    /// Plan a migration through the agents given at the start. It changes nothing before it is confirmed.
+    /// Plan a migration through the agents given at the start. Nothing is changed before [`Effect::ConfirmMigration`].
     PlanMigration { discover: Discover },
-    /// Carry out the plan.
+    /// Carry out the migration that was planned.
     ConfirmMigration,
-    /// Drop the plan, or undo the steps so far.
+    /// Discard the planned migration, or undo the steps that it has taken so far.
     InterruptMigration,
     /// Run a job through this agent. The result is a [`Msg::JobDone`].
     Run { agent: AgentId, job: Job },
-    /// The result is a [`Msg::LookedUp`]. A newer lookup cancels the previous one.
+    /// Read the data of an overlay or an answer. The result is a [`Msg::LookedUp`]. A newer lookup cancels the previous
+    /// one.
     Lookup { agent: AgentId, lookup: Lookup },
-    /// The result is a [`Msg::Replied`]. A newer query cancels the previous one.
+    /// Read earlier states of keys. The result is a [`Msg::Replied`]. A newer query cancels the previous one.
     #[serde(skip)]
     Query { agent: AgentId, query: Query },
     /// Apply a plan of keys. The results are [`Msg::Plan`].
     #[serde(skip)]
     Apply { agent: AgentId, proposal: Arc<Proposal> },
-    /// End the plan after its current transaction.
+    /// Stop the running plan of key changes after its current transaction.
     StopPlan,
     /// Read what a change would affect. A newer forecast cancels the previous one.
     #[serde(skip)]
@@ -110,9 +114,9 @@ pub enum Effect {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seek {
     pub to: SeekTo,
-    /// Only steps that this screen shows.
+    /// The seek considers only the steps of the history that this screen shows.
     pub screen: Screen,
-    /// Only changes of the leader.
+    /// The seek considers only changes of the leader.
     pub leaders: bool,
 }
 

@@ -32,7 +32,7 @@ pub enum Source {
     Session,
     Registrations,
     Conditions,
-    /// The request of a kind.
+    /// The endpoint that lists the objects of one kind.
     List(&'static ObjectKind),
 }
 

@@ -18,10 +18,10 @@ pub struct CatalogWatch {
     pub keys: Option<KeyWatch>,
     #[serde(default)]
     pub log: Option<Box<LogWatch>>,
-    /// The kinds whose requests are watched.
+    /// The kinds of objects whose lists the client keeps current.
     #[serde(default)]
     pub lists: Vec<&'static ObjectKind>,
-    /// The clients that have not registered with these servers.
+    /// Set to watch for clients that have not registered in the catalog. The value is the program that the servers run.
     #[serde(default)]
     pub registrations_at: Option<ServerKind>,
     #[serde(default)]
@@ -34,11 +34,11 @@ pub struct CatalogWatch {
 /// The purpose for which services and checks are requested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CatalogPurpose {
-    /// They are not requested at all, since both can be large.
+    /// Services and checks are not requested at all, since both lists can be large.
     None,
     #[default]
     Display,
-    /// Checks keep the fields that no screen shows.
+    /// Services and checks are requested for a recording, so checks keep even the fields that no screen shows.
     Recording,
 }
 
@@ -54,12 +54,12 @@ pub enum ServerKind {
 pub struct KeyWatch {
     /// The folder whose names are listed.
     pub folder: String,
-    /// The keys of all levels below it are listed, for a filter.
+    /// Whether the keys of all levels below the folder are listed, so that a filter can search them.
     #[serde(default)]
     pub is_deep: bool,
     /// The key whose value is shown.
     pub key: Option<String>,
-    /// The session that holds it, unless it is known already.
+    /// The ID of the session that holds the lock of `key`, as long as its details still have to be read.
     #[serde(default)]
     pub session: Option<String>,
 }

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// Longer than an agent waits for a leader.
+/// The timeout of a DNS query, which is longer than an agent waits for a leader.
 const QUERY_LIMIT: Duration = Duration::from_secs(10);
 
 pub enum Endpoint {
@@ -37,7 +37,8 @@ pub enum Unreachable {
 }
 
 impl Endpoint {
-    /// Takes the settings of the agent, and the other end of the connection that has read them.
+    /// Finds the DNS endpoint of an agent from its settings, and from the peer address of the HTTP connection that has
+    /// read them.
     pub async fn of_agent(
         client: &Client,
         config: &DebugConfig,

@@ -21,7 +21,8 @@ type Target = (String, Option<i64>);
 
 /// The longest label of a DNS name.
 const LABEL_MAX: usize = 63;
-/// Consul cuts a response to 64 KiB before it compresses it, so one with more records may be a random part.
+/// A response with more records than this may be a random subset, because Consul cuts a response to 64 KiB before it
+/// compresses it.
 const WHOLE_RECORDS_MAX: usize = 250;
 
 /// The conditions that an instance must meet. A node is an instance without a service and without checks.
@@ -29,9 +30,9 @@ pub(super) struct Criteria {
     pub(super) kind: RecordType,
     pub(super) tag: Option<String>,
     pub(super) only_passing: bool,
-    /// `a_record_limit`; 0 for none.
+    /// The agent's setting `a_record_limit`, or 0 without a limit.
     pub(super) record_limit: usize,
-    /// The result of a prepared query.
+    /// The instances that the prepared query has selected, if the name is that of a prepared query.
     pub(super) selected: Option<InstanceSet>,
     /// The instances that the agent's default token reads. None without ACLs.
     pub(super) readable: Option<InstanceSet>,
@@ -67,7 +68,8 @@ impl Criteria {
         rows
     }
 
-    /// The reason that the catalog has against an instance.
+    /// The reason why the catalog excludes an instance from the answer, such as a failing check. `None` if it should be
+    /// in the answer.
     fn exclusion(&self, instance: &ServiceEntry) -> Option<(Mark, String)> {
         let has_tag = |tag: &String| instance.service.tags.iter().flatten().any(|it| it.eq_ignore_ascii_case(tag));
         if let Some(tag) = self.tag.as_ref().filter(|tag| !has_tag(tag)) {
@@ -105,7 +107,7 @@ impl Criteria {
             .then(|| (Mark::Quiet, t!("it has no address for a record of type {kind}", kind = self.kind)))
     }
 
-    /// The reason why the response lacks an instance that the catalog admits.
+    /// The reason why the response lacks an instance that should be in it according to the catalog.
     fn absence(&self, instance: &ServiceEntry, response: &Message) -> (Mark, String) {
         let count = response.answers.len();
         let has_addresses = self.kind != RecordType::SRV && count > 0;
@@ -156,7 +158,8 @@ fn address(instance: &ServiceEntry) -> &str {
     if instance.service.address.is_empty() { &instance.node.address } else { &instance.service.address }
 }
 
-/// The targets of a response. That of an SRV record counts by its name, and by its address in the additional section.
+/// The targets in a DNS response. The target of an SRV record counts both by its name and by its address in the
+/// additional section.
 fn targets(response: &Message) -> BTreeSet<Target> {
     let text = |name: &Name| name.to_ascii().trim_end_matches('.').to_ascii_lowercase();
     let host = |record: &Record| match &record.data {

@@ -67,7 +67,7 @@ pub(super) async fn ask(client: &Client, argument: &str) -> Result<Answer, Inqui
     Ok(answer)
 }
 
-/// The agent whose DNS is asked.
+/// The agent to which the DNS query is sent.
 struct Agent {
     client: Client,
     config: DebugConfig,
@@ -120,7 +120,7 @@ fn verdict(asked: &str, response: &Message) -> (Mark, String) {
     (if data.is_empty() { Mark::Failed } else { Mark::Good }, format!("{asked}: {outcome}"))
 }
 
-/// Lists the records themselves.
+/// An answer that lists the DNS records as they are, without a comparison with the catalog.
 fn records(answers: &[Record], remark: Option<(Mark, String)>) -> Answer {
     let row = |record: &Record| AnswerRow {
         mark: Mark::Good,
@@ -132,7 +132,7 @@ fn records(answers: &[Record], remark: Option<(Mark, String)>) -> Answer {
     Answer { summary: remark.into_iter().collect(), titles, rows: answers.iter().map(row).collect() }
 }
 
-/// Lists the instances of the name, each with its reason.
+/// An answer that lists the instances behind the name, each with the reason why the DNS response has or lacks it.
 async fn explain(agent: &Agent, query: &Query, response: Option<&Message>) -> Result<Answer, Error> {
     let reader = Reader::new(&agent.client).in_datacenter(query.datacenter.as_deref());
     let found = look_up(&reader, &query.lookup, |request| request).await?;
@@ -146,7 +146,8 @@ async fn explain(agent: &Agent, query: &Query, response: Option<&Message>) -> Re
         readable: readable_by_default(agent, query).await?,
     };
     let instances = if is_prepared && !found.service.is_empty() {
-        // The query may have failed over to another datacenter.
+        // Read the instances in the datacenter that has answered, since a prepared query may have failed over to
+        // another one.
         let there = Reader::new(&agent.client).in_datacenter(Some(&found.datacenter));
         there.get(&format!("/v1/health/service/{}", found.service)).await?
     } else {
@@ -173,7 +174,8 @@ async fn explain(agent: &Agent, query: &Query, response: Option<&Message>) -> Re
     Ok(Answer { summary, titles: ["INSTANCE", "ADDRESS", "ANSWERED"].map(str::to_owned), rows })
 }
 
-/// An HTTP request without a token gets the agent's default token, as DNS does unless it has one of its own.
+/// The instances that the agent's default token may read. They are read by HTTP without a token, which uses the default
+/// token, as DNS does unless it has a token of its own.
 async fn readable_by_default(agent: &Agent, query: &Query) -> Result<Option<InstanceSet>, Error> {
     if agent.config.acls.is_enabled == Some(false) {
         return Ok(None);
@@ -200,7 +202,7 @@ impl Found {
     }
 }
 
-/// Reads from any server, as DNS does by default.
+/// Performs the lookup of a DNS name by HTTP. Any server may answer, as for DNS by default.
 async fn look_up(reader: &Reader<'_>, lookup: &Lookup, adjust: fn(Request<'_>) -> Request<'_>) -> Result<Found, Error> {
     let get = |path: String| adjust(reader.client.get(&path).query("stale", ""));
     let nodes = match lookup {

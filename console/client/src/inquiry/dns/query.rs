@@ -9,7 +9,7 @@ const KEYWORDS: [&str; 3] = ["service", "node", "query"];
 
 #[derive(Debug)]
 pub(super) struct Query {
-    /// In lower case, with its final dot.
+    /// The queried name in lower case, with its final dot.
     pub(super) name: String,
     pub(super) kind: RecordType,
     pub(super) lookup: Lookup,
@@ -62,7 +62,8 @@ impl Query {
     }
 }
 
-/// Returns the lookup and its datacenter. Consul: the last keyword decides.
+/// Parses the labels before the domain into a lookup and its datacenter. Consul: the last keyword, such as `service`,
+/// decides.
 fn meaning(subdomain: &str) -> Option<(Lookup, Option<String>)> {
     let labels: Vec<&str> = subdomain.split('.').collect();
     let at = labels.iter().rposition(|label| KEYWORDS.contains(label))?;
@@ -80,7 +81,7 @@ fn meaning(subdomain: &str) -> Option<(Lookup, Option<String>)> {
         ("node", parts) => Lookup::Node(parts.join(".")),
         ("query", [name, "_tcp"]) => Lookup::PreparedQuery(name.strip_prefix('_')?.to_owned()),
         ("query", parts) => Lookup::PreparedQuery(parts.join(".")),
-        // RFC 2782 has the tag in place of the protocol.
+        // A name in the form of RFC 2782 has the tag in place of the protocol, and `_tcp` stands for no tag.
         (_, [name, "_tcp"]) => service(name.strip_prefix('_')?, ""),
         (_, [name, tag]) if name.starts_with('_') && tag.starts_with('_') => service(&name[1..], &tag[1..]),
         (_, [tag @ .., name]) => service(name, &tag.join(".")),

@@ -85,7 +85,7 @@ impl Node {
     }
 }
 
-/// The first look, which all parts of a survey share.
+/// The nodes of the catalog, which are read once and then shared by all parts of a survey.
 pub(crate) async fn shared<'a>(api: &AgentApi<'a>) -> Option<&'a [Node]> {
     api.run.catalog.get_or_init(|| read(api)).await.as_deref()
 }

@@ -15,7 +15,7 @@ use crate::survey::AgentApi;
 
 const NODES_MAX: usize = 4;
 const PERIOD: Duration = Duration::from_millis(170);
-/// A node with many instances is read less often.
+/// The most bytes that are read while following one node, so a node with many instances is read fewer times.
 const BYTES_MAX: usize = 4 << 20;
 
 /// The index of each instance and check, by its service and its ID.
@@ -42,7 +42,7 @@ async fn follow_node(api: &AgentApi<'_>, node: &str) -> Vec<Churn> {
         && let Some((versions, size)) = read(api, node).await
     {
         let before = last.as_ref().unwrap_or(&versions);
-        // Another server may answer with an older version.
+        // Count only indexes that have grown, because another server may answer with an older version.
         let written = versions.iter().filter(|(key, index)| before.get(key) < Some(index)).map(|(key, _)| key);
         for key in written.chain(before.keys().filter(|key| !versions.contains_key(key))) {
             *changes.entry(key.clone()).or_default() += 1;
@@ -51,7 +51,7 @@ async fn follow_node(api: &AgentApi<'_>, node: &str) -> Vec<Churn> {
         bytes += size;
         sleep(PERIOD).await;
     }
-    // The record that changes most often stands for its service.
+    // The count of a service is that of its instance or check that changes most often.
     let mut by_service: BTreeMap<String, u32> = BTreeMap::new();
     for ((service, id), count) in changes {
         let most = by_service.entry(if service.is_empty() { id } else { service }).or_default();
@@ -64,7 +64,7 @@ async fn follow_node(api: &AgentApi<'_>, node: &str) -> Vec<Churn> {
         .collect()
 }
 
-/// Returns the size of the response too.
+/// Reads the versions of a node's instances and checks. Also returns the size of the response in bytes.
 async fn read(api: &AgentApi<'_>, node: &str) -> Option<(Versions, usize)> {
     let (_, body) = read_if_found(api, api.read(&format!("/v1/internal/ui/node/{node}"))).await?;
     let node: Node = serde_json::from_slice(&body).ok()?;

@@ -19,7 +19,8 @@ use crate::survey::AgentApi;
 /// A key that is not written within this time is of no interest.
 const SETTLE: Duration = Duration::from_millis(500);
 const SEARCH_REQUESTS_MAX: usize = 200;
-/// A server walks all keys of a prefix for each request. This limits the search, and the following of each prefix.
+/// The most keys that the search, and the following of each prefix, may make a server walk. A server walks all keys of
+/// a prefix for each request.
 const WALKED_KEYS_MAX: usize = 500_000;
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 const AT_ONCE: usize = 4;
@@ -97,7 +98,8 @@ impl<'a> Branch<'a> {
     }
 }
 
-/// Returns the index, and for a key the size of its value. With `after`, it waits for a higher index.
+/// Reads the index of a branch, and for a single key the size of its value. With `after`, the read blocks until the
+/// index is higher.
 async fn read(api: &AgentApi<'_>, branch: Branch<'_>, after: Option<u64>) -> Option<(u64, usize)> {
     let request = api.read(&format!("/v1/kv/{}", branch.prefix)).query_some("index", after);
     let request = request.query_some("wait", after.map(|_| format!("{}s", FOLLOW_TIME.as_secs())));

@@ -18,13 +18,13 @@ use crate::survey::AgentApi;
 /// Keys are counted by this many of their folders.
 const FOLDER_DEPTH: usize = 2;
 const VALUES_MAX: usize = 500;
-/// For the list of names, and for all values together.
+/// The most bytes that are read of the list of key names, and of all sampled values together.
 const BYTES_MAX: usize = 32 << 20;
 const TIME_MAX: Duration = Duration::from_secs(2);
 const AT_ONCE: usize = 4;
 
 pub(super) struct KeyList {
-    /// In ascending order.
+    /// The names of the keys, in ascending order.
     pub(super) names: Vec<String>,
     /// The index of the last write.
     pub(super) index: u64,
@@ -71,7 +71,8 @@ fn folder(key: &str) -> &str {
     key.match_indices('/').take(FOLDER_DEPTH).last().map_or(key, |(at, _)| &key[..=at])
 }
 
-/// Takes one key of each shape in turn, so that a large folder does not use up the budget.
+/// Chooses the keys whose values are measured. It takes one key of each shape of name in turn, so that a large folder
+/// does not use up the budget.
 fn sample(names: &[String]) -> Vec<&String> {
     let mut seen: HashMap<String, usize> = HashMap::new();
     let mut ranked: Vec<(usize, &String)> = Vec::new();

@@ -20,9 +20,9 @@ use self::tally::Tally;
 use super::AgentApi;
 use super::agent::Contact;
 
-/// The time between the two looks.
+/// The time between the two counts of each kind of record.
 const PAUSE: Duration = Duration::from_secs(3);
-/// A longer list is read only once.
+/// A list with more rows than this is read only once, so its growth is not measured.
 const REREAD_ROWS_MAX: usize = 20_000;
 const REREAD_KEYS_MAX: usize = 300_000;
 const WHAT: &str = "numbers of records";
@@ -48,7 +48,8 @@ struct Row {
     node: String,
 }
 
-/// `knows_writers`: the servers list their writers, so keys need not be followed.
+/// Counts the records, and samples the sizes of values. With `knows_writers`, the servers list their writers, so keys
+/// need not be followed.
 pub(super) async fn take(here: &Contact<'_>, knows_writers: bool) -> (Census, Vec<ValueSize>) {
     let api = &here.api;
     let lists = LISTS.iter().filter(|(_, _, permission)| here.may_have_acls() || *permission != "acl:read");
@@ -88,7 +89,7 @@ pub(super) async fn take(here: &Contact<'_>, knows_writers: bool) -> (Census, Ve
     (census, sizes)
 }
 
-/// Follows the changes, and counts nothing.
+/// Finds the records that change often, without counting the records.
 pub(super) async fn churn(api: &AgentApi<'_>) -> Vec<Churn> {
     let keys = async { Some(key_churn::follow(api, &keys::list(api).await?).await) };
     let instances = async { Some(instance_churn::follow(api, catalog::shared(api).await?).await) };
@@ -101,7 +102,7 @@ fn churn_of(record: Record, subject: String, rate: Rate) -> Churn {
     (record, Caller { is_write: true, operation: operation.to_owned(), subject, rate, ..Caller::default() })
 }
 
-/// Looks again after the pause, unless the list is long or the time is short.
+/// Counts the records again after [`PAUSE`] and adds their growth, unless the list is long or the time is short.
 async fn with_growth(
     api: &AgentApi<'_>,
     first: Tally,
@@ -131,7 +132,7 @@ async fn list(api: &AgentApi<'_>, record: Record, path: &str, permission: &str) 
     Some(tally)
 }
 
-/// Returns the index and the body. A record that was deleted meanwhile leaves no gap.
+/// Returns the index and the body of a response. A record that was deleted meanwhile is not reported as an omission.
 async fn read_if_found(api: &AgentApi<'_>, request: Request<'_>) -> Option<(u64, Vec<u8>)> {
     let response = async {
         let answer = request.send().await?;

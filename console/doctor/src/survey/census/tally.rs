@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use shared_cluster::diagnosis::{Census, GroupedBy, Record, RecordGroup, name_shape};
 
-/// No rule is interested in a smaller group.
+/// The smallest group of records that is reported. No rule of the doctor is interested in a smaller one.
 const GROUP_MIN: usize = 5;
 
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ impl Tally {
         self.add_under(record, name.to_owned(), name, node);
     }
 
-    /// Counts a record with all whose names differ only in numbers and IDs.
+    /// Counts a record in the group of all records whose names differ from its own only in numbers and IDs.
     pub(super) fn add_shaped(&mut self, record: Record, name: &str, node: &str) {
         self.add_under(record, name_shape(name), name, node);
     }
@@ -49,7 +49,7 @@ impl Tally {
         self.totals.values().sum()
     }
 
-    /// Sets the growth of each group.
+    /// Sets the growth of each group since an earlier tally.
     pub(super) fn since(mut self, earlier: &Self) -> Self {
         for (key, count) in &mut self.groups {
             count.growth = count.records.saturating_sub(earlier.groups.get(key).map_or(0, |before| before.records));

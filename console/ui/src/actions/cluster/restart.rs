@@ -25,7 +25,7 @@ pub(crate) const DEFINITION: Definition = Definition {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Restart {
-    /// Runs for each server. If it is empty, the operator restarts them.
+    /// The shell command that restarts one server. If it is empty, the operator restarts the servers by hand.
     command: TextField,
 }
 
@@ -86,7 +86,7 @@ impl DialogAction for Restart {
 }
 
 impl Restart {
-    /// A restart that has stopped goes on with its remaining servers.
+    /// Plans the rolling restart. One that has stopped earlier goes on with its remaining servers.
     fn rollout(&self, model: &Model) -> Result<Rollout, PlanError> {
         let remaining =
             model.cluster.private.task.as_ref().and_then(|run| run.rollout.as_ref()).map(Rollout::remaining);

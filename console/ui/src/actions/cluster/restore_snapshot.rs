@@ -25,14 +25,14 @@ pub(crate) const DEFINITION: Definition = Definition {
     ..Definition::new(|| t!("Restore a snapshot"), open)
 };
 
-/// A verified snapshot, beside the datacenter that it would replace.
+/// The contents of a verified snapshot, compared with the datacenter that it would replace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotPreview {
     pub index: u64,
-    /// With the index, it tells the file from one that has replaced it.
+    /// The ID of the snapshot. Together with the index, it detects that the file has been replaced since the preview.
     pub id: String,
     pub time: Option<WallTime>,
-    /// Empty if no node names it.
+    /// The datacenter that the snapshot comes from. It is empty if no node in the snapshot names one.
     pub datacenter: String,
     pub counts: Vec<Count>,
     pub token: TokenFate,
@@ -42,7 +42,7 @@ pub struct SnapshotPreview {
 pub struct Count {
     pub objects: &'static str,
     pub saved: u64,
-    /// `None` if it cannot be read.
+    /// The number of such objects in the cluster now, or `None` if it cannot be read.
     pub present: Option<u64>,
 }
 
@@ -52,10 +52,10 @@ pub enum TokenFate {
     /// The cluster has no ACLs.
     #[default]
     Unused,
-    /// The snapshot has it, with these policies and roles.
+    /// The snapshot has the token, with these policies and roles.
     Kept(Vec<String>),
     Lost,
-    /// It could not be read, for this reason.
+    /// The token could not be read, for this reason.
     Unknown(String),
 }
 
@@ -179,7 +179,7 @@ impl TokenFate {
     }
 }
 
-/// `keys  1,204 → 980`, in as many columns as fit.
+/// The counts before and after the restore, such as `keys  1,204 → 980`, in as many columns as fit.
 fn table(view: &DialogView<'_>, counts: &[Count]) -> Vec<Line> {
     let change = |count: &Count| {
         let present = count.present.map_or("?".to_owned(), format::count);

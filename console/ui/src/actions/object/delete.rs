@@ -50,7 +50,7 @@ fn open(model: &Model, kind: &ObjectKind) -> Result<Opening, Refusal> {
     let Writable { object, chosen } = writable(kind)?;
     let targets = chosen(model);
     match object {
-        // Their removal depends on the agents that own them.
+        // Nodes and instances have actions of their own, because their removal depends on the agents that own them.
         ObjectType::Node => return remove_node::DEFINITION.try_open(model),
         ObjectType::Instance => return deregister::DEFINITION.try_open(model),
         ObjectType::Token if targets.iter().any(|it| tokens::is_in_use(model, &it.id)) => {
@@ -97,7 +97,7 @@ impl DialogAction for DeleteObjects {
     fn stakes(&self, model: &Model) -> Stakes {
         match &self.targets[..] {
             [target] => Stakes::named(&target.word),
-            // Only a forecast can show that several deletions are harmless.
+            // Deleting several objects is grave, unless there is a forecast that can show that it is harmless.
             several => Stakes::named(format!("all {}", several.len())).grave_if(self.change(model).is_none()),
         }
     }

@@ -13,7 +13,7 @@ use crate::kind::ObjectKind;
 use crate::kind::writable::{Named, Writable};
 use crate::model::Model;
 
-/// The object whose dependents a change of this one affects.
+/// The ACL object to read dependents for, if an object of this type can have any.
 pub fn acl_object(object: ObjectType, id: &str) -> Option<AclObject> {
     let id = id.to_owned();
     Some(match object {
@@ -27,12 +27,12 @@ pub fn acl_object(object: ObjectType, id: &str) -> Option<AclObject> {
 
 /// Fails for the anonymous token and for the policies that the servers create.
 pub(crate) fn check_not_built_in(target: &Named) -> Result<(), Refusal> {
-    // Consul reserves these IDs.
+    // Consul reserves the IDs with this prefix for built-in objects.
     let is_built_in = target.id.starts_with("00000000-0000-0000-0000-0000000000");
     if is_built_in { Err(Refusal::BuiltIn(target.label.clone())) } else { Ok(()) }
 }
 
-/// The focused kind if it is writable, or else the first one of its screen that is.
+/// The focused kind if it is writable, or else the first writable kind on its screen.
 fn kind_in_focus(model: &Model) -> &'static ObjectKind {
     let focused = model.focused();
     let mut kinds = std::iter::once(focused).chain(ObjectKind::on(model.place.screen));
@@ -50,7 +50,7 @@ fn has_own_action(model: &Model, key: &str) -> bool {
     TABLE.iter().any(|binding| binding.keys == key && is_own(binding))
 }
 
-/// `role ops`, after a name of the action that does not tell the type.
+/// A title that names the object's type, such as `role ops`, for an action whose name does not tell the type.
 fn typed_title(object: ObjectType, label: &str) -> Title {
     Title { target: format!("{} {label}", object.word()).trim_end().to_owned(), rest: String::new() }
 }

@@ -1,4 +1,4 @@
-//! The fields of a policy that its dialog has, since the editor has only its rules.
+//! The fields of a policy that are edited in the dialog, since the editor has only its rules.
 
 use console_objects::{Fields, ObjectType, text_of};
 use serde_json::Value;
@@ -12,7 +12,7 @@ use crate::subjects::access::actions::split_words;
 pub(super) struct Input {
     pub(super) field: &'static str,
     pub(super) label: fn() -> &'static str,
-    /// Its words are the items of a list.
+    /// Whether the words of the text are the items of a list.
     is_list: bool,
 }
 

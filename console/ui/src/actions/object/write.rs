@@ -54,22 +54,22 @@ pub struct Version {
 #[derive(Clone, Debug, PartialEq)]
 pub struct WriteObject {
     object: ObjectType,
-    /// `None` for a new object.
+    /// The object that is changed, or `None` if a new one is created.
     target: Option<Named>,
     /// The version that is edited, once it is read; the template for a new object.
     base: Option<Version>,
     /// A later version that conflicts with the text, until the operator has merged them.
     theirs: Option<Version>,
-    /// The base has followed a change by somebody else.
+    /// Whether somebody else has changed the object meanwhile, and `base` was moved to that version.
     is_rebased: bool,
     text: String,
-    /// The fields of the text, or the objection to it.
+    /// The fields that the edited text has, or why it is invalid.
     parsed: Result<Fields, String>,
-    /// One for each [`Input`] of the type.
+    /// The text of each [`Input`] of the object's type.
     inputs: Vec<TextField>,
     /// The HTTP address of the agent that owns an instance.
     agent: Option<String>,
-    /// That agent may get the token.
+    /// Whether the agent at `agent` may get the token.
     is_trusted: bool,
 }
 
@@ -313,7 +313,7 @@ impl WriteObject {
         true
     }
 
-    /// The inputs that the operator has not changed take the values of the later version.
+    /// Moves the base to a later version. The inputs that the operator has not changed take its values.
     fn rebase(&mut self, later: Version) {
         for (input, typed) in Input::all(self.object).iter().zip(&mut self.inputs) {
             let old = self.base.as_ref().map(|base| input.text(&base.fields)).unwrap_or_default();
@@ -373,7 +373,7 @@ impl WriteObject {
         Some(self.with_inputs(&self.render(base), inputs))
     }
 
-    /// The new side of the diff. Invalid JSON has none, since its secrets cannot be found.
+    /// The new side of the diff. `None` for invalid JSON, in which secrets cannot be found and hidden.
     fn after(&self) -> Option<String> {
         let text = match self.parsed.clone() {
             Ok(mut fields) => {
@@ -386,7 +386,8 @@ impl WriteObject {
         Some(self.with_inputs(&text, self.inputs.iter().map(|typed| typed.text().to_owned())))
     }
 
-    /// The text comes first, and so keeps its line numbers.
+    /// Appends the values of the dialog's inputs to a text, for the diff. The text comes first, so that it keeps its
+    /// line numbers.
     fn with_inputs(&self, text: &str, values: impl Iterator<Item = String>) -> String {
         let inputs = Input::all(self.object).iter().zip(values).filter(|(_, value)| !value.is_empty());
         let inputs = inputs.map(|(input, value)| format!("({} {value})", input.field.to_lowercase()));
