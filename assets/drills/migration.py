@@ -33,10 +33,10 @@ class Site(Cluster):
         super().__init__(name, consul, console)
         self.programs = {"quorate": agent, "consul": consul}
         self.servers = (*SERVERS, *FAR_SERVERS)[:count]
-        self.vantage = "ssh" if self.servers == SERVERS else "https"
+        self.route = "ssh" if self.servers == SERVERS else "https"
         self.workload = Workload(self)
         self.unexpected_exits: list[str] = []
-        # The callers are another user.
+        # The workload's applications run as another user, who must be able to read the token's file.
         self.directory.chmod(0o711)
         self.workload.token_file.write_text(secret("application"))
         self.workload.token_file.chmod(0o644)
@@ -79,7 +79,7 @@ class Site(Cluster):
         super().configure(host, merged(server, settings) if host in self.servers else settings)
 
     def prepare(self) -> None:
-        """Forms the cluster, rotates its key, and starts the callers."""
+        """Forms the cluster, rotates its key, and starts the workload's applications."""
         for host in self.servers:
             self.configure(host, {})
             self.start(host)
@@ -114,12 +114,12 @@ class Site(Cluster):
 
     def flags(self, to: str, changes: Commands | None = None) -> list[str]:
         commands = [f"{flag}={command}" for flag, command in (self.commands(to) | (changes or {})).items()]
-        return [f"--to={to}", "--ssh-servers" if self.vantage == "ssh" else "--send-token", *commands]
+        return [f"--to={to}", "--ssh-servers" if self.route == "ssh" else "--send-token", *commands]
 
     def migrate(self, to: str, *more: str, changes: Commands | None = None) -> subprocess.CompletedProcess[str]:
-        """Makes one move. `to` is "quorate" or "consul"."""
+        """Runs `console migrate` once. `to` is "quorate" or "consul"."""
         flags = ["--yes", *self.flags(to, changes), *more]
-        return self.use("migrate", *flags, at=self.vantage, token="management", seconds=RUN_SECONDS)
+        return self.use("migrate", *flags, at=self.route, token="management", seconds=RUN_SECONDS)
 
     def whole_program(self) -> str:
         """Returns the one program that all servers run, once they all vote."""

@@ -37,7 +37,7 @@ def signalled(site: Site, to: str, step: int, how: signal.Signals) -> tuple[str,
 
     Returns that line, which is empty past the last one, and the console's result.
     """
-    host, argv = site.console_at(site.vantage, "management", "migrate", "--yes", SKIP, *site.flags(to))
+    host, argv = site.console_at(site.route, "management", "migrate", "--yes", SKIP, *site.flags(to))
     with subprocess.Popen(site.lab.command(host, argv), env=site.env, stdout=subprocess.PIPE, text=True) as console:
         steps = itertools.dropwhile(lambda line: "--journal" not in line, console.stdout or [])
         line = next(itertools.islice(steps, step, None), "")
@@ -113,7 +113,7 @@ def defeated_fence(site: Site, to: str) -> None:
 
 
 def on_screen(site: Site, to: str) -> None:
-    with Screen(site, *site.console_at(site.vantage, "management", *site.flags(to))) as screen:
+    with Screen(site, *site.console_at(site.route, "management", *site.flags(to))) as screen:
         screen.shows("leader")
         screen.press(":")
         screen.type("migrate")
